@@ -17,7 +17,6 @@ pub(crate) enum Format {
     Text,
 }
 
-/// The format in which a signature is answered.
 pub(crate) fn signature_format(headers: &HeaderMap) -> Format {
     if json_preference(headers) == Some(true) {
         Format::Json
@@ -40,6 +39,7 @@ fn json_preference(headers: &HeaderMap) -> Option<bool> {
         .iter()
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','));
+
     ranges
         .filter_map(covers_json)
         .max_by_key(|(specificity, _)| *specificity)
@@ -57,6 +57,7 @@ fn covers_json(range: &str) -> Option<(u8, bool)> {
         () if media == "*/*" => 0,
         () => return None,
     };
+
     let refused = parts
         .filter_map(|part| part.split_once('='))
         .any(|(name, value)| {
@@ -66,6 +67,7 @@ fn covers_json(range: &str) -> Option<(u8, bool)> {
                     .parse::<f32>()
                     .is_ok_and(|weight| weight <= 0.0)
         });
+
     Some((specificity, !refused))
 }
 
@@ -102,6 +104,7 @@ mod tests {
             (&["application/json5"], Format::Text),
             (&["application/octet-stream"], Format::Text),
         ];
+
         for (values, expected) in cases {
             assert_eq!(signature_format(&accept(values)), *expected, "{values:?}");
         }

@@ -22,9 +22,7 @@ use tokio::sync::Semaphore;
 
 /// Everything that the endpoints need.
 pub struct App {
-    /// The Raft cluster.
     pub cluster: Cluster,
-    /// The keys that sign.
     pub keyring: Arc<Keyring>,
     /// Unseals keys into the keyring, and seals new ones.
     pub key_loader: Arc<KeyLoader>,
@@ -52,15 +50,14 @@ pub struct App {
     /// further.
     pub clients: ClientPolicy,
     /// Whether a certificate counts for administration and key management only if the
-    /// administrators' own CA issued it ([`consigner_net::PeerCertificate::from_admin_ca`]): where
-    /// one is configured.
+    /// administrators' CA issued it ([`consigner_net::PeerCertificate::from_admin_ca`]). Set if
+    /// such a CA is configured.
     pub admin_ca_required: bool,
-    /// Whether `/admin/v1` is served on the API port: unless it has a listener of its own
+    /// Whether `/admin/v1` is served on the API port. It is, unless it has a listener of its own
     /// ([`crate::admin_router`]).
     pub admin_on_api: bool,
     /// Verifies an issuer's access tokens (JWT); `None` if no issuer is configured.
     pub oauth: Option<Arc<TokenVerifier>>,
-    /// See [`Limits`].
     pub limits: Limits,
     /// The key manager API on the API port; `None`: it is not offered there.
     pub keymanager: Option<KeyManagerPolicy>,
@@ -135,7 +132,7 @@ impl ClientPolicy {
     }
 }
 
-/// Large bodies parsed at one time: more than a few cores' worth would only slow each other.
+/// Large bodies parsed concurrently. More than a few would only compete for the cores.
 const LARGE_PARSES_MAX: usize = 4;
 
 /// History files in memory at one time: one may have hundreds of MiB.

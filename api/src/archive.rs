@@ -25,8 +25,8 @@ pub trait ArchiveAccess: Send + Sync {
     /// Fails if the database is unreachable or holds another archive.
     fn recorded(&self, after: u64, upto: u64, rows: usize) -> ArchiveCall<'_, Vec<Recorded>>;
 
-    /// What the database holds of a validator's blocks in these slots and its attestation for this
-    /// epoch, signed or refused, by any cluster that wrote there.
+    /// Reads a validator's blocks in these slots and its attestation for this epoch, whether signed
+    /// or refused, from any cluster that wrote to the database.
     fn of_duty(
         &self,
         key: PublicKey,

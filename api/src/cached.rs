@@ -3,8 +3,8 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Monitors ask every second, some several times, and a walk over 100,000 validators holds up
-/// `apply` for a millisecond.
+/// How long a value is reused. Monitors poll every second or more often, and walking 100,000
+/// validators holds up `apply` for a millisecond.
 const FRESH: Duration = Duration::from_secs(1);
 
 /// The last value, and when it was computed.
@@ -27,6 +27,7 @@ mod tests {
     fn counts_again_only_after_a_second() {
         let count = Cached::default();
         let start = Instant::now();
+
         assert_eq!(count.get(start, || 1), 1);
         assert_eq!(count.get(start + FRESH / 2, || 2), 1);
         assert_eq!(count.get(start + FRESH, || 3), 3);

@@ -27,8 +27,8 @@ const SHORT: Deadline = Deadline::from_secs(10);
 const LONG: Deadline = Deadline::from_secs(300);
 
 /// For calls that change keys: hundreds of scrypt keystores take minutes to decrypt. The listener
-/// cuts an HTTP/1.1 connection that is silent for 120 s, so there "try again" comes first; what was
-/// imported is not decrypted again.
+/// closes an HTTP/1.1 connection that is silent for 120 s, so there the deadline is shorter and the
+/// client gets "try again" first. Keys that were already imported are not decrypted again.
 const KEYS: Deadline = Deadline {
     http1: Duration::from_secs(110),
     http2: Duration::from_secs(600),
@@ -61,7 +61,7 @@ const fn endpoint(
     }
 }
 
-/// Everything; the API port refuses what it is not configured to offer.
+/// All endpoints. The API port refuses those that it is not configured to offer.
 pub(crate) fn all() -> Vec<Endpoint> {
     [validator_clients(), key_manager(), administration()]
         .into_iter()
@@ -72,6 +72,7 @@ pub(crate) fn all() -> Vec<Endpoint> {
 pub(crate) fn validator_clients() -> Vec<Endpoint> {
     let list_keys = Requirement::Operation(Operation::ListKeys);
     let commitments = Requirement::Operation(commit_boost::OPERATION);
+
     vec![
         endpoint(
             "/api/v1/eth2/sign/{identifier}",
@@ -151,6 +152,7 @@ pub(crate) fn key_manager() -> Vec<Endpoint> {
             handler,
         )
     };
+
     vec![
         manage(KEYSTORES, KeyManagerVerb::List, get(keystores::list)),
         manage(KEYSTORES, KeyManagerVerb::Import, post(keystores::import)),
@@ -205,6 +207,7 @@ fn cluster_administration() -> Vec<Endpoint> {
             post(move |admin, request| members::change(admin, request, read)),
         )
     };
+
     vec![
         // Validator clients may ask how the last reload went, as in Web3Signer.
         endpoint(
@@ -260,6 +263,7 @@ fn keyholder_administration() -> Vec<Endpoint> {
     use Operation::Admin;
     // Whoever imports, unlocks or runs `doctor` verifies the keyholder first.
     let verifies = Requirement::AnyOf(&[Admin(Status), Admin(KeysImport), Admin(Cluster)]);
+
     vec![
         endpoint(path::KEYHOLDER, verifies, SHORT, get(keyholder::get)),
         endpoint(
@@ -383,6 +387,7 @@ mod tests {
             .into_iter()
             .filter(|endpoint| endpoint.needs == Requirement::Nothing);
         let free: BTreeSet<&str> = free.map(|endpoint| endpoint.path).collect();
+
         assert_eq!(
             free,
             BTreeSet::from(["/healthcheck", "/leader", "/ready", "/upcheck"])
@@ -427,7 +432,7 @@ mod tests {
 
     #[test]
     fn every_verb_is_asked_for_by_some_endpoint() {
-        let asked: BTreeSet<Operation> = all()
+        let required: BTreeSet<Operation> = all()
             .iter()
             .filter_map(|endpoint| endpoint.needs.operation())
             .collect();
@@ -436,7 +441,7 @@ mod tests {
             verbs
                 .chain([commit_boost::OPERATION])
                 .collect::<BTreeSet<_>>(),
-            asked
+            required
         );
     }
 }

@@ -165,8 +165,8 @@ impl ApiError {
         }
     }
 
-    /// Notes this answer in the request's span. What did not parse may be quoted, so that reason is
-    /// left out.
+    /// Records this answer in the request's span. The reason of a bad request is left out, because
+    /// it may quote the body.
     pub(crate) fn describe(&self, record: &mut Record) {
         record.text("consigner.outcome", self.outcome());
         if self.is_our_failure() {
@@ -183,6 +183,7 @@ impl ApiError {
             let advice = "add it to api.host-allowlist (or this listener's own), and to the policy's hosts if it has any";
             return json!({"message": "Host not authorized.", "error": format!("{problem}: {advice}")});
         }
+
         if let Self::NotServing(body) = self {
             body.clone()
         } else {
@@ -195,6 +196,7 @@ impl ApiError {
         let Self::NotLeader { api_url, target } = self else {
             return None;
         };
+
         let target = target.as_ref().map_or("/", |target| target.0.as_str());
         HeaderValue::try_from(format!("{}{target}", api_url.trim_end_matches('/'))).ok()
     }
@@ -209,12 +211,14 @@ impl IntoResponse for ApiError {
             tracing::error!(error = ?self, "the leader's advertised API URL is not usable");
             return Self::Internal.into_response();
         }
+
         trace::annotate(|record| self.describe(record));
         let retry_after = if let Self::TooMany { seconds, .. } = &self {
             Some(HeaderValue::from(*seconds))
         } else {
             (status == StatusCode::SERVICE_UNAVAILABLE).then_some(RETRY_AFTER_SECONDS)
         };
+
         let mut response = (status, Json(error_body(status, self.body()))).into_response();
         let headers = response.headers_mut();
         if let Some(location) = location {
@@ -231,6 +235,7 @@ impl IntoResponse for ApiError {
         if status == StatusCode::UNAUTHORIZED {
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
+
         response
     }
 }

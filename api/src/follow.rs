@@ -70,6 +70,7 @@ fn is_known_to_follow(agent: &str) -> bool {
             depth == 0
         })
         .collect();
+
     outside_comments
         .split_whitespace()
         .filter_map(|product| product.split('/').next())
@@ -119,6 +120,7 @@ mod tests {
             (Some(""), Routing::Forward),
             (None, Routing::Forward),
         ];
+
         for (value, expected) in cases {
             assert_eq!(
                 routing(FollowerRequests::Auto, &agent(value)),

@@ -21,6 +21,7 @@ pub fn authorization(bytes: &[u8]) -> bool {
         .split(|byte| *byte == b'\n')
         .filter_map(|line| HeaderValue::from_bytes(line).ok());
     let headers: HeaderMap = values.map(|value| (AUTHORIZATION, value)).collect();
+
     match credentials::read(&headers) {
         Ok(Credential::Nothing) => {
             assert!(headers.is_empty(), "a header was overlooked");
@@ -51,6 +52,7 @@ pub fn keystores_import(body: &[u8]) -> bool {
     let Ok((wanted, _)) = parse_import(body, &ROOT) else {
         return false;
     };
+
     wanted
         .iter()
         .all(|(text, password)| parse_keystore(text, password).is_ok())
@@ -59,7 +61,7 @@ pub fn keystores_import(body: &[u8]) -> bool {
 /// Tries the input as the JSON body of each admin endpoint in turn.
 #[must_use]
 pub fn admin_bodies(body: &[u8]) -> bool {
-    let read = [
+    let results = [
         apply::read(body).is_ok(),
         check::read(body).is_ok(),
         tokens::read_create(body).is_ok(),
@@ -67,5 +69,5 @@ pub fn admin_bodies(body: &[u8]) -> bool {
         cluster::init::parse_members(body, 1).is_ok(),
         keys::parse_import(body, &ROOT).is_ok(),
     ];
-    read.into_iter().any(|is_understood| is_understood)
+    results.into_iter().any(|is_parsed| is_parsed)
 }

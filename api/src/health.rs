@@ -23,7 +23,7 @@ pub(crate) const LEADER: &str = "/leader";
 pub(crate) const READINESS: &str = "/ready";
 pub(crate) const PATHS: [&str; 4] = [UPCHECK, HEALTHCHECK, LEADER, READINESS];
 
-/// The process answers.
+/// Liveness: answers as long as the process does.
 pub(crate) async fn upcheck() -> impl IntoResponse {
     ([(CONTENT_TYPE, TEXT)], "OK")
 }
@@ -61,6 +61,7 @@ pub(crate) async fn leader(
         }
         Leadership::Unknown => (Value::Null, Some("no leader is known".to_owned())),
     };
+
     match problem {
         None => Ok(Json(json!({"node": node, "leader": leader}))),
         Some(problem) => Err(ApiError::NotServing(
@@ -69,7 +70,7 @@ pub(crate) async fn leader(
     }
 }
 
-/// Readiness in the shape and with the ids of Web3Signer, which monitors look for (Vero polls it
+/// Readiness in Web3Signer's format and with its check ids, which monitors look for (Vero polls it
 /// every second).
 pub(crate) async fn healthcheck(
     State(shared): State<Arc<ListenerState>>,
@@ -82,12 +83,14 @@ pub(crate) async fn healthcheck(
         .map_err(|unavailable| unavailable.reason);
     let node = check_cluster_query(app, query.as_deref()).and_then(|()| (shared.node_ready)());
     let ready = readiness(&shared, query.as_deref());
+
     let reload = app
         .reload
         .as_ref()
         .map(|reloader| reloader.status())
         .unwrap_or_default();
     let missing = app.key_loader.status().closed_keys() + reload.failures;
+
     let mut body = report(
         &node,
         &protection,
@@ -96,6 +99,7 @@ pub(crate) async fn healthcheck(
         missing,
         &reload.bulk_loads,
     );
+
     let Err(reason) = ready else {
         return Ok(Json(body));
     };
@@ -129,24 +133,26 @@ fn readiness(shared: &ListenerState, query: Option<&str>) -> Result<(), String> 
 
 /// What `/ready` says, on every listener.
 ///
-/// One key that cannot be unsealed fails alike on all nodes and must not take them out of service;
-/// no key at all does.
+/// A single key that cannot be unsealed fails alike on all nodes, so it must not take them out of
+/// service. Having no open key at all does.
 pub fn check_ready(app: &App, node_ready: &NodeReadiness) -> Result<(), String> {
     node_ready()?;
     app.cluster
         .ready_to_sign()
         .map_err(|unavailable| unavailable.reason)?;
-    let known = app.cluster.read(consigner_rules::State::key_count);
-    if known > 0 && app.keyring.is_empty() {
-        let why = app
+
+    let key_count = app.cluster.read(consigner_rules::State::key_count);
+    if key_count > 0 && app.keyring.is_empty() {
+        let reason = app
             .key_loader
             .status()
             .trouble()
             .unwrap_or_else(|| "they are being opened".to_owned());
         return Err(format!(
-            "none of the {known} keys is open on this node: {why}"
+            "none of the {key_count} keys is open on this node: {reason}"
         ));
     }
+
     Ok(())
 }
 
@@ -167,6 +173,7 @@ fn report(
         bulk.iter()
             .map(|load| loading(load.id, word(load.errors == 0), load.loaded, load.errors)),
     );
+
     json!({
         "status": word(is_up),
         "checks": [
@@ -200,6 +207,7 @@ mod tests {
     #[test]
     fn has_the_shape_that_monitors_read() {
         let body = report(&Ok(()), &Ok(()), true, 4, 0, &[]);
+
         assert_eq!(
             (&body["status"], &body["outcome"]),
             (&json!("UP"), &json!("UP"))
@@ -227,6 +235,7 @@ mod tests {
             4,
             &[],
         );
+
         assert_eq!(
             (&body["status"], &body["outcome"]),
             (&json!("DOWN"), &json!("DOWN"))

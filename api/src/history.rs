@@ -14,8 +14,8 @@ use consigner_rules::interchange::{Interchange, for_other_signers};
 use consigner_rules::{HistoryImport, PublicKey, Root, State};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Histories proposed at one time: about 250 bytes each, so a batch stays far below the bound of an
-/// entry and lets intents to sign pass between two batches.
+/// Histories proposed at one time. Each takes about 250 bytes, so a batch stays far below the size
+/// limit of a log entry, and sign intents can pass between two batches.
 const BATCH: usize = 200;
 
 /// Refuses histories that end far ahead of the clock and would raise a watermark.
@@ -26,14 +26,15 @@ pub(crate) fn check_future<'h>(
     let floor = &app.key_floor;
     // The keys of a development cluster may sign any epoch.
     let clock = floor.clock.as_deref().filter(|_| !floor.is_development);
-    let begun_s = clock
+    let genesis_s = clock
         .and_then(|clock| clock.genesis_time())
         .unwrap_or_default();
+
     app.cluster.read(|state| {
         let rising = histories
             .into_iter()
             .filter(|history| rises(state, history));
-        check_ahead(&app.network, begun_s, now_ms(), rising)
+        check_ahead(&app.network, genesis_s, now_ms(), rising)
     })
 }
 
@@ -54,7 +55,7 @@ pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<Strin
 pub(crate) fn check_records_complete(cluster: &Cluster) -> Result<(), ApiError> {
     cluster
         .lacks_records()
-        .map_or(Ok(()), |why| Err(ApiError::Conflict(why.to_owned())))
+        .map_or(Ok(()), |reason| Err(ApiError::Conflict(reason.to_owned())))
 }
 
 /// The minimal interchange, in the form that other signers accept.
@@ -85,16 +86,18 @@ pub(crate) fn rises(state: &State, history: &HistoryImport) -> bool {
     let Some(validator) = state.validator(&history.public_key) else {
         return true;
     };
+
     let known = &validator.history;
     let block = history.block.map(|block| block.slot);
     let source = history.attestation.map(|votes| votes.max_source_epoch);
     let target = history.attestation.map(|votes| votes.max_target_epoch);
+
     block > known.block.map(|mark| mark.max_slot)
         || source > known.attestation.map(|mark| mark.max_source)
         || target > known.attestation.map(|mark| mark.max_target)
 }
 
-/// Whether anything rose, or why nothing is known to have been merged.
+/// Whether a watermark rose, or why the merge could not be confirmed.
 pub(crate) type Merged = Result<bool, String>;
 
 /// Whether each history raised anything, or why it was not merged. Fails as a whole only while
@@ -107,11 +110,13 @@ pub(crate) async fn merge(
 ) -> Result<BTreeMap<PublicKey, Merged>, ProposeError> {
     let mut results = BTreeMap::new();
     let mut stopped: Option<String> = None;
+
     for batch in histories.chunks(BATCH) {
         let keys = batch.iter().map(|history| history.public_key);
         if stopped.is_none() && !results.is_empty() {
-            stopped = admin.recheck_locally().err().map(|why| why.to_string());
+            stopped = admin.recheck_locally().err().map(|error| error.to_string());
         }
+
         if stopped.is_none() {
             let proposals = batch
                 .iter()
@@ -127,22 +132,24 @@ pub(crate) async fn merge(
                 Ok(answers) => {
                     let merged = answers
                         .into_iter()
-                        .map(|logged| logged.answer.map_err(|why| why.to_string()));
+                        .map(|logged| logged.answer.map_err(|error| error.to_string()));
                     results.extend(keys.clone().zip(merged));
                 }
-                Err(why) if results.is_empty() => return Err(why),
-                Err(why) => {
+                Err(error) if results.is_empty() => return Err(error),
+                Err(error) => {
                     stopped = Some(format!(
                         "not known to be merged, import the file again: {}",
-                        one_line(&why)
+                        one_line(&error)
                     ))
                 }
             }
         }
-        if let Some(why) = &stopped {
-            results.extend(keys.map(|key| (key, Err(why.clone()))));
+
+        if let Some(error) = &stopped {
+            results.extend(keys.map(|key| (key, Err(error.clone()))));
         }
     }
+
     Ok(results)
 }
 
@@ -158,6 +165,7 @@ pub(crate) fn tally<'a>(
     } else {
         Outcome::Done
     };
+
     (
         outcome,
         format!(

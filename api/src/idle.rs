@@ -45,6 +45,7 @@ impl IdleWindow {
                 .filter_map(|(_, mark)| Some(mark?.max_target))
                 .max()
         });
+
         Self {
             present: present.unwrap_or(0),
             epochs,
@@ -59,6 +60,7 @@ impl IdleWindow {
         if mark.max_target > self.present.saturating_add(EPOCHS_EARLY_MAX) {
             return Some(IdleReason::Ahead);
         }
+
         let reason = if mark.newest.is_some() {
             IdleReason::Stopped
         } else {
@@ -74,12 +76,14 @@ fn marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMa
     let held = state
         .validators()
         .filter(|(_, validator)| validator.key.is_some());
+
     // An import or a restore starts the count anew. An outage must not hide the validators that had
     // stopped.
     let restored = state
         .timeline()
         .floor()
         .filter(|floor| floor.cause == FloorCause::Resume);
+
     held.map(move |(pubkey, validator)| {
         let mut history = validator.history;
         for floor in validator.floor.into_iter().chain(restored) {
@@ -89,7 +93,7 @@ fn marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMa
     })
 }
 
-/// `None` for an epoch that is too far away to have one.
+/// The date on which an epoch starts; `None` if the epoch is too far away to have one.
 fn start_date(clock: &Network, epoch: Epoch) -> Option<String> {
     clock
         .epoch_start_ms(epoch)
@@ -115,10 +119,10 @@ fn entry(
     }
 }
 
-/// Counts all validators, and names the first idle ones that the filter `reached` keeps.
+/// Counts all validators, and names the first idle ones that the filter `visible` keeps.
 pub(crate) fn summary(
     app: &App,
-    reached: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>,
+    visible: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>,
 ) -> Validators {
     let clock = app.key_floor.clock.as_deref();
     let (window, marks) = app.cluster.read(|state| {
@@ -127,11 +131,13 @@ pub(crate) fn summary(
             marks(state).collect::<Vec<_>>(),
         )
     });
+
     let mut counted = Validators {
         total: marks.len() as u64,
         idle_epochs: IDLE_EPOCHS,
         ..Validators::default()
     };
+
     let mut stopped = Vec::new();
     let mut others = Vec::new();
     for (pubkey, mark) in &marks {
@@ -151,7 +157,8 @@ pub(crate) fn summary(
             list.push(*pubkey);
         }
     }
-    let named = reached([stopped, others].concat())
+
+    let named = visible([stopped, others].concat())
         .into_iter()
         .take(SUMMARY_MAX)
         .filter_map(|pubkey| {
@@ -160,17 +167,18 @@ pub(crate) fn summary(
                 .ok()?];
             Some(entry(clock, pubkey, mark, window.judge(mark)?))
         });
+
     Validators {
         idle: named.collect(),
         ..counted
     }
 }
 
-/// Reports on the keys that the filter `reached` keeps.
+/// Reports on the keys that the filter `visible` keeps.
 pub(crate) fn report(
     app: &App,
     epochs: u64,
-    reached: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>,
+    visible: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>,
 ) -> IdleReport {
     let clock = app.key_floor.clock.as_deref();
     let (window, marks) = app.cluster.read(|state| {
@@ -179,10 +187,11 @@ pub(crate) fn report(
             marks(state).collect::<Vec<_>>(),
         )
     });
-    let reached = reached(marks.iter().map(|(pubkey, _)| *pubkey).collect());
+    let visible = visible(marks.iter().map(|(pubkey, _)| *pubkey).collect());
+
     let mut data = Vec::new();
     let mut waiting = Vec::new();
-    for pubkey in &reached {
+    for pubkey in &visible {
         let Ok(found) = marks.binary_search_by_key(pubkey, |(pubkey, _)| *pubkey) else {
             continue;
         };
@@ -196,11 +205,12 @@ pub(crate) fn report(
             None => {}
         }
     }
+
     IdleReport {
         epoch: window.present,
         has_clock: clock.is_some(),
         idle_epochs: epochs,
-        keys: reached.len(),
+        keys: visible.len(),
         data,
         waiting,
     }
@@ -222,11 +232,13 @@ impl IdleGauges {
         let (count, named) = app
             .cluster
             .read(|state| census(IdleWindow::new(state, clock, IDLE_EPOCHS), marks(state)));
+
         describe_gauge!(
             IDLE_COUNT,
             "Validators without an attestation for the last 3 epochs"
         );
         gauge!(IDLE_COUNT).set(count);
+
         let head = format!(
             "# HELP {IDLE_NAMED} 1 for each of up to {NAMED_MAX} idle validators\n# TYPE {IDLE_NAMED} gauge\n"
         );
@@ -251,6 +263,7 @@ fn census(
     let mut count = 0;
     let mut stopped = Vec::new();
     let mut others = Vec::new();
+
     for (pubkey, mark) in marks {
         let named = match window.judge(mark) {
             None => continue,
@@ -262,6 +275,7 @@ fn census(
             named.push(pubkey);
         }
     }
+
     (
         count,
         stopped.into_iter().chain(others).take(NAMED_MAX).collect(),
@@ -323,6 +337,7 @@ mod tests {
             (PublicKey([200; 48]), signed(100)),
             (PublicKey([201; 48]), signed(5)),
         ];
+
         let (count, named) = census(WINDOW, never.chain(others));
         assert_eq!(
             (count, named.len(), named[0]),

@@ -66,11 +66,11 @@ enum Status {
 }
 
 impl KeyResult {
-    pub(crate) const fn error(pubkey: Option<PublicKey>, why: String) -> Self {
+    pub(crate) const fn error(pubkey: Option<PublicKey>, reason: String) -> Self {
         Self {
             pubkey,
             status: Status::Error,
-            message: Some(why),
+            message: Some(reason),
             log_index: None,
         }
     }
@@ -91,7 +91,7 @@ pub(crate) struct Protection {
     file: Option<Interchange>,
     /// Keys whose records prove that two signers ran.
     two_signers: BTreeSet<PublicKey>,
-    /// Keys to take despite objections: the caller knows that no other signer has them.
+    /// Keys to import despite objections: the caller knows that no other signer has them.
     accepted: BTreeSet<PublicKey>,
     /// The highest justified epoch, if the caller named it.
     justified: Option<Epoch>,
@@ -114,11 +114,13 @@ impl Protection {
                 ..Self::default()
             });
         };
-        let refuse = |why: InterchangeError| {
-            ApiError::BadRequest(format!("slashing_protection: {}", one_line(&why)))
+
+        let refuse = |error: InterchangeError| {
+            ApiError::BadRequest(format!("slashing_protection: {}", one_line(&error)))
         };
         let file = Interchange::parse(text.as_bytes()).map_err(refuse)?;
         file.check_genesis(root).map_err(refuse)?;
+
         let two_signers = file
             .report()
             .into_iter()
@@ -165,8 +167,9 @@ impl Protection {
         let floor = &admin.app.key_floor;
         floor.check_justified(self.justified)?;
 
-        let reach = admin.key_access()?;
-        let reached: BTreeSet<PublicKey> = reach.among(keys.to_vec()).into_iter().collect();
+        let access = admin.key_access()?;
+        let allowed: BTreeSet<PublicKey> = access.among(keys.to_vec()).into_iter().collect();
+
         Ok(admin.app.cluster.read(|state| {
             let highest_vote = floor.highest_vote(state);
             let needs_justified = |key: &PublicKey| {
@@ -174,14 +177,16 @@ impl Protection {
                     && !state.holds(key)
                     && floor.needs_justified(highest_vote, self.histories.get(key))
             };
+
             let objection = |key: &PublicKey| {
-                if reached.contains(key) {
+                if allowed.contains(key) {
                     self.objection(floor, state, key)
                         .or_else(|| needs_justified(key).then(|| NEEDS_JUSTIFIED.to_owned()))
                 } else {
-                    Some(reach.denial(state, key))
+                    Some(access.denial(state, key))
                 }
             };
+
             keys.iter()
                 .filter_map(|key| Some((*key, objection(key)?)))
                 .collect()
@@ -201,14 +206,15 @@ impl Protection {
         let cluster = &admin.app.cluster;
         let mut not_merged = Objections::new();
         let mut rising = BTreeSet::new();
+
         for history in keys.iter().filter_map(|key| self.histories.get(key)) {
             if !cluster.read(|state| rises(state, history)) {
                 continue;
             }
-            if let Err(why) = check_future(&admin.app, [history]) {
+            if let Err(reason) = check_future(&admin.app, [history]) {
                 let advice =
                     "if that is meant, merge it first: consigner history import --allow-future";
-                not_merged.insert(history.public_key, format!("{why}; {advice}"));
+                not_merged.insert(history.public_key, format!("{reason}; {advice}"));
             } else {
                 rising.insert(history.public_key);
             }
@@ -222,13 +228,15 @@ impl Protection {
             policy::Operation::Admin(AdminVerb::HistoryImport),
         );
         permitted.extend(history_import.among(held.clone()));
-        let why = "it is held already, and signs on without what it has signed elsewhere: merging that needs the right \
+
+        let reason = "it is held already, and signs on without what it has signed elsewhere: merging that needs the right \
                    admin.history-import";
         not_merged.extend(
             held.into_iter()
                 .filter(|key| !permitted.contains(key))
-                .map(|key| (key, why.to_owned())),
+                .map(|key| (key, reason.to_owned())),
         );
+
         Ok((permitted, not_merged))
     }
 
@@ -236,6 +244,7 @@ impl Protection {
         if self.accepted.contains(key) || state.holds(key) {
             return None;
         }
+
         let is_up_to_date = |known: &Validator| match self.histories.get(key) {
             Some(history) => {
                 known.history.is_covered_by(history) && floor.too_old(history, now_ms()).is_none()
@@ -243,6 +252,7 @@ impl Protection {
             // It never signed, so the file exported by its deletion could not name it.
             None => self.file.is_some() && state.covered(known) == History::default(),
         };
+
         if state
             .validator(key)
             .is_some_and(|known| known.deletions > 0 && !is_up_to_date(known))
@@ -253,6 +263,7 @@ impl Protection {
                     .to_owned(),
             );
         }
+
         self.second_signer(key)
             .map(|warning| format!("{warning}, then name the key in \"accept\" (--accept)"))
     }
@@ -283,6 +294,7 @@ impl ImportRequest {
         source: &'static str,
     ) -> Result<Self, ApiError> {
         admin.recheck_authorization().await?;
+
         let deletions = Deletions::seen(&admin.app.cluster);
         let protection = protection.compared_with(&admin.app.cluster);
         Ok(Self {
@@ -302,6 +314,7 @@ impl ImportRequest {
             actor: &self.admin.actor,
             reason: self.source,
         };
+
         let held = items.iter().filter_map(|item| {
             if let Item::Held(key) = item {
                 Some(key)
@@ -310,23 +323,25 @@ impl ImportRequest {
             }
         });
         origin.record_intents(held).await?;
+
         let keys: Vec<PublicKey> = items.iter().filter_map(Item::public_key).collect();
         let not_merged = self.merge_histories(&keys).await?;
         let objections = self.protection.objections(&self.admin, &keys)?;
+
         let mut candidates = Vec::new();
         // `None` stands for the next candidate.
         let mut decided = Vec::with_capacity(items.len());
         for item in items {
             let key = item.public_key();
-            let why_not_merged = key.and_then(|key| not_merged.get(&key));
-            let objection = why_not_merged.or_else(|| objections.get(&key?));
+            let merge_error = key.and_then(|key| not_merged.get(&key));
+            let objection = merge_error.or_else(|| objections.get(&key?));
             decided.push(match (item, objection) {
-                (Item::Unreadable(_, why), _) => {
-                    let also = why_not_merged
-                        .map(|why| format!("; what it has signed was not merged: {why}"));
-                    Some(KeyResult::error(None, why + &also.unwrap_or_default()))
+                (Item::Unreadable(_, reason), _) => {
+                    let suffix = merge_error
+                        .map(|reason| format!("; what it has signed was not merged: {reason}"));
+                    Some(KeyResult::error(None, reason + &suffix.unwrap_or_default()))
                 }
-                (_, Some(why)) => Some(KeyResult::error(key, why.clone())),
+                (_, Some(reason)) => Some(KeyResult::error(key, reason.clone())),
                 (Item::Held(public_key), None) => {
                     let status = ImportStatus::Duplicate;
                     Some(self.result(ImportResult {
@@ -348,6 +363,7 @@ impl ImportRequest {
                 }
             });
         }
+
         let imported = import_keys(
             &app.cluster,
             &app.key_loader,
@@ -360,10 +376,12 @@ impl ImportRequest {
             .await?
             .into_iter()
             .map(|result| self.result(result));
+
         let missing = || KeyResult::error(None, "no outcome".to_owned());
         let results = decided
             .into_iter()
             .map(|result| result.or_else(|| imported.next()).unwrap_or_else(missing));
+
         self.record(results.collect()).await
     }
 
@@ -374,7 +392,7 @@ impl ImportRequest {
         error: &ApiError,
     ) -> Result<Vec<KeyResult>, ApiError> {
         let result = |item| match item {
-            Item::Unreadable(_, why) => KeyResult::error(None, why),
+            Item::Unreadable(_, reason) => KeyResult::error(None, reason),
             Item::Held(key) | Item::Secret(key, _) => {
                 KeyResult::error(Some(key), error.to_string())
             }
@@ -392,6 +410,7 @@ impl ImportRequest {
         if permitted.is_empty() {
             return Ok(not_merged);
         }
+
         let intent = format!("{} validators, with their keys", permitted.len());
         let histories = permitted
             .iter()
@@ -401,6 +420,7 @@ impl ImportRequest {
         let merged = admin.audited(Operation::HistoryImport, intent, |admin| async move {
             Ok(Audited::done(merge(&admin, histories).await?))
         });
+
         not_merged.extend(
             merged
                 .await?
@@ -417,18 +437,21 @@ impl ImportRequest {
             log_index,
             note,
         } = result;
+
         let is_missing =
             self.protection.file.is_some() && !self.protection.histories.contains_key(&public_key);
         let no_record =
             is_missing.then(|| "the slashing protection has no record of it".to_owned());
+
         let (status, message) = match status {
             ImportStatus::Imported => (Status::Imported, note.or(no_record)),
             ImportStatus::Duplicate => (
                 Status::Duplicate,
                 self.protection.second_signer(&public_key),
             ),
-            ImportStatus::Failed(why) => (Status::Error, Some(why)),
+            ImportStatus::Failed(reason) => (Status::Error, Some(reason)),
         };
+
         KeyResult {
             pubkey: Some(public_key),
             status,
@@ -455,6 +478,7 @@ impl ImportRequest {
                 ..event
             }
         });
+
         self.admin.app.audit.record_outcomes(events).await?;
         Ok(results)
     }
@@ -471,15 +495,18 @@ impl ImportRequest {
         if count == 0 {
             return Ok(());
         }
-        wait_until_applied(&app.cluster, "import").await.map_err(|why| {
+
+        wait_until_applied(&app.cluster, "import").await.map_err(|reason| {
             ApiError::Unavailable(format!(
                 "{count} keys are held by the cluster, but not every member in contact has opened them yet; repeat the \
-                 call: {why}"
+                 call: {reason}"
             ))
         })?;
+
         let Some(trouble) = app.key_loader.status().trouble() else {
             return Ok(());
         };
+
         for result in results
             .iter_mut()
             .filter(|result| result.status != Status::Error)
@@ -490,6 +517,7 @@ impl ImportRequest {
                 ));
             }
         }
+
         Ok(())
     }
 }

@@ -26,7 +26,7 @@ const BATCH: usize = 1000;
 /// The answer to a deletion.
 #[derive(Debug, Serialize)]
 pub(crate) struct Deletion {
-    /// One per key, in the order asked.
+    /// One per key, in request order.
     data: Vec<Status>,
     /// The minimal interchange (EIP-3076) of the keys that were deleted or not active.
     slashing_protection: String,
@@ -48,23 +48,28 @@ type Disabled = BTreeMap<PublicKey, (Status, u64)>;
 pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<Deletion>, ApiError> {
     admin.take_key_call_permit().await?;
     let keys = pubkeys::read(&read_body(request, BodyLimits::PUBLIC_KEYS, None).await?)?;
+
     admin.recheck_authorization().await?;
     admin.key_access()?.all_of(&keys)?;
+
     run_to_completion(async move { delete_all(&admin, keys).await.map(Json) }).await
 }
 
 async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, ApiError> {
     let cluster = &admin.app.cluster;
     let audit = &admin.app.audit;
+
     // Keys imported before this call must count as held, even if that was through another node.
     admin.app.barrier().await?;
     let root = genesis_root(cluster, ApiError::Unavailable)?;
+
     let unique: Vec<PublicKey> = keys
         .iter()
         .copied()
         .collect::<BTreeSet<_>>()
         .into_iter()
         .collect();
+
     let begun = admin.event(
         Operation::KeyDelete,
         Outcome::Begun,
@@ -73,6 +78,7 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
     audit
         .record_intents(unique.iter().map(|key| begun.about(Some(key))))
         .await?;
+
     let (disabled, histories) = match disable_and_export(cluster, &unique).await {
         Ok(done) => done,
         Err(error) => {
@@ -87,6 +93,7 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
             return Err(error);
         }
     };
+
     let outcomes = disabled.iter().map(|(key, (status, log_index))| {
         let (outcome, reason) = status.for_audit();
         Event {
@@ -98,6 +105,7 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
         }
     });
     audit.record_outcomes(outcomes).await?;
+
     let has_signed =
         |history: &&HistoryImport| history.block.is_some() || history.attestation.is_some();
     let signed = histories
@@ -105,6 +113,7 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
         .filter(has_signed)
         .map(|history| history.public_key)
         .collect();
+
     let data = statuses(&keys, &disabled, &signed);
     let slashing_protection = compute(move || interchange(root, histories)).await?;
     Ok(Deletion {
@@ -118,22 +127,25 @@ async fn disable_and_export(
     keys: &[PublicKey],
 ) -> Result<(Disabled, Vec<HistoryImport>), ApiError> {
     let disabled = disable(cluster, keys).await?;
+
     if !keys.is_empty() {
-        wait_until_enforced(cluster, "deletion").await.map_err(|why| {
+        wait_until_enforced(cluster, "deletion").await.map_err(|reason| {
             ApiError::Unavailable(format!(
                 "the keys are disabled in the cluster, but not every node has confirmed that it stopped signing with \
-                 them; repeat the call to be certain before they sign elsewhere: {why}"
+                 them; repeat the call to be certain before they sign elsewhere: {reason}"
             ))
         })?;
     }
-    // Checked before histories are read: missing records may arrive a moment later, but none go
-    // missing.
-    if let Some(why) = cluster.lacks_records() {
+
+    // Checked before the histories are read: missing records may arrive a moment later, but records
+    // that are present never go missing.
+    if let Some(reason) = cluster.lacks_records() {
         return Err(ApiError::Conflict(format!(
-            "the keys are disabled on all nodes, but what they have signed is not known: {why}; then repeat the call, and let \
+            "the keys are disabled on all nodes, but what they have signed is not known: {reason}; then repeat the call, and let \
              nobody sign with them before"
         )));
     }
+
     // "Slashing protection data must only be returned for keys .. for which a `deleted` or
     // `not_active` status is returned."
     let exported = disabled
@@ -149,6 +161,7 @@ async fn disable(cluster: &Cluster, keys: &[PublicKey]) -> Result<Disabled, ApiE
     let held = held_keys(cluster, keys);
     let deletions = Deletions::seen(cluster);
     let mut disabled = Disabled::new();
+
     for batch in keys.chunks(BATCH) {
         let proposals = batch
             .iter()
@@ -157,10 +170,10 @@ async fn disable(cluster: &Cluster, keys: &[PublicKey]) -> Result<Disabled, ApiE
         let answers = cluster
             .commit_all(proposals, COMMIT_DEADLINE)
             .await
-            .map_err(|why| {
-                let why = one_line(&why);
+            .map_err(|error| {
+                let error = one_line(&error);
                 ApiError::Unavailable(format!(
-                    "whether all keys are disabled is not known, repeat the call: {why}"
+                    "whether all keys are disabled is not known, repeat the call: {error}"
                 ))
             })?;
         for (key, logged) in batch.iter().zip(answers) {
@@ -170,10 +183,12 @@ async fn disable(cluster: &Cluster, keys: &[PublicKey]) -> Result<Disabled, ApiE
             );
         }
     }
+
     Ok(disabled)
 }
 
-/// One status per key in the order asked. The second mention of a key finds it gone.
+/// One status per key, in request order. A key that is listed twice is already gone the second
+/// time.
 fn statuses(keys: &[PublicKey], disabled: &Disabled, signed: &BTreeSet<PublicKey>) -> Vec<Status> {
     let mut seen = BTreeSet::new();
     let status = |key: &PublicKey| match disabled.get(key) {
@@ -234,6 +249,7 @@ mod tests {
                 "{found:?} {was_held}"
             );
         }
+
         let rejected =
             serde_json::to_value(Status::of(Err(Rejection::NotInitialised), true)).unwrap();
         assert_eq!(
@@ -254,6 +270,7 @@ mod tests {
                 &signed.iter().copied().collect(),
             )
         };
+
         assert_eq!(
             answer(&[KEY, other]),
             [

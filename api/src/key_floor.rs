@@ -24,7 +24,8 @@ const ARCHIVE_DEADLINE: Duration = Duration::from_secs(5);
 const LAST_ENTRIES: u64 = 32;
 
 /// Epochs after which a history may be incomplete, about an hour on mainnet. A validator votes in
-/// every epoch, and exporting a history, stopping the signer and moving the keys takes less.
+/// every epoch, and exporting its history, stopping the signer and moving the keys takes less time
+/// than this.
 const AGE_MAX: u64 = 10;
 
 /// Epochs after which votes no longer tell whether the chain is justifying: five weeks on mainnet,
@@ -72,7 +73,7 @@ impl From<SecretKey> for ImportSecret {
 pub(crate) struct Start {
     /// The floor to import it with.
     pub(crate) floor: Option<Floor>,
-    /// Tells people when it signs.
+    /// A note for people on when it starts signing.
     pub(crate) note: String,
 }
 
@@ -87,23 +88,23 @@ impl KeyFloor {
         held: &BTreeSet<PublicKey>,
         batch: &mut [ImportCandidate],
     ) -> BTreeMap<PublicKey, Start> {
-        let names: Vec<PublicKey> = batch.iter().map(|candidate| candidate.public_key).collect();
+        let keys: Vec<PublicKey> = batch.iter().map(|candidate| candidate.public_key).collect();
         // Another node may have imported it since the call began.
-        let held_now = held_keys(cluster, &names);
+        let held_now = held_keys(cluster, &keys);
         let now_ms = now_ms().max(agreed_ms(cluster).await);
         let cluster_floor = cluster
             .read(|state| state.timeline().floor())
             .map(|floor| floor.marks);
 
         // Why each key's history may be incomplete.
-        let mut doubts = BTreeMap::new();
+        let mut reasons = BTreeMap::new();
         for ImportCandidate {
             public_key,
             history,
             ..
         } in batch.iter()
         {
-            let doubt = match history {
+            let reason = match history {
                 _ if held.contains(public_key) || held_now.contains(public_key) => continue,
                 // It may have signed since that was merged.
                 None if cluster.read(|state| state.validator(public_key).is_some()) => {
@@ -120,13 +121,16 @@ impl KeyFloor {
                     None => continue,
                 },
             };
-            doubts.insert(*public_key, doubt);
+            reasons.insert(*public_key, reason);
         }
-        if doubts.is_empty() {
+
+        if reasons.is_empty() {
             return BTreeMap::new();
         }
 
-        let archived = self.archived(&Vec::from_iter(doubts.keys().copied())).await;
+        let archived = self
+            .archived(&Vec::from_iter(reasons.keys().copied()))
+            .await;
         let by_clock = self.by_clock(now_ms);
         let keeps_floors_apart =
             matches!(by_clock, Ok(Some(_))) && cluster.supports_rules(RULES_WITH_TIMELINE).await;
@@ -140,13 +144,15 @@ impl KeyFloor {
             ..
         } in batch
         {
-            let Some(doubt) = doubts.get(public_key) else {
+            let Some(reason) = reasons.get(public_key) else {
                 continue;
             };
+
             let mut floor = by_clock.ok().flatten();
             if let Some((floor, justified)) = floor.as_mut().zip(*justified) {
                 floor.source = justified;
             }
+
             let needs_justified = match *justified {
                 Some(justified) => cluster_floor.is_some_and(|floor| floor.source > justified),
                 None => self.needs_justified(highest_vote, history.as_ref()),
@@ -171,7 +177,7 @@ impl KeyFloor {
             let hint = if needs_justified { NOT_JUSTIFYING } else { "" };
 
             *history = if keeps_floors_apart { known } else { covered };
-            let note = format!("{doubt}: {first_duty}{hint}");
+            let note = format!("{reason}: {first_duty}{hint}");
             starts.insert(
                 *public_key,
                 Start {
@@ -188,6 +194,7 @@ impl KeyFloor {
                 "keys came without a history"
             );
         }
+
         starts
     }
 
@@ -215,6 +222,7 @@ impl KeyFloor {
             .into_iter()
             .chain(highest_vote)
             .filter(|(source, _)| floor.target.saturating_sub(*source) < STALL_MAX);
+
         history.is_none_or(|history| self.too_old(history, now_ms).is_some())
             && stalled_at(recent).is_some()
     }
@@ -225,12 +233,14 @@ impl KeyFloor {
             .clock
             .as_deref()
             .and_then(|clock| clock.epoch_at_time(now_ms()));
+
         let Some((justified, current)) = justified
             .zip(current)
             .filter(|(justified, current)| justified > current)
         else {
             return Ok(());
         };
+
         Err(ApiError::BadRequest(format!(
             "epoch {justified} cannot be justified yet: the clock shows epoch {current}. A beacon node reports it as \
              current_justified in /eth/v1/beacon/states/head/finality_checkpoints"
@@ -246,11 +256,13 @@ impl KeyFloor {
         Some(age).filter(|age| *age > AGE_MAX)
     }
 
-    /// Before the chain begins nothing can have been signed.
+    /// The floor that the clock calls for. There is none before genesis, when nothing can have been
+    /// signed.
     fn by_clock(&self, now_ms: u64) -> Result<Option<Floor>, NoGenesisTime> {
         if self.is_development {
             return Ok(None);
         }
+
         let clock = self.clock.as_deref().ok_or(NoGenesisTime)?;
         let genesis_s = clock.genesis_time().ok_or(NoGenesisTime)?;
         let covering = Floor::covering(clock.clock().ok_or(NoGenesisTime)?, now_ms);
@@ -259,22 +271,27 @@ impl KeyFloor {
             slot: floor_before(clock, covering.target.saturating_add(1)).slot,
             ..covering
         };
+
         Ok((now_ms / 1000 >= genesis_s).then_some(floor))
     }
 
-    /// Signing does not depend on the database: without an answer the clock has to do.
+    /// The archived histories of these keys. Signing must not depend on the database, so without an
+    /// answer the clock's floor has to suffice.
     async fn archived(&self, keys: &[PublicKey]) -> Vec<HistoryImport> {
         let Some(archive) = &self.archive else {
             return Vec::new();
         };
-        let why = match tokio::time::timeout(ARCHIVE_DEADLINE, archive.signed_at_most(keys)).await {
-            Ok(Ok(known)) => return known,
-            Ok(Err(fault)) => one_line(&fault),
-            Err(_) => format!("no answer within {ARCHIVE_DEADLINE:?}"),
-        };
+
+        let reason =
+            match tokio::time::timeout(ARCHIVE_DEADLINE, archive.signed_at_most(keys)).await {
+                Ok(Ok(known)) => return known,
+                Ok(Err(error)) => one_line(&error),
+                Err(_) => format!("no answer within {ARCHIVE_DEADLINE:?}"),
+            };
+
         tracing::warn!(
             keys = keys.len(),
-            why,
+            why = reason,
             "keys without a history are imported without what the archive knows"
         );
         Vec::new()
@@ -334,6 +351,7 @@ async fn agreed_ms(cluster: &Cluster) -> u64 {
             usize::MAX,
         )
     };
+
     let entries = tokio::task::spawn_blocking(entries).await;
     entries
         .into_iter()

@@ -12,14 +12,13 @@ use consigner_rules::command::{Rejection, SealedKey, proposal};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Keys sealed and proposed at one time: about 400 bytes each with their history, so a batch stays
-/// far below the bound of an entry and lets intents to sign pass between two batches.
+/// Keys sealed and proposed at one time. Each takes about 400 bytes with its history, so a batch
+/// stays far below the size limit of a log entry, and sign intents can pass between two batches.
 pub(crate) const BATCH: usize = 200;
 
 /// The result of importing one secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportResult {
-    /// The validator.
     pub public_key: PublicKey,
     /// Whether the cluster holds its key.
     pub status: ImportStatus,
@@ -43,7 +42,6 @@ pub enum ImportStatus {
 /// The origin of an import, for the audit.
 #[derive(Clone, Copy)]
 pub struct ImportOrigin<'a> {
-    /// The audit.
     pub audit: &'a Auditor,
     /// The importer.
     pub actor: &'a Actor,
@@ -55,7 +53,7 @@ impl ImportOrigin<'_> {
     /// Records that these keys are about to be proposed.
     pub(crate) fn record_intents<'k>(
         &self,
-        names: impl Iterator<Item = &'k PublicKey>,
+        keys: impl Iterator<Item = &'k PublicKey>,
     ) -> DurableWrite {
         let Self {
             audit,
@@ -68,7 +66,8 @@ impl ImportOrigin<'_> {
             audit::Outcome::Begun,
             reason,
         );
-        audit.record_intents(names.map(|name| begun.about(Some(name))))
+
+        audit.record_intents(keys.map(|key| begun.about(Some(key))))
     }
 }
 
@@ -84,21 +83,21 @@ impl Deletions {
         cluster.read(|state| {
             let all = state
                 .validators()
-                .map(|(name, known)| (*name, known.deletions));
+                .map(|(key, validator)| (*key, validator.deletions));
             Self(all.filter(|(_, deletions)| *deletions > 0).collect())
         })
     }
 
-    pub(crate) fn of(&self, name: &PublicKey) -> u64 {
-        self.0.get(name).copied().unwrap_or_default()
+    pub(crate) fn of(&self, key: &PublicKey) -> u64 {
+        self.0.get(key).copied().unwrap_or_default()
     }
 }
 
 /// Imports keys, each with the history that belongs to it; one result per key, in order. A key that
 /// was deleted more often than `deletions` says stays deleted.
 ///
-/// Keys are sealed under a data key that every member can open; if need be, one is made. The
-/// results speak of the replicated state: nodes may still be opening the keys.
+/// Keys are sealed under a data key that every member can open, which is created if necessary. The
+/// results describe the replicated state: nodes may still be opening the keys.
 ///
 /// Each key is recorded durably in the audit before it is proposed; only development keys have no
 /// `origin`. The caller records the outcomes ([`Auditor::record_outcomes`]).
@@ -112,47 +111,52 @@ pub async fn import_keys(
     origin: Option<&ImportOrigin<'_>>,
     candidates: Vec<ImportCandidate>,
 ) -> Result<Vec<ImportResult>, AuditError> {
-    let names: Vec<PublicKey> = candidates
+    let keys: Vec<PublicKey> = candidates
         .iter()
         .map(|candidate| candidate.public_key)
         .collect();
-    let all_failed = |why: String| {
-        Ok(names
+    let all_failed = |reason: String| {
+        Ok(keys
             .iter()
-            .map(|name| failed(*name, why.clone()))
+            .map(|key| failed(*key, reason.clone()))
             .collect())
     };
+
     // What was acknowledged before this call must count as held, also if it was imported through
     // another node.
-    if let Err(why) = cluster.barrier(BARRIER_DEADLINE).await {
-        return all_failed(why.to_string());
+    if let Err(reason) = cluster.barrier(BARRIER_DEADLINE).await {
+        return all_failed(reason.to_string());
     }
-    if names.is_empty() {
+    if keys.is_empty() {
         return Ok(Vec::new());
     }
-    let mut held = held_keys(cluster, &names);
+
+    let mut held = held_keys(cluster, &keys);
     let mut data_key = match current_data_key(cluster, key_loader).await {
         Ok(data_key) => data_key,
-        Err(why) => return all_failed(why),
+        Err(reason) => return all_failed(reason),
     };
-    let mut results = Vec::with_capacity(names.len());
+
+    let mut results = Vec::with_capacity(keys.len());
     let mut stopped: Option<String> = None;
     let mut candidates = candidates.into_iter().peekable();
     while candidates.peek().is_some() {
         let mut batch: Vec<ImportCandidate> = candidates.by_ref().take(BATCH).collect();
-        if let Some(why) = &stopped {
+        if let Some(reason) = &stopped {
             results.extend(
                 batch
                     .iter()
-                    .map(|candidate| failed(candidate.public_key, why.clone())),
+                    .map(|candidate| failed(candidate.public_key, reason.clone())),
             );
             continue;
         }
+
         if let Some(origin) = origin {
             origin
                 .record_intents(batch.iter().map(|candidate| &candidate.public_key))
                 .await?;
         }
+
         let starts = floor.begin(cluster, &held, &mut batch).await;
         let batch = Arc::new(batch);
         let mut answers = attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
@@ -164,16 +168,18 @@ pub async fn import_keys(
                     answers =
                         attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
                 }
-                Err(why) => tracing::warn!(error = why, "no other data key for an import"),
+                Err(reason) => tracing::warn!(error = reason, "no other data key for an import"),
             }
         }
+
         stopped = answers.iter().find_map(|answer| {
-            if let KeyAttempt::Unknown(why) = answer {
-                Some(why.clone())
+            if let KeyAttempt::Unknown(reason) = answer {
+                Some(reason.clone())
             } else {
                 None
             }
         });
+
         results.extend(batch.iter().zip(answers).map(|(candidate, answer)| {
             let public_key = candidate.public_key;
             let log_index = if let KeyAttempt::Committed(logged) = &answer {
@@ -181,11 +187,13 @@ pub async fn import_keys(
             } else {
                 None
             };
+
             let status = answer.status(held.contains(&public_key));
             if !matches!(status, ImportStatus::Failed(_)) {
                 // So that a second copy of a secret is a duplicate.
                 held.insert(public_key);
             }
+
             let note = starts
                 .get(&public_key)
                 .filter(|_| status == ImportStatus::Imported)
@@ -198,6 +206,7 @@ pub async fn import_keys(
             }
         }));
     }
+
     Ok(results)
 }
 
@@ -230,8 +239,8 @@ impl KeyAttempt {
     }
 }
 
-/// Whether the data key of a batch was removed from the state, before some key was sealed under it
-/// or after.
+/// Whether the batch's data key was removed from the state, either before or after a key was sealed
+/// under it.
 fn is_removed(answers: &[KeyAttempt]) -> bool {
     answers.iter().any(|answer| match answer {
         KeyAttempt::Committed(logged) => logged.answer == Err(Rejection::UnknownDataKey),
@@ -250,6 +259,7 @@ async fn attempt(
     starts: &BTreeMap<PublicKey, Start>,
 ) -> Vec<KeyAttempt> {
     let sealed = seal_all(key_loader, data_key, batch).await;
+
     let import = |(candidate, sealed): (&ImportCandidate, &SealedKey)| {
         let floor = starts.get(&sealed.public_key).and_then(|start| start.floor);
         proposal::import_key(
@@ -259,24 +269,30 @@ async fn attempt(
             deletions.of(&sealed.public_key),
         )
     };
-    let sound = batch
+    let sealed_ok = batch
         .iter()
         .zip(&sealed)
         .filter_map(|(candidate, sealed)| Some((candidate, sealed.as_ref().ok()?)));
+
     let committed = cluster
-        .commit_all(sound.map(import).collect(), COMMIT_DEADLINE)
+        .commit_all(sealed_ok.map(import).collect(), COMMIT_DEADLINE)
         .await;
-    let why = committed
+
+    let error = committed
         .as_ref()
         .err()
-        .map(|why| one_line(why))
+        .map(|error| one_line(error))
         .unwrap_or_default();
-    let unknown =
-        || KeyAttempt::Unknown(format!("not known to be imported, import it again: {why}"));
+    let unknown = || {
+        KeyAttempt::Unknown(format!(
+            "not known to be imported, import it again: {error}"
+        ))
+    };
     let mut answers = committed
         .unwrap_or_default()
         .into_iter()
         .map(KeyAttempt::Committed);
+
     sealed
         .into_iter()
         .map(|sealed| {
@@ -296,13 +312,14 @@ async fn seal_all(
     let key_loader = Arc::clone(key_loader);
     let secrets = Arc::clone(batch);
     let sealing = tokio::task::spawn_blocking(move || {
-        let refused = |why: KeyLoaderError| {
-            let is_closed = matches!(why, KeyLoaderError::NotOpen { .. });
+        let refused = |error: KeyLoaderError| {
+            let is_closed = matches!(error, KeyLoaderError::NotOpen { .. });
             KeyAttempt::NotSealed {
-                why: one_line(&why),
+                why: one_line(&error),
                 is_closed,
             }
         };
+
         let seal = |candidate: &ImportCandidate| match &candidate.secret {
             ImportSecret::Plain(secret) => key_loader.seal(&data_key, secret),
             ImportSecret::Encrypted(parcel) => {
@@ -314,14 +331,15 @@ async fn seal_all(
             .map(|candidate| seal(candidate).map_err(refused))
             .collect()
     });
+
     sealing.await.unwrap_or_else(|panic| {
         tracing::error!(error = %panic, "sealing keys panicked");
-        let why = "it could not be sealed; the log has the reason";
+        let error = "it could not be sealed; the log has the reason";
         batch
             .iter()
             .map(|_| {
                 Err(KeyAttempt::NotSealed {
-                    why: why.to_owned(),
+                    why: error.to_owned(),
                     is_closed: false,
                 })
             })
@@ -329,10 +347,10 @@ async fn seal_all(
     })
 }
 
-const fn failed(public_key: PublicKey, why: String) -> ImportResult {
+const fn failed(public_key: PublicKey, reason: String) -> ImportResult {
     ImportResult {
         public_key,
-        status: ImportStatus::Failed(why),
+        status: ImportStatus::Failed(reason),
         log_index: None,
         note: None,
     }
@@ -349,6 +367,7 @@ mod tests {
             why: String::new(),
             is_closed,
         };
+
         for (answer, is_gone) in [
             (logged(Err(Rejection::UnknownDataKey)), true),
             (not_sealed(true), true),

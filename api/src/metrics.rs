@@ -62,6 +62,7 @@ const REASONS: [&str; 12] = [
 /// Registers the help texts and starts counters at 0; call once, after the recorder is installed.
 pub fn describe() {
     start_at_zero();
+
     describe_gauge!(READY, "1 while this node can serve, as /ready says");
     describe_histogram!(
         SIGNING_DURATION,
@@ -110,7 +111,8 @@ pub fn describe() {
     );
 }
 
-/// An alert on an increase misses the first event of a series that begins at 1.
+/// Starts every counter at 0: an alert on an increase would miss the first event of a series that
+/// begins at 1.
 fn start_at_zero() {
     for name in SigningType::ALL
         .iter()
@@ -121,9 +123,11 @@ fn start_at_zero() {
             counter!(SIGN_REQUESTS, "type" => name, "outcome" => outcome).increment(0);
         }
     }
+
     for reason in REASONS {
         counter!(REFUSALS, "reason" => reason).increment(0);
     }
+
     for name in [
         MISSING_IDENTIFIER,
         MALFORMED,
@@ -134,6 +138,7 @@ fn start_at_zero() {
     ] {
         counter!(name).increment(0);
     }
+
     // Registering a summary is enough for it to be exported.
     let _summaries = [
         histogram!(SIGNING_DURATION),
@@ -189,17 +194,17 @@ fn attestation_agreements() -> Histogram {
 }
 
 /// The wait for the cluster's verdict is over. As in Web3Signer, only what can be slashed counts.
-pub(crate) fn agreement(signing_type: SigningType, took: Duration) {
+pub(crate) fn agreement(signing_type: SigningType, elapsed: Duration) {
     if matches!(signing_type, SigningType::Block | SigningType::BlockV2) {
-        block_agreements().record(took);
+        block_agreements().record(elapsed);
     } else if signing_type == SigningType::Attestation {
-        attestation_agreements().record(took);
+        attestation_agreements().record(elapsed);
     }
 }
 
 /// A sign request was given up before its answer: the client went away, or the deadline passed.
-pub(crate) fn sign_abandoned(signing_type: Option<SigningType>, took: Duration) {
-    histogram!(SIGNING_DURATION).record(took);
+pub(crate) fn sign_abandoned(signing_type: Option<SigningType>, elapsed: Duration) {
+    histogram!(SIGNING_DURATION).record(elapsed);
     let name = signing_type.map_or("unknown", SigningType::name);
     counter!(SIGN_REQUESTS, "type" => name, "outcome" => "abandoned").increment(1);
 }
@@ -213,16 +218,18 @@ pub(crate) fn sign_not_admitted(error: &ApiError) {
 pub(crate) fn sign_answered(
     signing_type: Option<SigningType>,
     error: Option<&ApiError>,
-    took: Duration,
+    elapsed: Duration,
 ) {
     let name = signing_type.map_or("unknown", SigningType::name);
     let outcome = error.map_or("signed", ApiError::outcome);
     counter!(SIGN_REQUESTS, "type" => name, "outcome" => outcome).increment(1);
-    histogram!(SIGN_DURATION, "type" => name).record(took.as_secs_f64());
+    histogram!(SIGN_DURATION, "type" => name).record(elapsed.as_secs_f64());
+
     // A redirected request is timed by the leader; here it would count a second time.
     if !matches!(error, Some(ApiError::NotLeader { .. })) {
-        histogram!(SIGNING_DURATION).record(took);
+        histogram!(SIGNING_DURATION).record(elapsed);
     }
+
     match error {
         None => counter!(PERMITTED).increment(1),
         Some(ApiError::Refused { violation, .. }) => {

@@ -1,5 +1,5 @@
-//! Moves long computations off the async threads, and changes of the cluster off the request that
-//! asked for them.
+//! Moves long computations off the async threads, and detaches cluster changes from the request
+//! that started them.
 
 use crate::error::ApiError;
 use tokio::task::JoinError;
@@ -43,15 +43,17 @@ mod tests {
             Ok(())
         }));
         assert!(futures::poll!(&mut request).is_pending());
+
         drop(request);
         go.send(()).unwrap();
-        let ended = tokio::time::timeout(Duration::from_secs(30), end).await;
-        assert_eq!(ended.unwrap().unwrap(), "done");
+
+        let result = tokio::time::timeout(Duration::from_secs(30), end).await;
+        assert_eq!(result.unwrap().unwrap(), "done");
     }
 
     #[tokio::test]
     async fn a_panic_is_a_fault_of_this_program() {
-        let ended = run_to_completion::<()>(async { panic!("on purpose") }).await;
-        assert!(matches!(ended, Err(ApiError::Internal)));
+        let result = run_to_completion::<()>(async { panic!("on purpose") }).await;
+        assert!(matches!(result, Err(ApiError::Internal)));
     }
 }

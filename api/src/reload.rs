@@ -22,7 +22,6 @@ pub struct BulkLoad {
     pub errors: usize,
 }
 
-/// A reload is running already.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a reload is running already")]
 pub struct AlreadyRunning;
@@ -30,7 +29,6 @@ pub struct AlreadyRunning;
 /// The status of the last reload.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReloadStatus {
-    /// Its state.
     pub state: ReloadState,
     /// When it started, while it runs; else when it ended. `None` before the first.
     pub last_operation: Option<SystemTime>,

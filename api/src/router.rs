@@ -44,6 +44,7 @@ pub fn router_with_readiness(app: Arc<App>, node_ready: NodeReadiness) -> Router
         keymanager,
         ..ListenerState::new(app, ListenerKind::Api)
     };
+
     assemble(shared, hosts, endpoints::all())
 }
 
@@ -58,6 +59,7 @@ pub fn keymanager_router(app: Arc<App>, options: KeyManagerListener) -> Router {
         keymanager: Some(KeyManagerAuth::new(proof, rate)),
         ..ListenerState::new(app, listener)
     };
+
     assemble(shared, hosts, endpoints::key_manager())
 }
 
@@ -86,7 +88,8 @@ pub fn token_router(app: Arc<App>, hosts: HostAllowlist, node_ready: NodeReadine
     assemble(shared, hosts, endpoints::validator_clients()).layer(map_response(offering_basic))
 }
 
-/// Some clients send the password in a URL only when they are asked for it.
+/// Adds a Basic challenge, because some clients send the password in their URL only when
+/// challenged.
 async fn offering_basic(mut response: Response) -> Response {
     if response.status() == StatusCode::UNAUTHORIZED {
         response.headers_mut().append(
@@ -100,6 +103,7 @@ async fn offering_basic(mut response: Response) -> Response {
 fn assemble(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endpoint>) -> Router {
     let shared = Arc::new(shared);
     let mut routes = Router::new();
+
     for Endpoint {
         path,
         needs,
@@ -118,6 +122,7 @@ fn assemble(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endpoint
             handler.route_layer(from_fn_with_state((needs, deadline), middleware::enter)),
         );
     }
+
     let has_page = match shared.listener {
         ListenerKind::Api => shared.app.admin_on_api,
         ListenerKind::Admin { .. } => true,
@@ -126,6 +131,7 @@ fn assemble(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endpoint
     for path in TO_STATUS_PAGE.into_iter().filter(|_| has_page) {
         routes = routes.route(path, any(page::lead_there));
     }
+
     let admission = Admission::new(
         shared.listener,
         hosts,

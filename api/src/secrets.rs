@@ -13,31 +13,34 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, 
         let line = error.line();
         let column = error.column();
         let text = error.to_string();
+
         // These two messages quote only the program's own field names.
-        let named = ["missing field", "duplicate field"]
+        let is_safe_to_quote = ["missing field", "duplicate field"]
             .into_iter()
             .any(|known| text.starts_with(known));
-        let why = match error.classify() {
-            Category::Data if named => text,
+
+        let reason = match error.classify() {
+            Category::Data if is_safe_to_quote => text,
             Category::Data => format!("another type than expected at line {line} column {column}"),
             Category::Syntax => format!("not JSON at line {line} column {column}"),
             Category::Eof | Category::Io => {
                 format!("the JSON ends too early, at line {line} column {column}")
             }
         };
-        ApiError::BadRequest(format!("the body is not {shape}: {why}"))
+        ApiError::BadRequest(format!("the body is not {shape}: {reason}"))
     })
 }
 
-/// Decodes a body that is a file as an editor saved it. `None` if it starts as plain JSON does,
-/// which saves the copy.
+/// Decodes a body that is a text file as some editor saved it. Returns `None` if it starts like
+/// plain JSON, which avoids a copy.
 pub(crate) fn decode(body: &[u8]) -> Result<Option<Text>, ApiError> {
     if matches!(body.trim_ascii_start(), [b'{', 1..=0xff, ..]) {
         return Ok(None);
     }
+
     text::decode(body)
         .map(Some)
-        .map_err(|why| ApiError::BadRequest(format!("the body is not JSON: {why}")))
+        .map_err(|error| ApiError::BadRequest(format!("the body is not JSON: {error}")))
 }
 
 #[cfg(test)]
@@ -54,7 +57,7 @@ mod tests {
     #[test]
     fn an_error_repeats_nothing_of_the_body() {
         let secret = "correct horse battery staple";
-        for (body, why) in [
+        for (body, expected) in [
             (
                 format!("{{\"passwords\":\"{secret}\"}}"),
                 "another type than expected at line 1 column",
@@ -81,12 +84,13 @@ mod tests {
                 panic!("{body} was understood")
             };
             let text = error.to_string();
-            assert!(text.contains(why), "{why}: {text}");
+            assert!(text.contains(expected), "{expected}: {text}");
             assert!(
                 !text.contains("horse") && !format!("{error:?}").contains("horse"),
                 "{text}"
             );
         }
+
         let login = parse::<Login>(b"{\"passwords\":[\"a\\u0062\"]}", "{..}").unwrap();
         assert_eq!(login.passwords[0].expose(), "ab");
     }

@@ -22,6 +22,7 @@ const BODY: BodyLimits = BodyLimits {
 pub(crate) async fn show(admin: Admin) -> Json<ArchiveView> {
     let cluster = &admin.app.cluster;
     let exporter = admin.app.archive.as_ref().map(|archive| archive.status());
+
     Json(ArchiveView {
         node: cluster.node_id(),
         cluster_id: Some(cluster.cluster_id().to_string()),
@@ -44,39 +45,44 @@ pub(crate) async fn backfill(
     request: Request,
 ) -> Result<Json<BackfillReport>, ApiError> {
     let body = read_body(request, BODY, None).await?;
-    let BackfillRequest { accept_gap } = serde_json::from_slice(&body).map_err(|why| {
-        ApiError::BadRequest(format!("expected {{\"accept_gap\": true or false}}: {why}"))
+    let BackfillRequest { accept_gap } = serde_json::from_slice(&body).map_err(|error| {
+        ApiError::BadRequest(format!(
+            "expected {{\"accept_gap\": true or false}}: {error}"
+        ))
     })?;
+
     admin.recheck_authorization().await?;
     let archive = admin.app.archive.clone();
     let archive = archive
         .ok_or_else(|| ApiError::Conflict("this node has no archive in a database".to_owned()))?;
+
     let intent = if accept_gap {
         "what is lost may become a gap"
     } else {
         "a gap only if all members answer"
     };
-    let done = admin.audited(Operation::ArchiveBackfill, intent.to_owned(), move |_| async move {
-        let done = archive.backfill(accept_gap).await?;
-        let gaps: Vec<String> = done.gaps.iter().map(|(after, upto)| format!("({after}, {upto}]")).collect();
+    let report = admin.audited(Operation::ArchiveBackfill, intent.to_owned(), move |_| async move {
+        let report = archive.backfill(accept_gap).await?;
+        let gaps: Vec<String> = report.gaps.iter().map(|(after, upto)| format!("({after}, {upto}]")).collect();
         let gaps = if gaps.is_empty() { "none".to_owned() } else { gaps.join(", ") };
-        let given: u64 = done.given.iter().map(|part| part.rows).sum();
+        let recovered: u64 = report.given.iter().map(|part| part.rows).sum();
         let reason = format!(
-            "{} rows written again, {given} of them as nodes still had them below the mark; gaps of the log: {gaps}",
-            done.rows
+            "{} rows written again, {recovered} of them as nodes still had them below the mark; gaps of the log: {gaps}",
+            report.rows
         );
-        Ok(Audited::done(done).reason(reason))
+        Ok(Audited::done(report).reason(reason))
     });
-    done.await.map(Json)
+
+    report.await.map(Json)
 }
 
 impl From<ArchiveAccessError> for ApiError {
-    fn from(fault: ArchiveAccessError) -> Self {
-        match fault {
+    fn from(error: ArchiveAccessError) -> Self {
+        match error {
             ArchiveAccessError::Away(_) | ArchiveAccessError::NotLeader(_) => {
-                Self::Unavailable(fault.to_string())
+                Self::Unavailable(error.to_string())
             }
-            ArchiveAccessError::Refused(_) => Self::Conflict(fault.to_string()),
+            ArchiveAccessError::Refused(_) => Self::Conflict(error.to_string()),
         }
     }
 }

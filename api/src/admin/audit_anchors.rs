@@ -9,7 +9,8 @@ use consigner_rules::command::AuditAnchor;
 
 pub(crate) async fn get(admin: Admin) -> Result<Json<Data<AnchorEntry>>, ApiError> {
     admin.app.barrier().await?;
-    let line = |anchor: &AuditAnchor| AnchorEntry {
+
+    let to_entry = |anchor: &AuditAnchor| AnchorEntry {
         node: anchor.node,
         public_key: hex::encode(anchor.public_key),
         sequence: anchor.sequence,
@@ -18,7 +19,8 @@ pub(crate) async fn get(admin: Admin) -> Result<Json<Data<AnchorEntry>>, ApiErro
     let data = admin
         .app
         .cluster
-        .read(|state| state.audit_anchors().map(line).collect());
+        .read(|state| state.audit_anchors().map(to_entry).collect());
+
     admin.recheck_locally()?;
     Ok(Json(Data { data }))
 }

@@ -19,13 +19,15 @@ const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream")
 pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
     admin.take_history_permit()?;
     admin.key_access()?.every_key()?;
+
     let (summary, content) = admin
         .app
         .cluster
         .backup(now_ms(), BARRIER_DEADLINE)
         .await
-        .map_err(refusal)?;
+        .map_err(backup_error)?;
     admin.recheck_locally()?;
+
     let validators = summary.maxima.validators;
     let reason = &format!(
         "{} sealed keys, histories of {validators} validators, digest {}",
@@ -41,7 +43,7 @@ pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
     Ok(([(CONTENT_TYPE, OCTETS)], content).into_response())
 }
 
-fn refusal(error: BackupError) -> ApiError {
+fn backup_error(error: BackupError) -> ApiError {
     match error {
         BackupError::NotInitialised => ApiError::Conflict(error.to_string()),
         BackupError::Unavailable(unavailable) => unavailable.into(),

@@ -41,37 +41,42 @@ const ERASE_DEADLINE: Duration = Duration::from_secs(60);
 /// Asks the remote sealers for their current master key: an alias may have been moved, or a key
 /// rotated. Returns the errors by sealer kind; such a sealer keeps its previous answer.
 async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
-    let elsewhere = app
+    let remote = app
         .key_loader
         .sealers()
         .iter()
         .filter(|sealer| sealer.kind() != LOCAL_SEALER);
-    let asked = elsewhere.map(|sealer| async move {
-        let why = match tokio::time::timeout(REFRESH_DEADLINE, app.key_loader.refresh(sealer)).await
-        {
-            Ok(Ok(())) => return None,
-            Ok(Err(why)) => one_line(&why),
-            Err(_late) => format!("no answer within {} s", REFRESH_DEADLINE.as_secs()),
-        };
-        Some((sealer.kind(), why))
+
+    let refreshes = remote.map(|sealer| async move {
+        let error =
+            match tokio::time::timeout(REFRESH_DEADLINE, app.key_loader.refresh(sealer)).await {
+                Ok(Ok(())) => return None,
+                Ok(Err(error)) => one_line(&error),
+                Err(_elapsed) => format!("no answer within {} s", REFRESH_DEADLINE.as_secs()),
+            };
+        Some((sealer.kind(), error))
     });
-    join_all(asked).await.into_iter().flatten().collect()
+
+    join_all(refreshes).await.into_iter().flatten().collect()
 }
 
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let app = &admin.app;
+
     // The caller is about to act on the answer, so a probe from 20 s ago is too old.
-    let trials = join_all(
+    let probes = join_all(
         app.key_loader
             .sealers()
             .iter()
             .map(|sealer| app.key_loader.probe_sealer(sealer)),
     );
-    let (unknown, _late) =
-        futures::join!(refresh(app), tokio::time::timeout(REFRESH_DEADLINE, trials));
+    let (refresh_errors, _elapsed) =
+        futures::join!(refresh(app), tokio::time::timeout(REFRESH_DEADLINE, probes));
+
     app.barrier().await?;
     let keys = app.cluster.read(consigner_rules::State::keys_by_data_key);
     admin.recheck_locally()?;
+
     // Leaves out data keys that were created here but are not in the replicated state.
     let known = app
         .key_loader
@@ -88,12 +93,14 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
         waiting_keys: data_key.waiting_keys as u64,
         error: data_key.error,
     });
+
     let sealers = app.key_loader.sealers().iter().map(|sealer| SealerEntry {
         kind: sealer.kind().to_owned(),
         master: sealer.master().to_string(),
-        error: unknown.get(sealer.kind()).cloned(),
+        error: refresh_errors.get(sealer.kind()).cloned(),
     });
     let in_use = app.key_loader.sealers().in_use().kind().to_owned();
+
     Ok(Json(DataKeys {
         in_use,
         sealers: sealers.collect(),
@@ -105,11 +112,12 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
 pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Response, ApiError> {
     admin.take_key_call_permit().await?;
     let body = read_body(request, BodyLimits::PUBLIC_KEYS, None).await?;
-    let asked = if body.is_empty() {
+    let params = if body.is_empty() {
         CreateDataKey::default()
     } else {
         secrets::parse(&body, "{\"sealer\": kind or absent}")?
     };
+
     let app = &admin.app;
     let configured: Vec<&str> = app
         .key_loader
@@ -117,7 +125,7 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
         .iter()
         .map(|sealer| sealer.kind())
         .collect();
-    if let Some(kind) = asked
+    if let Some(kind) = params
         .sealer
         .as_deref()
         .filter(|kind| !configured.contains(kind))
@@ -127,6 +135,7 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
             "sealer: {kind:?} is not configured on this node, only {kinds}"
         )));
     }
+
     for (kind, why) in refresh(app).await {
         tracing::warn!(
             sealer = kind,
@@ -134,17 +143,19 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
             "a sealer does not say which of its master keys is current"
         );
     }
+
     admin.recheck_authorization().await?;
-    let intent = asked
+    let intent = params
         .sealer
         .as_deref()
         .unwrap_or("by the sealer in use")
         .to_owned();
+
     let id = admin.audited(Operation::DataKeyAdd, intent, |admin| async move {
         let added = add_data_key(
             &admin.app.cluster,
             &admin.app.key_loader,
-            asked.sealer.as_deref(),
+            params.sealer.as_deref(),
         )
         .await;
         let id =
@@ -154,6 +165,7 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
         let reason = format!("data key {id}");
         Ok(Audited::done(id).reason(reason))
     });
+
     Ok(Json(NewDataKey { id: id.await? }).into_response())
 }
 
@@ -163,6 +175,7 @@ pub(crate) async fn remove(mut admin: Admin, request: Request) -> Result<Respons
         &read_body(request, BodyLimits::PUBLIC_KEYS, None).await?,
         "{\"ids\": [\"..\", ..]}",
     )?;
+
     let mut ids: Vec<[u8; 16]> = ids
         .iter()
         .map(|text| parse_id("ids", text))
@@ -175,6 +188,7 @@ pub(crate) async fn remove(mut admin: Admin, request: Request) -> Result<Respons
             ids.len()
         )));
     }
+
     admin.recheck_authorization().await?;
     let data = run_to_completion(async move { remove_all(&admin, &ids).await }).await?;
     Ok(Json(Data { data }).into_response())
@@ -184,6 +198,7 @@ pub(crate) async fn remove(mut admin: Admin, request: Request) -> Result<Respons
 async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKey>, ApiError> {
     let App { cluster, audit, .. } = &*admin.app;
     let event = |outcome, reason| admin.event(Operation::DataKeyRemove, outcome, reason);
+
     let names: Vec<String> = ids
         .iter()
         .map(|id| format!("data key {}", hex::encode(id)))
@@ -191,7 +206,8 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
     audit
         .record_intents(names.iter().map(|name| event(Outcome::Begun, name)))
         .await?;
-    let held: Vec<bool> =
+
+    let existed: Vec<bool> =
         cluster.read(|state| ids.iter().map(|id| state.data_key(id).is_some()).collect());
     let proposals = ids.iter().copied().map(proposal::remove_data_key).collect();
     let answers = match cluster.commit_all(proposals, COMMIT_DEADLINE).await {
@@ -207,18 +223,20 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
             return Err(ApiError::Unavailable(why));
         }
     };
+
     let mut results = Vec::new();
     let mut records = Vec::new();
-    for (((id, name), was_held_before), logged) in ids.iter().zip(&names).zip(held).zip(answers) {
+    for (((id, name), existed_before), logged) in ids.iter().zip(&names).zip(existed).zip(answers) {
         let (status, message) = match logged.answer {
             // A proposal is repeated if its answer is lost, and then finds nothing to remove.
-            Ok(was_held) if was_held || was_held_before => ("removed", None),
+            Ok(was_removed) if was_removed || existed_before => ("removed", None),
             Ok(_) => ("not_found", None),
             Err(rejection @ Rejection::DataKeyInUse { .. }) => {
                 ("in_use", Some(rejection.to_string()))
             }
             Err(rejection) => ("error", Some(rejection.to_string())),
         };
+
         let outcome = if status == "removed" {
             Outcome::Done
         } else {
@@ -234,6 +252,7 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
             message,
         });
     }
+
     audit
         .record_outcomes(
             records
@@ -263,9 +282,9 @@ pub(crate) async fn erase(mut admin: Admin) -> Result<Json<Value>, ApiError> {
 
 /// The id of a data key: 32 hexadecimal digits.
 pub(super) fn parse_id(field: &str, text: &str) -> Result<[u8; 16], ApiError> {
-    consigner_rules::primitives::decode_fixed(text).map_err(|why| {
+    consigner_rules::primitives::decode_fixed(text).map_err(|error| {
         ApiError::BadRequest(format!(
-            "{field}: {text:?} is not the id of a data key: {why}"
+            "{field}: {text:?} is not the id of a data key: {error}"
         ))
     })
 }

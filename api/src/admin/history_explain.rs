@@ -49,10 +49,9 @@ fn parse(query: &str) -> Result<(PublicKey, When), String> {
     for (name, value) in pairs(query) {
         match name {
             "pubkey" if pubkey.is_none() => {
-                pubkey =
-                    Some(value.parse().map_err(|why| {
-                        format!("pubkey: {value:?} is not a BLS public key: {why}")
-                    })?);
+                pubkey = Some(value.parse().map_err(|error| {
+                    format!("pubkey: {value:?} is not a BLS public key: {error}")
+                })?);
             }
             "slot" if when.is_none() => when = Some(When::Slot(decimal(name, value)?)),
             "epoch" if when.is_none() => when = Some(When::Epoch(decimal(name, value)?)),

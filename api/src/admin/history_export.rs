@@ -19,13 +19,16 @@ use http::header::CONTENT_TYPE;
 pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
     let only = history_query::only_keys(query.as_deref().unwrap_or_default())
         .map_err(ApiError::BadRequest)?;
+
     admin.take_history_permit()?;
     let cluster = &admin.app.cluster;
+
     // The export must contain everything acknowledged before the request (invariant S2).
     admin.app.barrier().await?;
     admin.key_access()?.only(only.as_ref())?;
     check_records_complete(cluster)?;
     let root = genesis_root(cluster, ApiError::Conflict)?;
+
     let wanted = |history: &HistoryImport| {
         only.as_ref()
             .is_none_or(|keys| keys.contains(&history.public_key))
@@ -33,8 +36,10 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     let histories: Vec<HistoryImport> =
         cluster.read(|state| state.covered_histories().filter(wanted).collect());
     admin.recheck_locally()?;
+
     let reason = format!("{} validators", histories.len());
     let text = compute(move || interchange(root, histories)).await?;
+
     admin
         .app
         .audit

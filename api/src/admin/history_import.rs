@@ -39,9 +39,11 @@ pub(crate) async fn post(
 ) -> Result<Json<Data<ImportedHistory>>, ApiError> {
     let allow_future =
         history_query::pairs(query.as_deref().unwrap_or_default()).any(|pair| pair == ALLOW_FUTURE);
+
     admin.take_history_permit()?;
     let root = genesis_root(&admin.app.cluster, ApiError::Conflict)?;
     let body = read_body(request, BODY, None).await?;
+
     let (file, histories, reports) = compute(move || parse_file(&body, &root)).await??;
     if !allow_future {
         check_future(&admin.app, &histories).map_err(|why| {
@@ -50,6 +52,7 @@ pub(crate) async fn post(
             ApiError::BadRequest(format!("{why}; {advice}"))
         })?;
     }
+
     admin.recheck_authorization().await?;
     admin.key_access()?.all_of(
         &histories
@@ -68,6 +71,7 @@ pub(crate) async fn post(
             .map(|history| (history.public_key, history.clone()))
             .collect();
         let mut merged = merge(&admin, histories).await?;
+
         let line = |report: &ValidatorReport| {
             let key = &report.public_key;
             line(
@@ -79,9 +83,11 @@ pub(crate) async fn post(
             )
         };
         let lines: Vec<ImportedHistory> = reports.iter().map(line).collect();
+
         let (outcome, reason) = tally("merged", lines.iter().map(|line| line.status.as_str()));
         Ok(Audited::done(lines).outcome(outcome).reason(reason))
     });
+
     Ok(Json(Data { data: data.await? }))
 }
 
@@ -111,13 +117,14 @@ fn line(
             "unchanged",
             format!("{}: nothing newer than what is known", counts(report)),
         ),
-        Some(Err(why)) => ("error", why),
+        Some(Err(reason)) => ("error", reason),
         None if report.blocks + report.attestations == 0 => (
             "unchanged",
             "no records: the file says nothing of what it signed".to_owned(),
         ),
         None => ("error", "no outcome".to_owned()),
     };
+
     for warning in &report.warnings {
         message.push_str("; warning: ");
         message.push_str(&warning.to_string());
@@ -131,10 +138,12 @@ fn line(
             "; warning: it holds a message that is slashable together with one signed here",
         );
     }
+
     let two_signers = report.two_signers || is_contradicted;
     if two_signers {
         message.push_str("; two signers ran with this key: stop one of them");
     }
+
     let votes = maxima.and_then(|maxima| maxima.attestation);
     ImportedHistory {
         pubkey: report.public_key.to_string(),

@@ -20,16 +20,17 @@ pub(super) fn add_keys(keys: &mut Option<BTreeSet<PublicKey>>, value: &str) -> R
     for text in list.split(',').filter(|text| !text.is_empty()) {
         let key = text
             .parse()
-            .map_err(|why| format!("pubkeys: {text:?} is not a BLS public key: {why}"))?;
+            .map_err(|error| format!("pubkeys: {text:?} is not a BLS public key: {error}"))?;
         keys.get_or_insert_with(BTreeSet::new).insert(key);
     }
+
     if keys.is_none() {
         return Err("pubkeys: no key given; leave the parameter out for all".to_owned());
     }
     Ok(())
 }
 
-/// The keys of `pubkeys=` where there is no other parameter; `None` if it is absent.
+/// Parses a query whose only parameter is `pubkeys=`; `None` if that is absent.
 pub(super) fn only_keys(query: &str) -> Result<Option<BTreeSet<PublicKey>>, String> {
     let mut keys = None;
     for (name, value) in pairs(query) {
@@ -56,8 +57,8 @@ impl Number {
 /// A number as decimal text.
 pub(super) fn decimal(field: &str, text: &str) -> Result<u64, String> {
     // `u64::from_str` alone would also take a sign.
-    let digits = text.bytes().all(|byte| byte.is_ascii_digit());
-    digits
+    let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
+    is_digits
         .then(|| text.parse().ok())
         .flatten()
         .ok_or_else(|| format!("{field}: {text:?} is no number of 64 bits"))
@@ -72,6 +73,7 @@ mod tests {
         let one = PublicKey([1; 48]);
         let two = PublicKey([2; 48]);
         assert_eq!(only_keys("").unwrap(), None);
+
         for query in [
             format!("pubkeys={one},{two}"),
             format!("pubkeys={one}%2C{two}"),
@@ -105,6 +107,7 @@ mod tests {
             Number::Text("18446744073709551615".into()).read("slot"),
             Ok(u64::MAX)
         );
+
         for text in ["+1", "-1", "", "0x1", "1.0", "18446744073709551616"] {
             assert!(
                 Number::Text(text.into())

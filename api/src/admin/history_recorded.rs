@@ -39,15 +39,18 @@ const ROWS_AT_ONCE: usize = 128;
 const PAGE_ROWS: usize = 20_000;
 
 pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
-    let asked = Asked::read(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
+    let params = Asked::read(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
+
     admin.take_history_permit()?;
     let cluster = &admin.app.cluster;
+
     // The export must contain everything acknowledged before the request (invariant S2). The
     // barrier also reveals a permission that was revoked meanwhile.
     admin.app.barrier().await?;
-    admin.key_access()?.only(asked.only.as_ref())?;
+    admin.key_access()?.only(params.only.as_ref())?;
     check_records_complete(cluster)?;
-    let upto = asked.upto.unwrap_or_else(|| cluster.applied_index());
+
+    let upto = params.upto.unwrap_or_else(|| cluster.applied_index());
     let root = cluster.read(|state| {
         state
             .identity()
@@ -55,9 +58,11 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     });
     let root =
         root.ok_or_else(|| ApiError::Conflict("the cluster is not initialised yet".to_owned()))?;
-    let after = asked.after;
-    let page = Page::read(&admin.app, root, asked, upto).await?;
+
+    let after = params.after;
+    let page = Page::read(&admin.app, root, params, upto).await?;
     admin.recheck_locally()?;
+
     let until = page.next.unwrap_or(upto);
     let reason = &format!(
         "{} records of the log indexes after {after} up to {until}",
@@ -75,6 +80,7 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
             reason,
         ))
         .await?;
+
     Ok((
         [(CONTENT_TYPE, JSON)],
         page.to_json(cluster.node_id(), upto),
@@ -92,12 +98,12 @@ struct Asked {
 
 impl Asked {
     fn read(query: &str) -> Result<Self, String> {
-        let mut asked = Self::default();
+        let mut params = Self::default();
         for (name, value) in history_query::pairs(query) {
             match name {
-                "after" => asked.after = history_query::decimal(name, value)?,
-                "upto" => asked.upto = Some(history_query::decimal(name, value)?),
-                "pubkeys" => history_query::add_keys(&mut asked.only, value)?,
+                "after" => params.after = history_query::decimal(name, value)?,
+                "upto" => params.upto = Some(history_query::decimal(name, value)?),
+                "pubkeys" => history_query::add_keys(&mut params.only, value)?,
                 _ => {
                     return Err(format!(
                         "query parameter {name:?} is unknown; there are after, upto and pubkeys"
@@ -105,7 +111,7 @@ impl Asked {
                 }
             }
         }
-        Ok(asked)
+        Ok(params)
     }
 }
 
@@ -125,11 +131,11 @@ struct Page {
 }
 
 impl Page {
-    async fn read(app: &App, root: Root, asked: Asked, upto: u64) -> Result<Self, ApiError> {
-        let mut after = asked.after;
+    async fn read(app: &App, root: Root, query: Asked, upto: u64) -> Result<Self, ApiError> {
+        let mut after = query.after;
         let file = Interchange::new(root);
         let mut page = Self {
-            asked,
+            asked: query,
             upto,
             file,
             records: 0,
@@ -138,21 +144,23 @@ impl Page {
             since: u64::MAX,
             passed: 0,
         };
+
         let mut used_archive = false;
         while after < upto {
             if page.is_full() {
                 page.next = Some(after);
                 break;
             }
+
             let since = since(&app.cluster).await?;
             let (rows, reached) = match archived(app, after, since) {
                 Some((archive, mark)) => {
                     used_archive = true;
                     let last = mark.min(upto);
                     let rows = archive.recorded(after, last, PAGE_RECORDS).await?;
-                    let is_all =
+                    let is_complete =
                         rows.iter().map(|row| row.changes.len()).sum::<usize>() < PAGE_RECORDS;
-                    let reached = if is_all {
+                    let reached = if is_complete {
                         last
                     } else {
                         rows.last().map_or(last, |row| row.index)
@@ -170,9 +178,11 @@ impl Page {
                     (rows, reached)
                 }
             };
+
             page = compute(move || page.with(rows)).await?;
             after = reached;
         }
+
         page.since = page
             .complete_after(app, used_archive)
             .await?
@@ -199,18 +209,19 @@ impl Page {
     async fn complete_after(&self, app: &App, used_archive: bool) -> Result<u64, ApiError> {
         let since = since(&app.cluster).await?;
         let mark = app.cluster.archive_cursor().map_or(0, |mark| mark.index);
+
         match &app.archive {
             // The database has what this node lacks, except for its own gaps.
             Some(archive) if since <= mark => match archive.complete_after().await {
                 Ok(after) => Ok(after),
-                Err(fault) if used_archive => Err(fault.into()),
+                Err(error) if used_archive => Err(error.into()),
                 Err(_) => Ok(since),
             },
             Some(_) | None => Ok(since),
         }
     }
 
-    /// The numbers as text, as in the interchange.
+    /// Numbers are written as strings, as in the interchange format.
     fn to_json(&self, node: u64, upto: u64) -> String {
         let next = self
             .next
@@ -240,6 +251,7 @@ async fn kept(app: &App, after: u64) -> Result<Option<Vec<Recorded>>, ApiError> 
     let rows = compute(move || reader.recorded_after(after, ROWS_AT_ONCE))
         .await?
         .map_err(failed)?;
+
     let since = since(&app.cluster).await?;
     Ok(archived(app, after, since).is_none().then_some(rows))
 }

@@ -1,4 +1,4 @@
-//! `GET /admin/v1/keyholder` and `POST /admin/v1/keyholder/unlock`: an operator speaks to the
+//! `GET /admin/v1/keyholder` and `POST /admin/v1/keyholder/unlock`: an operator reaches the
 //! keyholder through its node.
 //!
 //! Neither needs a quorum or a cluster: a node is not ready before its keyholder is unlocked.
@@ -28,8 +28,9 @@ pub(crate) async fn get(
     let nonce = query
         .as_deref()
         .and_then(|query| query.strip_prefix("nonce=")?.parse::<Root>().ok());
-    let why = "the query is not ?nonce=0x.. with 32 random bytes in hexadecimal";
-    let nonce = nonce.ok_or_else(|| ApiError::BadRequest(why.to_owned()))?;
+    let reason = "the query is not ?nonce=0x.. with 32 random bytes in hexadecimal";
+    let nonce = nonce.ok_or_else(|| ApiError::BadRequest(reason.to_owned()))?;
+
     let app = &admin.app;
     let keyholder = app.keyring.keyholder();
     let node = app.cluster.node_id();
@@ -40,6 +41,7 @@ pub(crate) async fn get(
         identity: None,
         status: None,
     };
+
     if let Some(keyholder) = keyholder {
         match futures::try_join!(keyholder.attest(nonce), status(app, keyholder)) {
             Ok((identity, status)) => {
@@ -49,6 +51,7 @@ pub(crate) async fn get(
             Err(error) => report.error = Some(explain(keyholder, error)),
         }
     }
+
     Ok(Json(report))
 }
 
@@ -61,6 +64,7 @@ pub(crate) async fn unlock(
     let parcel = parcel.parse().map_err(ApiError::BadRequest)?;
     check_recipient(&admin.app, &recipient)?;
     admin.recheck_locally()?;
+
     let unlocked = admin.audited(
         Operation::KeyholderUnlock,
         "a master key".to_owned(),
@@ -71,7 +75,8 @@ pub(crate) async fn unlock(
                 ..
             } = &*admin.app;
             let keyholder = keyring.keyholder().ok_or(ApiError::Internal)?;
-            let failed = |error| match error {
+
+            let to_api_error = |error| match error {
                 KeyholderError::Gone | KeyholderError::Silent => {
                     ApiError::Unavailable(explain(keyholder, error))
                 }
@@ -85,13 +90,17 @@ pub(crate) async fn unlock(
                     ApiError::Conflict(error.to_string())
                 }
             };
-            key_loader.unlock(parcel).await.map_err(failed)?;
-            let _status_tells = tokio::time::timeout(OPENING_DEADLINE, key_loader.settled()).await;
-            let status = status(&admin.app, keyholder).await.map_err(failed)?;
+
+            key_loader.unlock(parcel).await.map_err(to_api_error)?;
+            // A timeout is not an error: the status shows how far the keys have opened.
+            let _timed_out = tokio::time::timeout(OPENING_DEADLINE, key_loader.settled()).await;
+            let status = status(&admin.app, keyholder).await.map_err(to_api_error)?;
+
             // Until its next probe the sealer would count as failing, and imports would be refused.
             if let Some(local) = key_loader.sealers().get(LOCAL_SEALER) {
                 key_loader.probe_sealer(local).await;
             }
+
             let KeyholderStatus {
                 master_keys,
                 keys,
@@ -105,6 +114,7 @@ pub(crate) async fn unlock(
             Ok(Audited::done(status).reason(reason))
         },
     );
+
     unlocked.await.map(Json)
 }
 
@@ -116,6 +126,7 @@ pub(super) fn check_recipient(app: &App, recipient: &Recipient) -> Result<(), Ap
             "the request is for a keyholder, and node {node} has none"
         )));
     };
+
     match keyholder.recipient() {
         Ok(own) if own == *recipient => Ok(()),
         Ok(_) => Err(ApiError::OtherKeyholder(format!(
@@ -129,6 +140,7 @@ pub(super) fn check_recipient(app: &App, recipient: &Recipient) -> Result<(), Ap
 async fn status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatus, KeyholderError> {
     keyholder.refresh_status().await;
     let status = keyholder.status().ok_or(KeyholderError::Gone)?;
+
     let loader = app.key_loader.status();
     let needed: BTreeSet<String> = app.cluster.read(|state| {
         let local = state
@@ -139,6 +151,7 @@ async fn status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatus, Key
             .map(hex::encode)
             .collect()
     });
+
     Ok(KeyholderStatus {
         keys: status.keys,
         closed_keys: loader.closed_keys() as u64,

@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let app = &admin.app;
     app.barrier().await?;
+
     let (keys, sealers) = app.cluster.read(|state| {
         let keys: BTreeMap<PublicKey, [u8; 16]> = state
             .keys()
@@ -38,10 +39,11 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
         (keys, sealers)
     });
     admin.recheck_locally()?;
+
     // 100,000 lines are 20 MB of text.
     compute(move || {
-        let reached = admin.key_access()?.among(keys.keys().copied().collect());
-        let held = |pubkey: PublicKey| {
+        let allowed = admin.key_access()?.among(keys.keys().copied().collect());
+        let to_entry = |pubkey: PublicKey| {
             let data_key = keys.get(&pubkey)?;
             Some(KeyEntry {
                 pubkey,
@@ -50,8 +52,9 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
                 open: admin.app.keyring.contains(&pubkey),
             })
         };
+
         Ok(Json(Data {
-            data: reached.into_iter().filter_map(held).collect(),
+            data: allowed.into_iter().filter_map(to_entry).collect(),
         })
         .into_response())
     })
@@ -67,6 +70,7 @@ pub(crate) async fn import(
 ) -> Result<Json<Data<KeyResult>>, ApiError> {
     admin.take_key_call_permit().await?;
     let body = read_secret_body(request, BodyLimits::SECRET_KEYS).await?;
+
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
     let ParsedImport {
         items,
@@ -74,9 +78,11 @@ pub(crate) async fn import(
         protection,
         to_check,
     } = compute(move || parse_import(&body, &root)).await??;
+
     if let Some(recipient) = &recipient {
         check_recipient(&admin.app, recipient)?;
     }
+
     let data = if to_check.is_empty() {
         let request = ImportRequest::begin(admin, protection, "from an operator").await?;
         run_to_completion(import_all(request, items, recipient)).await?
@@ -98,15 +104,17 @@ async fn import_all(
         results.extend(match request.admin.recheck_authorization().await {
             Ok(()) => request.import(batch).await?,
             // Not a failure of the call: its answer must still report the keys that were imported.
-            Err(why) => request.refuse(batch, &why).await?,
+            Err(error) => request.refuse(batch, &error).await?,
         });
     }
+
     let is_lost = |recipient| check_recipient(&request.admin.app, &recipient).is_err();
     if results.iter().any(KeyResult::is_error) && recipient.is_some_and(is_lost) {
         return Err(ApiError::Unavailable(
             "the keyholder was lost during the import; some keys may be held".to_owned(),
         ));
     }
+
     request.acknowledge(&mut results).await?;
     Ok(results)
 }
@@ -118,20 +126,21 @@ async fn check(
     keys: Vec<PublicKey>,
 ) -> Result<Vec<KeyResult>, ApiError> {
     admin.recheck_authorization().await?;
-    if let Some(why) = data_key::objection(&admin.app.cluster, &admin.app.key_loader).await {
-        return Err(ApiError::Conflict(why));
+    if let Some(reason) = data_key::objection(&admin.app.cluster, &admin.app.key_loader).await {
+        return Err(ApiError::Conflict(reason));
     }
 
     let protection = protection.compared_with(&admin.app.cluster);
     let (_, mut objections) = protection.mergeable(admin, &keys)?;
     objections.extend(protection.objections(admin, &keys)?);
+
     admin.app.cluster.read(|state| {
-        let why = "the cluster signs nothing until `consigner cluster resume` has run";
+        let reason = "the cluster signs nothing until `consigner cluster resume` has run";
         for key in keys
             .iter()
             .filter(|key| state.awaiting_floor() && !state.holds(key))
         {
-            objections.entry(*key).or_insert_with(|| why.to_owned());
+            objections.entry(*key).or_insert_with(|| reason.to_owned());
         }
     });
 
@@ -160,31 +169,36 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
         justified_epoch,
         check,
     } = secrets::parse(body, SHAPE)?;
+
     if encrypted.is_some() && !(keys.is_empty() && check.is_empty()) {
         return Err(ApiError::BadRequest(
             "encrypted: beside it, \"keys\" and \"check\" must be empty".to_owned(),
         ));
     }
     if !keys.is_empty() && !check.is_empty() {
-        let why = "check: nothing is imported in a call that asks, so \"keys\" must be empty";
-        return Err(ApiError::BadRequest(why.to_owned()));
+        let reason = "check: nothing is imported in a call that asks, so \"keys\" must be empty";
+        return Err(ApiError::BadRequest(reason.to_owned()));
     }
+
     let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?
         .with_justified(justified_epoch);
-    let item = |PlainKey::<SecretText> { secret }| match secret.expose().parse::<SecretKey>() {
+
+    let plain_item = |PlainKey::<SecretText> { secret }| match secret.expose().parse::<SecretKey>()
+    {
         Ok(secret) => Item::Secret(secret.public_key(), secret.into()),
-        Err(why) => Item::Unreadable(None, why.to_string()),
+        Err(reason) => Item::Unreadable(None, reason.to_string()),
     };
     let encrypted_item = |EncryptedKey { pubkey, parcel }| match parcel.parse() {
         Ok(parcel) => Item::Secret(pubkey, ImportSecret::Encrypted(parcel)),
-        Err(why) => Item::Unreadable(Some(pubkey), why),
+        Err(reason) => Item::Unreadable(Some(pubkey), reason),
     };
+
     let (items, recipient) = match encrypted {
         Some(encrypted) => (
             encrypted.keys.into_iter().map(encrypted_item).collect(),
             Some(encrypted.recipient),
         ),
-        None => (keys.into_iter().map(item).collect(), None),
+        None => (keys.into_iter().map(plain_item).collect(), None),
     };
     Ok(ParsedImport {
         items,

@@ -17,11 +17,13 @@ pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Respo
             "the query must be empty, epochs=N or seconds=N, with N from 1 up".to_owned(),
         )
     })?;
+
     admin.app.barrier().await?;
     admin.recheck_locally()?;
+
     compute(move || {
-        let reach = admin.key_access()?;
-        Ok(Json(idle::report(&admin.app, epochs, |keys| reach.among(keys))).into_response())
+        let access = admin.key_access()?;
+        Ok(Json(idle::report(&admin.app, epochs, |keys| access.among(keys))).into_response())
     })
     .await?
 }
@@ -56,6 +58,7 @@ mod tests {
         ] {
             assert_eq!(epochs(query, 384_000), Some(expected), "{query}");
         }
+
         for query in ["epochs=0", "seconds=-1", "epochs=1&seconds=1", "days=1"] {
             assert_eq!(epochs(query, 384_000), None, "{query}");
         }

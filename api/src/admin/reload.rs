@@ -18,6 +18,7 @@ pub(crate) async fn post(admin: Admin) -> Result<(StatusCode, Json<Value>), ApiE
         .reload
         .clone()
         .ok_or(ApiError::NotOffered(NO_SOURCES))?;
+
     let started = admin.audited(Operation::Reload, "asked for".to_owned(), |_| async move {
         let is_started = reloader.start().is_ok();
         let reason = if is_started {
@@ -29,6 +30,7 @@ pub(crate) async fn post(admin: Admin) -> Result<(StatusCode, Json<Value>), ApiE
             .unchanged_if(!is_started)
             .reason(reason.to_owned()))
     });
+
     if !started.await? {
         let body =
             json!({"status": "error", "message": "a reload is running already; try again later"});
@@ -37,6 +39,7 @@ pub(crate) async fn post(admin: Admin) -> Result<(StatusCode, Json<Value>), ApiE
             Json(error_body(StatusCode::CONFLICT, body)),
         ));
     }
+
     let message = "the key sources are read in the background; GET /reload tells how it went";
     let status = StatusCode::ACCEPTED;
     Ok((
@@ -58,14 +61,15 @@ pub(crate) async fn get(client: Client) -> Json<Value> {
 
 /// Absent fields are left out, as Web3Signer does.
 fn to_json(status: &ReloadStatus) -> Value {
-    let word = match status.state {
+    let state = match status.state {
         ReloadState::Idle => "idle",
         ReloadState::Running => "running",
         ReloadState::Completed => "completed",
         ReloadState::CompletedWithErrors => "completed_with_errors",
         ReloadState::Failed => "failed",
     };
-    let mut body = json!({"status": word});
+
+    let mut body = json!({"status": state});
     if let Some(time) = status.last_operation {
         body["lastOperationTime"] = json!(consigner_base::time::format(time));
     }
@@ -83,6 +87,7 @@ mod tests {
     #[test]
     fn what_is_not_known_is_left_out() {
         assert_eq!(to_json(&ReloadStatus::default()), json!({"status": "idle"}));
+
         let status = ReloadStatus {
             state: ReloadState::CompletedWithErrors,
             last_operation: Some(UNIX_EPOCH),

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 /// Parses a body; `shape` is how a refusal describes what is expected.
 pub(super) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, ApiError> {
     serde_json::from_slice(body)
-        .map_err(|why| ApiError::BadRequest(format!("the body is not {shape}: {why}")))
+        .map_err(|error| ApiError::BadRequest(format!("the body is not {shape}: {error}")))
 }
 
 /// Reads and parses a body of a few fields.

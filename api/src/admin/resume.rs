@@ -29,6 +29,7 @@ const DEADLINE: Duration = Duration::from_secs(20);
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>, ApiError> {
     let (at, allow_future, justified) =
         parse_resume(&read_body(request, BODY, None).await?).map_err(ApiError::BadRequest)?;
+
     let cluster = &admin.app.cluster;
     admin.recheck_authorization().await?;
     admin.key_access()?.every_key()?;
@@ -36,12 +37,12 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
 
     let asked_at_ms = now_ms();
     let (floor, wait, ahead) = plan(&admin, at, allow_future).await?;
-    let is_needless = |state: &State| {
+    let is_redundant = |state: &State| {
         !state.awaiting_floor()
             && justified.is_none()
-            && highest_floor(state).is_some_and(|held| floor.reaches(&held))
+            && highest_floor(state).is_some_and(|current| floor.reaches(&current))
     };
-    if cluster.read(is_needless) {
+    if cluster.read(is_redundant) {
         return Err(Rejection::NotAwaitingFloor.into());
     }
 
@@ -50,6 +51,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
         source: justified.unwrap_or(floor.source),
         ..floor
     };
+
     let proposal = if cluster.supports_rules(RULES_WITH_TIMELINE).await {
         proposal::correct_floors(Correction {
             asked_at_ms,
@@ -61,7 +63,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
             cluster
                 .may_resume_below_histories()
                 .await
-                .map_err(|why| ApiError::Conflict(why.to_string()))?;
+                .map_err(|error| ApiError::Conflict(error.to_string()))?;
         }
         proposal::resume(limit)
     };
@@ -84,12 +86,14 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
         source,
         target,
     } = cluster.read(highest_floor).unwrap_or(limit);
+
     let first_epoch = target.saturating_add(1);
     let floor = ResumeFloor {
         slot,
         source_epoch: source,
         target_epoch: target,
     };
+
     Ok(Json(Resumed {
         epoch: first_epoch,
         floor,
@@ -151,10 +155,11 @@ fn parse_resume(body: &[u8]) -> Result<(Option<ResumeAt>, bool, Option<Epoch>), 
         allow_future,
         justified_epoch,
     } = serde_json::from_slice(body)
-        .map_err(|why| format!("expected {{\"at\": epoch or \"now\"}}: {why}"))?;
+        .map_err(|error| format!("expected {{\"at\": epoch or \"now\"}}: {error}"))?;
+
     let at = match at {
         Some(Number::Whole(epoch)) => Some(ResumeAt::Epoch(epoch)),
-        Some(Number::Text(word)) => Some(word.parse().map_err(|why| format!("at: {why}"))?),
+        Some(Number::Text(word)) => Some(word.parse().map_err(|error| format!("at: {error}"))?),
         None if justified_epoch.is_some() => None,
         None => {
             return Err(
@@ -183,6 +188,7 @@ mod tests {
             parse_resume(br#"{"at": "now", "allow_future": true}"#).unwrap(),
             (Some(ResumeAt::Now), true, None)
         );
+
         for bad in [
             r#"{}"#,
             r#"{"at": -1}"#,

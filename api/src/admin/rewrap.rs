@@ -34,19 +34,22 @@ const BATCH: usize = 500;
 
 pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rewrapped>, ApiError> {
     admin.take_key_call_permit().await?;
-    let asked: Rewrap = secrets::parse(
+
+    let params: Rewrap = secrets::parse(
         &read_body(request, BodyLimits::PUBLIC_KEYS, None).await?,
         "{\"data_key\": \"..\", \"max\": number or absent}",
     )?;
-    let to = parse_id("data_key", &asked.data_key)?;
-    let max = asked.max.unwrap_or(MOVED_DEFAULT);
+    let to = parse_id("data_key", &params.data_key)?;
+    let max = params.max.unwrap_or(MOVED_DEFAULT);
     if !(1..=MOVED_MAX).contains(&max) {
         return Err(ApiError::BadRequest(format!(
             "max: must be from 1 to {MOVED_MAX}"
         )));
     }
+
     admin.recheck_authorization().await?;
     admin.key_access()?.every_key()?;
+
     let target = format!("to data key {}", hex::encode(to));
     let report = admin.audited(
         Operation::Rewrap,
@@ -66,12 +69,14 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rewr
                 .reason(reason))
         },
     );
+
     report.await.map(Json)
 }
 
 async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Rewrapped, ApiError> {
     app.barrier().await?;
     open(app, to).await?;
+
     let mut report = Rewrapped::default();
     let (movable, blocked) = app
         .cluster
@@ -83,20 +88,24 @@ async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Rewrapped, A
             hex::encode(data_key)
         ));
     }
+
     let mut movable = movable.into_iter().peekable();
     while report.moved < max && movable.peek().is_some() {
         let batch: Vec<Arc<SealedKey>> = movable
             .by_ref()
             .take(BATCH.min(max - report.moved))
             .collect();
-        let (moved, why) = reseal(app, batch.clone(), to).await?;
-        report.skipped += why.len();
-        report.why.extend(why);
+
+        let (moved, errors) = reseal(app, batch.clone(), to).await?;
+        report.skipped += errors.len();
+        report.why.extend(errors);
+
         if !moved.is_empty() {
             app.cluster
                 .commit(proposal::reseal(moved), COMMIT_DEADLINE)
                 .await?;
         }
+
         app.barrier().await?;
         report.moved += app.cluster.read(|state| {
             batch
@@ -105,6 +114,7 @@ async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Rewrapped, A
                 .count()
         });
     }
+
     report.remaining = app
         .cluster
         .read(|state| state.keys().filter(|sealed| sealed.data_key != to).count());
@@ -121,14 +131,15 @@ async fn open(app: &App, to: [u8; 16]) -> Result<(), ApiError> {
             hex::encode(to)
         )));
     };
+
     app.key_loader
         .open_data_key(&data_key)
         .await
-        .map_err(|why| {
+        .map_err(|error| {
             ApiError::Conflict(format!(
                 "data key {} is not open on this node: {}",
                 hex::encode(to),
-                one_line(&why)
+                one_line(&error)
             ))
         })
 }
@@ -147,6 +158,7 @@ fn candidates(
         .map(|data_key| data_key.id)
         .filter(|id| key_loader.is_open(id))
         .collect();
+
     let mut movable = Vec::new();
     let mut blocked = Blocked::new();
     for sealed in state.keys().filter(|sealed| sealed.data_key != *to) {
@@ -156,14 +168,15 @@ fn candidates(
             *blocked.entry(sealed.data_key).or_default() += 1;
         }
     }
+
     (movable, blocked)
 }
 
 fn is_sealed_under(state: &Agreed, key: &SealedKey, data_key: &[u8; 16]) -> bool {
-    let held = state
+    let current = state
         .validator(&key.public_key)
-        .and_then(|known| known.key.as_ref());
-    held.is_some_and(|sealed| sealed.data_key == *data_key)
+        .and_then(|validator| validator.key.as_ref());
+    current.is_some_and(|sealed| sealed.data_key == *data_key)
 }
 
 /// Reseals a batch. A key that cannot be unsealed must not hold up the others.
@@ -174,28 +187,30 @@ async fn reseal(
 ) -> Result<(Vec<ResealedKey>, Vec<String>), ApiError> {
     let key_loader = Arc::clone(&app.key_loader);
     compute(move || {
-        let mut whole = key_loader
+        let mut resealed = key_loader
             .reseal(&batch, &to)
             .unwrap_or_default()
             .into_iter();
-        let alone = |key| {
+        let reseal_one = |key| {
             key_loader
                 .reseal(std::slice::from_ref(key), &to)?
                 .pop()
                 .ok_or(KeyLoaderError::NotOpen { data_key: to })
         };
+
         let mut moved = Vec::new();
-        let mut why = Vec::new();
+        let mut errors = Vec::new();
         for key in &batch {
-            match whole.next().map_or_else(|| alone(key), Ok) {
+            match resealed.next().map_or_else(|| reseal_one(key), Ok) {
                 Ok(sealed) => moved.push(ResealedKey {
                     from: key.data_key,
                     sealed,
                 }),
-                Err(error) => why.push(one_line(&error)),
+                Err(error) => errors.push(one_line(&error)),
             }
         }
-        (moved, why)
+
+        (moved, errors)
     })
     .await
 }

@@ -24,10 +24,10 @@ const TOKEN_FILE_WITH_POLICY: &str = "beside a policy the token of keymanager.to
                                       a token of the cluster (consigner policy token create), or use an access token or \
                                       a certificate that the policy knows";
 
-/// How long a call that changes keys waits behind the others; then 503.
+/// How long a call that changes keys waits for its turn before it is answered with 503.
 const KEY_CALL_WAIT: Duration = Duration::from_secs(30);
 
-/// A caller that may use the administrative or key manager endpoint that it asks for.
+/// A caller that is authorized for the administrative or key manager endpoint it requested.
 #[derive(Clone)]
 pub(crate) struct Admin {
     pub(crate) shared: Arc<ListenerState>,
@@ -49,6 +49,7 @@ impl FromRequestParts<Arc<ListenerState>> for Admin {
         if shared.listener == ListenerKind::Api && !shared.app.admin_on_api {
             return Err(ApiError::NotOffered(ADMIN_ELSEWHERE));
         }
+
         let caller = admit(parts, shared, Operation::AdminAccess).await?;
         Ok(Self::new(shared, caller, Requirement::of(parts)?))
     }
@@ -69,16 +70,17 @@ impl Admin {
 
     /// Waits for a permit to hold a body with keys in memory and to change keys.
     pub(crate) async fn take_key_call_permit(&mut self) -> Result<(), ApiError> {
-        let waiting = tokio::time::timeout(
+        let acquire = tokio::time::timeout(
             KEY_CALL_WAIT,
             Arc::clone(&self.shared.key_calls).acquire_owned(),
         );
-        let Ok(Ok(permit)) = waiting.await else {
+        let Ok(Ok(permit)) = acquire.await else {
             metrics::shed("key_calls");
             return Err(ApiError::Unavailable(
                 "other calls that change keys are running on this node".to_owned(),
             ));
         };
+
         self.permit = Some(Arc::new(permit));
         Ok(())
     }
@@ -91,6 +93,7 @@ impl Admin {
                 "another history import or export is running on this node".to_owned(),
             ));
         };
+
         self.permit = Some(Arc::new(permit));
         Ok(())
     }
@@ -125,7 +128,7 @@ impl Admin {
         }
     }
 
-    /// The keys that it may use this endpoint for.
+    /// The keys on which the caller may use this endpoint.
     pub(crate) fn key_access(&self) -> Result<KeyAccess<'_>, ApiError> {
         Ok(KeyAccess::new(
             self.authorizer(),
@@ -161,9 +164,11 @@ impl Admin {
             audit
                 .record_intent(&admin.event(operation, Outcome::Begun, &intent))
                 .await?;
+
             let audited = action(admin.clone())
                 .await
                 .unwrap_or_else(|error| Audited::of(Err(error)));
+
             let reason = match &audited.result {
                 Ok(_) => audited.reason.unwrap_or(intent),
                 Err(error) => format!("{intent}: {error}"),
@@ -175,6 +180,7 @@ impl Admin {
                     ..event
                 })
                 .await?;
+
             audited.result
         })
         .await
@@ -244,6 +250,7 @@ pub(super) fn by_token_file(
     let KeyManagerProof::Token(_) = shared.keymanager.as_ref()?.proof else {
         return None;
     };
+
     let has_policy = shared.app.cluster.read(|state| state.policy().is_some());
     match (caller.has_node_token, has_policy) {
         (true, false) => Some(Ok(())),

@@ -20,8 +20,8 @@ use subtle::ConstantTimeEq as _;
 const NO_POLICY: &str =
     "tokens count for nothing before a policy is applied: consigner policy apply";
 
-/// Identifies the caller, if its address may request `operation`. `node_token` is the token file's,
-/// on listeners that accept it.
+/// Identifies the caller, provided that its address may request `operation`. `node_token` is the
+/// hash of the token in the token file, on listeners that accept it.
 ///
 /// Only a node in contact with a quorum refuses an address or an unknown token; any other answers
 /// 503.
@@ -39,18 +39,21 @@ pub(super) async fn authenticate(
             "a client certificate is required".to_owned(),
         ));
     }
+
     if let Some(operation) = operation
-        && let Err(why) = shared.bounds.now().check_address(operation, peer.addr.ip())
+        && let Err(reason) = shared.bounds.now().check_address(operation, peer.addr.ip())
     {
         shared.app.cluster.ready()?;
-        return Err(ApiError::Forbidden(why));
+        return Err(ApiError::Forbidden(reason));
     }
+
     shared.limiter.before_credentials(peer)?;
-    let shown = credentials::read(&parts.headers)
+    let credential = credentials::read(&parts.headers)
         .map_err(|problem| ApiError::BadRequest(problem.to_string()))?;
+
     let verifier = Verifier { shared, peer };
     let mut caller = Caller::without_credentials(shared.listener, peer.clone(), parts);
-    match shown {
+    match credential {
         Credential::Nothing => {}
         Credential::Basic(_) if shared.listener != ListenerKind::Token => {
             // Proxies add such headers, so they are ignored as long as there is no policy.
@@ -71,12 +74,13 @@ pub(super) async fn authenticate(
             caller.token = Some(verifier.cluster_token(&text)?);
         }
         Credential::Basic(_) => {
-            return verifier.wrong("the password is no token of this cluster (cst_..)");
+            return verifier.reject_guess("the password is no token of this cluster (cst_..)");
         }
         Credential::Bearer(text) => {
             caller.claims = verifier.access_token(&text, node_token.is_some()).await?
         }
     }
+
     Ok(caller)
 }
 
@@ -89,34 +93,38 @@ impl Verifier<'_> {
     fn cluster_token(&self, text: &str) -> Result<Arc<TokenRecord>, ApiError> {
         let cluster = &self.shared.app.cluster;
         let Some(claim) = credentials::token_claim(text) else {
-            return self.wrong(
+            return self.reject_guess(
                 "the token is not whole: cst_, 16 hexadecimal digits, _ and 64 hexadecimal digits",
             );
         };
+
         let id = || hex::encode(claim.id);
-        let (has_policy, known) =
+        let (has_policy, record) =
             cluster.read(|state| (state.policy().is_some(), state.token(&claim.id).cloned()));
-        let Some(known) = known.filter(|_| has_policy) else {
+        let Some(record) = record.filter(|_| has_policy) else {
             // A node out of contact may have missed a new token.
             cluster.ready()?;
             if !has_policy {
                 return refused(NO_POLICY);
             }
-            return self.wrong(&format!(
+            return self.reject_guess(&format!(
                 "unknown token {}: it was revoked, or never made in this cluster",
                 id()
             ));
         };
-        if !bool::from(known.hash.ct_eq(&claim.hash)) {
-            return self.wrong(&format!("the secret of token {} is another one", id()));
+
+        if !bool::from(record.hash.ct_eq(&claim.hash)) {
+            return self.reject_guess(&format!("the secret of token {} is another one", id()));
         }
-        if known.is_expired(now_ms()) {
-            return refused(&format!("the token {} ({}) has expired", known.name, id()));
+        if record.is_expired(now_ms()) {
+            return refused(&format!("the token {} ({}) has expired", record.name, id()));
         }
-        Ok(known)
+
+        Ok(record)
     }
 
-    /// `None`: the text is ignored, as it is on a node with neither a policy nor an issuer.
+    /// Verifies an OAuth access token. Returns `None` if the token is ignored, as it is on a node
+    /// with neither a policy nor an issuer.
     async fn access_token(
         &self,
         text: &str,
@@ -124,6 +132,7 @@ impl Verifier<'_> {
     ) -> Result<Option<Arc<Claims>>, ApiError> {
         let app = &self.shared.app;
         let has_policy = self.has_policy();
+
         match &app.oauth {
             _ if self.shared.listener == ListenerKind::Token => {
                 refused("this listener takes tokens of the cluster only (cst_..)")
@@ -141,21 +150,21 @@ impl Verifier<'_> {
                     };
                     Ok(Some(Arc::new(claims)))
                 }
-                Err(why) => {
-                    let neither = if wants_node_token {
+                Err(error) => {
+                    let prefix = if wants_node_token {
                         "this is not the token of this node; as an "
                     } else {
                         ""
                     };
-                    let reason = format!("{neither}access token: {}", one_line(&why));
-                    if why.is_unavailable() {
+                    let reason = format!("{prefix}access token: {}", one_line(&error));
+                    if error.is_unavailable() {
                         Err(ApiError::Unavailable(reason))
                     } else {
-                        self.wrong(&reason)
+                        self.reject_guess(&reason)
                     }
                 }
             },
-            _ if wants_node_token => self.wrong("this is not the token of this node"),
+            _ if wants_node_token => self.reject_guess("this is not the token of this node"),
             _ if has_policy => refused(
                 "this bearer text is no token of the cluster (cst_..), and this node has no oauth issuer configured",
             ),
@@ -171,12 +180,12 @@ impl Verifier<'_> {
     }
 
     /// Refuses what may be a guess, and counts it against the caller's address.
-    fn wrong<T>(&self, why: &str) -> Result<T, ApiError> {
+    fn reject_guess<T>(&self, reason: &str) -> Result<T, ApiError> {
         self.shared.limiter.credentials_failed(self.peer);
-        refused(why)
+        refused(reason)
     }
 }
 
-fn refused<T>(why: &str) -> Result<T, ApiError> {
-    Err(ApiError::Unauthorized(why.to_owned()))
+fn refused<T>(reason: &str) -> Result<T, ApiError> {
+    Err(ApiError::Unauthorized(reason.to_owned()))
 }

@@ -23,12 +23,11 @@ pub(crate) enum Requirement {
     Nothing,
     /// A known caller. The message type and the key are checked once the request is parsed.
     Signing,
-    /// This operation.
     Operation(Operation),
     /// This operation, checked against local state only: the endpoint must work without a quorum.
     WithoutQuorum(Operation),
-    /// `admin.status`, for an endpoint that is polled: it has a rate of its own, and leaves the
-    /// caller's alone.
+    /// `admin.status`, for an endpoint that is polled. It has its own rate limit and does not count
+    /// against the caller's.
     Overview,
     /// One of these operations, each from its own allowed addresses.
     AnyOf(&'static [Operation]),
@@ -53,7 +52,7 @@ impl Requirement {
         }
     }
 
-    /// Endpoints that only show status must answer without a quorum, which is when operators look.
+    /// Status endpoints skip the barrier: operators need them most when there is no quorum.
     const fn wants_barrier(self) -> bool {
         match self.operation() {
             None | Some(Operation::Sign(_) | Operation::ListKeys) => false,
@@ -66,7 +65,7 @@ impl Requirement {
     }
 }
 
-/// The caller, if it may use the route. A refusal is recorded in the audit as `access`.
+/// Authenticates and authorizes the caller. A refusal is recorded in the audit log as `access`.
 pub(super) async fn admit(
     parts: &Parts,
     shared: &ListenerState,
@@ -75,12 +74,15 @@ pub(super) async fn admit(
     let needs = Requirement::of(parts)?;
     let record =
         |actor: Actor, error: &ApiError| record_refusal(parts, shared, &actor, access, error);
+
     let authenticated = authenticate(parts, shared, needs.operation(), None).await;
     let caller = authenticated
         .inspect_err(|error| record(unauthenticated(parts, shared.listener), error))?;
+
     authorize(shared, &caller, needs)
         .await
         .inspect_err(|error| record(caller.actor(), error))?;
+
     Ok(caller)
 }
 
@@ -105,6 +107,7 @@ pub(super) async fn authorize(
         }
         shared.limiter.admit(&permission.client, rate)
     });
+
     // Cluster calls must work before a cluster exists. But a node without state may also have lost
     // it, so its own configuration permits nothing else: the cluster's policy might forbid it.
     let manages_cluster = needs.operation() == Some(Operation::Admin(AdminVerb::Cluster));
@@ -112,9 +115,10 @@ pub(super) async fn authorize(
     if needs_no_quorum || (is_empty && (manages_cluster || decision.is_err())) {
         return decision;
     }
+
     match decision {
-        // A node that waits to rejoin has no quorum to ask, and may have to be told where the
-        // others are.
+        // A node that is waiting to rejoin has no quorum for a barrier, and may need to be told its
+        // peers' addresses.
         Ok(())
             if needs.wants_barrier()
                 && !(manages_cluster && cluster.rejoin_waits_for().is_some()) =>
@@ -145,16 +149,18 @@ pub(super) fn authorize_locally(
             let decisions = operations
                 .iter()
                 .map(|operation| authorizer.may(state, *operation, None));
-            let best = decisions.reduce(|first, next| first.or_else(|why| next.map_err(|_| why)));
+            let best =
+                decisions.reduce(|first, next| first.or_else(|reason| next.map_err(|_| reason)));
             best.unwrap_or_else(|| Err("the endpoint names no operation".to_owned()))
         }
         Requirement::Overview => authorizer.may(state, Operation::Admin(AdminVerb::Status), None),
         Requirement::Signing => authorizer.is_known(state),
         Requirement::Nothing => Err("an endpoint for everybody asks for no proof".to_owned()),
     });
-    decision.map_err(|why| {
+
+    decision.map_err(|reason| {
         if caller.is_authenticated() {
-            ApiError::Forbidden(why)
+            ApiError::Forbidden(reason)
         } else {
             ApiError::Unauthorized(NO_CREDENTIALS.to_owned())
         }
@@ -176,6 +182,7 @@ pub(super) fn record_refusal(
         (ApiError::TooMany { .. }, _) => AuditRateLimit::TooMany,
         _ => return,
     };
+
     let reason = format!("{} {}: {error}", parts.method, parts.uri.path());
     shared
         .app

@@ -7,34 +7,35 @@ use std::time::Duration;
 /// The limits for one kind of body.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct BodyLimits {
-    /// Bytes.
     pub(crate) bytes_max: usize,
-    /// From its first byte to its last.
+    /// The time allowed from the first byte to the last.
     pub(crate) time_max: Duration,
 }
 
 impl BodyLimits {
-    /// A few fields.
+    /// For bodies with only a few fields.
     pub(crate) const SMALL: Self = Self {
         bytes_max: 64 << 10,
         time_max: Duration::from_secs(10),
     };
 
-    /// 100,000 public keys have 10 MiB.
+    /// 100,000 public keys take 10 MiB.
     pub(crate) const PUBLIC_KEYS: Self = Self {
         bytes_max: 16 << 20,
         time_max: Duration::from_secs(30),
     };
 
-    /// A hundred keystores have 100 KiB, the complete history of a few hundred validators some MiB.
-    /// Anything larger is imported in parts, or its history through `/admin/v1/history/import`.
+    /// A hundred keystores take 100 KiB, and the complete history of a few hundred validators a few
+    /// MiB. Anything larger is imported in parts, or its history through
+    /// `/admin/v1/history/import`.
     pub(crate) const SECRET_KEYS: Self = Self {
         bytes_max: 32 << 20,
         time_max: Duration::from_secs(60),
     };
 }
 
-/// Reads the whole body, charging a caller in `budget`. After an error, `drain` discards the rest.
+/// Reads the whole body, charging it to the named caller in `budget`. After an error, `drain`
+/// discards the rest.
 pub(crate) async fn read(
     request: Request,
     BodyLimits {

@@ -18,7 +18,7 @@ pub(crate) struct Caller {
     listener: ListenerKind,
     pub(super) token: Option<Arc<TokenRecord>>,
     pub(super) claims: Option<Arc<Claims>>,
-    /// Whether it has shown the token of this node's token file.
+    /// Whether the caller presented the token from this node's token file.
     pub(super) has_node_token: bool,
 }
 
@@ -54,12 +54,13 @@ impl Caller {
         self.actor().identity
     }
 
-    /// How the audit names it.
+    /// The caller's identity in the audit log.
     pub(crate) fn actor(&self) -> Actor {
         let actor = Actor::peer(&self.peer).at(self.listener.name());
         if self.peer.certificate.is_some() {
             return actor;
         }
+
         match (&self.token, &self.claims) {
             (Some(token), _) => Actor {
                 identity: token.name.clone(),
@@ -84,6 +85,7 @@ impl Caller {
             uris: &certificate.uris,
             fingerprint: Some(certificate.fingerprint_sha256),
         });
+
         policy::Caller {
             certificate,
             token: self.token.as_deref(),
@@ -103,11 +105,12 @@ impl Caller {
                 hex::encode(token.id)
             ));
         }
+
         Ok(())
     }
 }
 
-/// How the audit names a caller that is not authenticated.
+/// The audit identity of a caller that is not authenticated.
 pub(super) fn unauthenticated(parts: &Parts, listener: ListenerKind) -> Actor {
     parts
         .extensions
@@ -123,6 +126,7 @@ fn named_hosts(parts: &Parts) -> Vec<String> {
         .authority()
         .map(|authority| authority.as_str().to_owned());
     let headers = parts.headers.get_all(http::header::HOST).iter();
+
     authority
         .into_iter()
         .chain(headers.map(|host| String::from_utf8_lossy(host.as_bytes()).into_owned()))

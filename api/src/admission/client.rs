@@ -22,7 +22,7 @@ const ADMIN_IN_SIDECAR: &str = "the sidecar has taken an administrator's certifi
 /// A caller that may use the endpoints of validator clients.
 pub(crate) struct Client {
     pub(crate) shared: Arc<ListenerState>,
-    /// For records and logs.
+    /// The caller's name, for records and logs.
     pub(crate) name: String,
     pub(crate) caller: Caller,
     /// The wall-clock slot at admission. Safety does not depend on it.
@@ -45,16 +45,20 @@ impl Client {
             .map(drop)
     }
 
-    /// Counts more calls against the caller's rates, beside the one of its admission. Returns the
-    /// answers to those that are too many.
+    /// Charges `calls` further calls to the caller's rate limits, in addition to the one charged on
+    /// admission. Returns an error for each call over the limit.
     pub(crate) fn count_calls(&self, calls: usize) -> Result<Vec<ApiError>, ApiError> {
-        // The next admission decides: it denies only in contact with a quorum.
-        let changed = |_| ApiError::Unavailable("the access policy changed on the way".to_owned());
-        let permission =
-            authorize_locally(&self.shared, &self.caller, Requirement::Signing).map_err(changed)?;
+        // Answer 503 and leave the denial to the next admission, which only denies while in contact
+        // with a quorum.
+        let policy_changed =
+            |_| ApiError::Unavailable("the access policy changed on the way".to_owned());
+        let permission = authorize_locally(&self.shared, &self.caller, Requirement::Signing)
+            .map_err(policy_changed)?;
+
         let rate = permission
             .rate
             .map(|Rate { per_second, burst }| RateLimit { burst, per_second });
+
         Ok((0..calls)
             .filter_map(|_| self.shared.limiter.admit(&permission.client, rate).err())
             .collect())
@@ -101,6 +105,7 @@ impl FromRequestParts<Arc<ListenerState>> for Client {
 
         shared.app.recent_callers.note(Purpose::Duties, &caller);
         let slot = shared.app.network.slot_at_time(now_ms());
+
         Ok(Self {
             shared: Arc::clone(shared),
             name: caller.name(),

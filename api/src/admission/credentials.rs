@@ -1,4 +1,4 @@
-//! Parses the `Authorization` header. Texts are erased when dropped, and no error holds one.
+//! Parses the `Authorization` header. Credentials are zeroized on drop and never appear in errors.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -32,13 +32,12 @@ pub(crate) enum Credential {
 /// Why the header does not parse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CredentialProblem {
-    /// One could hide behind the other.
+    /// Refused because one header could hide behind the other.
     #[error("the request has more than one Authorization header")]
     Several,
-    /// See [`HEADER_BYTES_MAX`].
     #[error("the Authorization header has more than {HEADER_BYTES_MAX} bytes")]
     TooLong,
-    /// Neither tokens nor Base64 need them.
+    /// Neither tokens nor Base64 need characters outside visible ASCII.
     #[error("the Authorization header holds other characters than visible ASCII")]
     Characters,
     /// Another scheme, or none.
@@ -58,9 +57,11 @@ pub(crate) fn read(headers: &HeaderMap) -> Result<Credential, CredentialProblem>
     if values.next().is_some() {
         return Err(CredentialProblem::Several);
     }
+
     let text = ascii(value)?;
     let (scheme, credential) = text.split_once(' ').unwrap_or((text, ""));
     let credential = credential.trim();
+
     if scheme.eq_ignore_ascii_case("bearer") {
         if credential.contains(' ') {
             return Err(CredentialProblem::Scheme);
@@ -70,6 +71,7 @@ pub(crate) fn read(headers: &HeaderMap) -> Result<Credential, CredentialProblem>
     if scheme.eq_ignore_ascii_case("basic") {
         return password(credential).map(Credential::Basic);
     }
+
     Err(CredentialProblem::Scheme)
 }
 
@@ -77,6 +79,7 @@ fn ascii(value: &HeaderValue) -> Result<&str, CredentialProblem> {
     if value.len() > HEADER_BYTES_MAX {
         return Err(CredentialProblem::TooLong);
     }
+
     let text = value.to_str().map_err(|_| CredentialProblem::Characters)?;
     if text.contains('\t') {
         Err(CredentialProblem::Characters)
@@ -91,6 +94,7 @@ fn password(pair: &str) -> Result<Zeroizing<String>, CredentialProblem> {
             .decode(pair)
             .map_err(|_| CredentialProblem::Basic)?,
     );
+
     let text = std::str::from_utf8(&decoded).map_err(|_| CredentialProblem::Basic)?;
     let (_name, password) = text.split_once(':').ok_or(CredentialProblem::Basic)?;
     if !password
@@ -99,6 +103,7 @@ fn password(pair: &str) -> Result<Zeroizing<String>, CredentialProblem> {
     {
         return Err(CredentialProblem::Basic);
     }
+
     Ok(Zeroizing::new(password.to_owned()))
 }
 
@@ -114,17 +119,19 @@ pub(crate) fn is_cluster_token(text: &str) -> bool {
     text.starts_with(TOKEN_PREFIX)
 }
 
-/// Reads `cst_<16 hex>_<64 hex>`; `None` for any other text. Only lower case, so that one token has
-/// one text.
+/// Parses `cst_<16 hex>_<64 hex>`. Only lower case is accepted, so that each token has exactly one
+/// spelling.
 pub(crate) fn token_claim(text: &str) -> Option<TokenClaim> {
     let (id, secret) = text.strip_prefix(TOKEN_PREFIX)?.split_once('_')?;
-    let lower = |text: &str| {
+    let is_lower_hex = |text: &str| {
         text.bytes()
             .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
     };
-    if !lower(id) || !lower(secret) || secret.len() != 2 * TOKEN_SECRET_BYTES {
+
+    if !is_lower_hex(id) || !is_lower_hex(secret) || secret.len() != 2 * TOKEN_SECRET_BYTES {
         return None;
     }
+
     let mut bytes = [0; TOKEN_ID_BYTES];
     hex::decode_to_slice(id, &mut bytes).ok()?;
     Some(TokenClaim {

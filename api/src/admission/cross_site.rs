@@ -1,12 +1,11 @@
-//! Refuses what another site makes a browser send. A browser that holds a certificate shows it
-//! whoever asks.
+//! Refuses cross-site browser requests. A browser presents its client certificate no matter which
+//! site triggered the request.
 
 use crate::wire::path;
 use http::header::{HOST, ORIGIN};
 use http::request::Parts;
 use http::{HeaderValue, Method};
 
-/// The answer to such a request.
 pub(super) const CROSS_SITE: &str = "another site made a browser send this request (see Sec-Fetch-Site or Origin); \
                                      other sites may only link to /admin/status";
 
@@ -14,14 +13,16 @@ pub(super) const CROSS_SITE: &str = "another site made a browser send this reque
 /// page. Other clients send neither header.
 pub(super) fn is_cross_site(parts: &Parts) -> bool {
     let header = |name| parts.headers.get(name).map(HeaderValue::as_bytes);
-    // No site can make a browser send a token here, so this one comes through the proxy of a key
-    // manager's UI.
+
+    // No site can make a browser send a bearer token here, so such a request comes through the
+    // proxy of a key manager UI.
     if header("authorization")
         .and_then(|value| value.get(..7))
-        .is_some_and(|is| is.eq_ignore_ascii_case(b"bearer "))
+        .is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"bearer "))
     {
         return false;
     }
+
     let only_reads = matches!(parts.method, Method::GET | Method::HEAD);
     match header("sec-fetch-site") {
         Some(b"same-origin" | b"none") => false,
@@ -47,6 +48,7 @@ fn is_own(origin: &HeaderValue, parts: &Parts) -> bool {
         .authority()
         .map(|authority| authority.as_str().as_bytes());
     let host = authority.or_else(|| parts.headers.get(HOST).map(HeaderValue::as_bytes));
+
     origin
         .as_bytes()
         .strip_prefix(b"https://")
@@ -70,6 +72,7 @@ mod tests {
                 .body(())
                 .unwrap()
                 .into_parts();
+
             assert_eq!(is_cross_site(&parts), is_refused, "{authorization}");
         }
     }

@@ -37,18 +37,19 @@ struct Drained {
     is_over: bool,
 }
 
-/// Wraps a body so that its rest is drained; `places` bounds how many are drained at one time.
-pub(super) fn drained(parts: &Parts, body: Body, places: &Arc<Semaphore>) -> Body {
+/// Wraps a body so that its rest is drained; `permits` bounds how many are drained at one time.
+pub(super) fn drained(parts: &Parts, body: Body, permits: &Arc<Semaphore>) -> Body {
     use http_body::Body as _;
     if body.is_end_stream() {
         return body;
     }
+
     // Draining would send `100 Continue` after the answer.
-    let asks_first = parts.version < Version::HTTP_2 && expects_continue(&parts.headers);
+    let awaits_continue = parts.version < Version::HTTP_2 && expects_continue(&parts.headers);
     Body::new(Drained {
         body,
-        places: places.clone(),
-        is_coming: !asks_first,
+        places: permits.clone(),
+        is_coming: !awaits_continue,
         is_over: false,
     })
 }
@@ -88,30 +89,32 @@ impl Drop for Drained {
         if self.is_over || !self.is_coming || self.body.is_end_stream() {
             return;
         }
-        let place = self.places.clone().try_acquire_owned();
+
+        let permit = self.places.clone().try_acquire_owned();
         // Outside of a runtime the connection is gone, too.
-        if let (Ok(place), Ok(runtime)) = (place, Handle::try_current()) {
-            runtime.spawn(drain(std::mem::take(&mut self.body), place));
+        if let (Ok(permit), Ok(runtime)) = (permit, Handle::try_current()) {
+            runtime.spawn(drain(std::mem::take(&mut self.body), permit));
         }
     }
 }
 
-async fn drain(mut body: Body, place: OwnedSemaphorePermit) {
+async fn drain(mut body: Body, permit: OwnedSemaphorePermit) {
     use http_body::Body as _;
     let discard = async {
-        let mut seen = 0;
+        let mut bytes_read = 0;
         while let Some(Ok(frame)) = body.frame().await {
-            seen += frame.data_ref().map_or(0, Bytes::len);
+            bytes_read += frame.data_ref().map_or(0, Bytes::len);
             // A body of known length is over with its last byte; hyper may report the end much
             // later.
-            if seen > DRAIN_BYTES_MAX || body.is_end_stream() {
+            if bytes_read > DRAIN_BYTES_MAX || body.is_end_stream() {
                 break;
             }
         }
     };
+
     // Timeout or not, the answer is on its way and the body is dropped.
-    let _enough = timeout(DRAIN_TIME_MAX, discard).await;
-    drop(place);
+    let _timed_out = timeout(DRAIN_TIME_MAX, discard).await;
+    drop(permit);
 }
 
 #[cfg(test)]
@@ -123,23 +126,24 @@ mod tests {
     use std::convert::Infallible;
     use std::future::pending;
 
-    /// A body that takes a piece only when it is read.
+    /// A body that accepts a chunk only while it is being read.
     fn body(
         version: Version,
         expect: Option<&str>,
-        places: &Arc<Semaphore>,
+        permits: &Arc<Semaphore>,
     ) -> (Sender<Bytes>, Body) {
         let (sender, receiver) = channel(0);
         let mut request = Request::builder().version(version);
         if let Some(expect) = expect {
             request = request.header(EXPECT, expect);
         }
+
         let (parts, ()) = request.body(()).unwrap().into_parts();
         let body = Body::from_stream(receiver.map(Ok::<Bytes, Infallible>));
-        (sender, drained(&parts, body, places))
+        (sender, drained(&parts, body, permits))
     }
 
-    /// Whether all of many pieces were taken.
+    /// Whether the body accepts 64 chunks.
     async fn is_read(mut sender: Sender<Bytes>) -> bool {
         for _ in 0..64 {
             if sender.send(Bytes::from_static(&[7; 1024])).await.is_err() {
@@ -152,15 +156,16 @@ mod tests {
     #[tokio::test]
     async fn what_nobody_read_is_read() {
         for version in [Version::HTTP_11, Version::HTTP_2] {
-            let places = Arc::new(Semaphore::new(1));
-            let (sender, body) = body(version, None, &places);
+            let permits = Arc::new(Semaphore::new(1));
+            let (sender, body) = body(version, None, &permits);
+
             drop(body);
-            assert_eq!(places.available_permits(), 0);
+            assert_eq!(permits.available_permits(), 0);
             assert!(
                 timeout(DRAIN_TIME_MAX, is_read(sender)).await.unwrap(),
                 "{version:?}"
             );
-            let _given_back = timeout(DRAIN_TIME_MAX, places.acquire())
+            let _released = timeout(DRAIN_TIME_MAX, permits.acquire())
                 .await
                 .unwrap()
                 .unwrap();
@@ -174,14 +179,16 @@ mod tests {
             (Version::HTTP_11, true, true),
             (Version::HTTP_2, false, true),
         ] {
-            let places = Arc::new(Semaphore::new(1));
-            let (mut sender, mut body) = body(version, Some("100-Continue"), &places);
+            let permits = Arc::new(Semaphore::new(1));
+            let (mut sender, mut body) = body(version, Some("100-Continue"), &permits);
+
             if started {
                 let (sent, read) =
                     tokio::join!(sender.send(Bytes::from_static(b"first")), body.frame());
                 sent.unwrap();
                 assert!(read.unwrap().unwrap().is_data());
             }
+
             drop(body);
             assert_eq!(is_read(sender).await, expected, "{version:?} {started}");
         }
@@ -189,22 +196,25 @@ mod tests {
 
     #[tokio::test]
     async fn without_a_place_the_rest_is_left() {
-        let places = Arc::new(Semaphore::new(0));
-        let (sender, body) = body(Version::HTTP_2, None, &places);
+        let permits = Arc::new(Semaphore::new(0));
+        let (sender, body) = body(Version::HTTP_2, None, &permits);
+
         drop(body);
         assert!(!is_read(sender).await);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_body_that_never_ends_is_left_in_the_end() {
-        let places = Arc::new(Semaphore::new(1));
-        let (sender, dripping) = body(Version::HTTP_2, None, &places);
+        let permits = Arc::new(Semaphore::new(1));
+        let (sender, dripping) = body(Version::HTTP_2, None, &permits);
         drop(dripping);
+
         let (parts, ()) = Request::new(()).into_parts();
-        let read_to_its_end = drained(&parts, Body::from("whole"), &places);
+        let read_to_its_end = drained(&parts, Body::from("whole"), &permits);
         read_to_its_end.collect().await.unwrap();
+
         tokio::select! {
-            place = places.acquire() => drop(place.unwrap()),
+            permit = permits.acquire() => drop(permit.unwrap()),
             () = pending() => {}
         }
         assert!(!is_read(sender).await);

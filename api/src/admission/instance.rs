@@ -18,41 +18,46 @@ pub const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-consigner-clus
 /// log index, or 0 if it holds no cluster. A client with several endpoints then asks the next one.
 pub const STALE_HEADER: HeaderName = HeaderName::from_static("x-consigner-stale");
 
-/// In the query of a health check.
+/// The query parameter with which a health check names the cluster it expects.
 const ASKED_FOR: &str = "cluster=";
 
 /// Adds the cluster and instance headers to an answer.
-pub(super) fn name(app: &App, answer: &mut HeaderMap) {
+pub(super) fn name(app: &App, headers: &mut HeaderMap) {
     let instance = app
         .cluster
         .read(State::instance)
         .map(|instance| instance.to_string());
     let cluster = Some(app.identity.cluster_id.to_string());
+
     for (name, id) in [(CLUSTER_HEADER, cluster), (INSTANCE_HEADER, instance)] {
         if let Some(Ok(id)) = id.map(HeaderValue::try_from) {
-            answer.insert(name, id);
+            headers.insert(name, id);
         }
     }
 }
 
 /// Marks the answer of a node that may not know the present state of the cluster.
-pub(super) fn mark_stale(app: &App, answer: &mut HeaderMap) {
+pub(super) fn mark_stale(app: &App, headers: &mut HeaderMap) {
     if app.cluster.read(|state| state.identity().is_none()) {
-        answer.insert(STALE_HEADER, 0.into());
+        headers.insert(STALE_HEADER, 0.into());
     } else if !app.cluster.is_in_contact() {
-        answer.insert(STALE_HEADER, app.cluster.applied_index().max(1).into());
+        headers.insert(STALE_HEADER, app.cluster.applied_index().max(1).into());
     }
 }
 
 /// Refuses a request for another instance. A cluster without an instance id matches no requested
 /// one.
-pub(super) fn check(app: &App, request: &HeaderMap) -> Result<(), ApiError> {
+pub(super) fn check(app: &App, headers: &HeaderMap) -> Result<(), ApiError> {
     let own = app.cluster.read(State::instance);
-    let is_own = |named: &HeaderValue| {
-        let named: Option<InstanceId> = named.to_str().ok().and_then(|named| named.parse().ok());
-        named.is_some() && named == own
+    let is_own = |requested: &HeaderValue| {
+        let requested: Option<InstanceId> = requested
+            .to_str()
+            .ok()
+            .and_then(|requested| requested.parse().ok());
+        requested.is_some() && requested == own
     };
-    if request.get_all(INSTANCE_HEADER).iter().all(is_own) {
+
+    if headers.get_all(INSTANCE_HEADER).iter().all(is_own) {
         Ok(())
     } else {
         Err(ApiError::OtherCluster(of(app)))
@@ -62,15 +67,16 @@ pub(super) fn check(app: &App, request: &HeaderMap) -> Result<(), ApiError> {
 /// Whether a health check asks for this cluster, by its id or its instance, or for any.
 pub(crate) fn check_cluster_query(app: &App, query: Option<&str>) -> Result<(), String> {
     let instance = app.cluster.read(State::instance);
-    let is_own = |named: &str| {
-        named.parse() == Ok(app.identity.cluster_id)
-            || instance.is_some_and(|instance| named.parse() == Ok(instance))
+    let is_own = |requested: &str| {
+        requested.parse() == Ok(app.identity.cluster_id)
+            || instance.is_some_and(|instance| requested.parse() == Ok(instance))
     };
-    let mut named = query
+
+    let mut requested = query
         .unwrap_or_default()
         .split('&')
         .filter_map(|pair| pair.strip_prefix(ASKED_FOR));
-    if named.all(is_own) {
+    if requested.all(is_own) {
         Ok(())
     } else {
         Err(format!("{}, not to the one that is asked for", of(app)))

@@ -23,6 +23,7 @@ impl<'a> KeyAccess<'a> {
             .app
             .cluster
             .read(|state| state.policy().cloned());
+
         Self {
             authorizer,
             operation,
@@ -48,17 +49,18 @@ impl<'a> KeyAccess<'a> {
 
     /// Answers 403, naming the first denied key, unless the caller may use each of `keys`.
     pub(crate) fn all_of(&self, keys: &[PublicKey]) -> Result<(), ApiError> {
-        let reached: BTreeSet<PublicKey> = self.among(keys.to_vec()).into_iter().collect();
-        let Some(missed) = keys.iter().find(|key| !reached.contains(key)) else {
+        let allowed: BTreeSet<PublicKey> = self.among(keys.to_vec()).into_iter().collect();
+        let Some(denied) = keys.iter().find(|key| !allowed.contains(key)) else {
             return Ok(());
         };
-        let why = self
+
+        let reason = self
             .authorizer
             .shared
             .app
             .cluster
-            .read(|state| self.denial(state, missed));
-        Err(self.refuse(why))
+            .read(|state| self.denial(state, denied));
+        Err(self.refuse(reason))
     }
 
     /// Answers 403, naming no key, unless the caller may use every key of the cluster.
@@ -66,7 +68,7 @@ impl<'a> KeyAccess<'a> {
         self.every_key_or("give the role `keys: all`, or leave `keys` out")
     }
 
-    /// [`Self::all_of`] the keys that a call names, or [`Self::every_key`] if it names none.
+    /// Checks [`Self::all_of`] if the call names keys, and [`Self::every_key`] otherwise.
     pub(crate) fn only(&self, named: Option<&BTreeSet<PublicKey>>) -> Result<(), ApiError> {
         match named {
             Some(keys) => self.all_of(&keys.iter().copied().collect::<Vec<_>>()),
@@ -79,6 +81,7 @@ impl<'a> KeyAccess<'a> {
         let cluster = &self.authorizer.shared.app.cluster;
         let keys: Vec<PublicKey> =
             cluster.read(|state| state.validators().map(|(key, _)| *key).collect());
+
         let count = keys.len();
         self.among(keys).len() == count
     }
@@ -87,22 +90,24 @@ impl<'a> KeyAccess<'a> {
         if self.reaches_every_key() {
             return Ok(());
         }
-        let why = format!(
+
+        let reason = format!(
             "the policy grants {} for some keys only, and this is about every one",
             self.operation
         );
-        Err(self.refuse(format!("{why}: {advice}")))
+        Err(self.refuse(format!("{reason}: {advice}")))
     }
 
-    fn refuse(&self, why: String) -> ApiError {
+    fn refuse(&self, reason: String) -> ApiError {
         let Authorizer { shared, caller } = self.authorizer;
         let access = audit::Operation::access_to(Some(self.operation));
         shared.app.audit.record_refusal(
             AuditRateLimit::Administration,
             &caller.actor(),
             access,
-            &why,
+            &reason,
         );
-        ApiError::Forbidden(why)
+
+        ApiError::Forbidden(reason)
     }
 }

@@ -15,7 +15,7 @@ pub(crate) enum ListenerKind {
 }
 
 impl ListenerKind {
-    /// Its name in the audit.
+    /// The listener's name in the audit log.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Api => "api",

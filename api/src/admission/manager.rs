@@ -48,12 +48,14 @@ impl FromRequestParts<Arc<ListenerState>> for Manager {
             .map(|peer| peer.addr.ip().to_string())
             .unwrap_or_default();
         let needs = Requirement::of(parts)?;
+
         let admitted = admit(parts, shared, &auth.proof, needs).await;
         let within_rate = match &admitted {
             Ok(caller) if caller.is_named() => auth.admitted.take(&caller.name(), Instant::now()),
             Ok(_) => auth.admitted.take(&address, Instant::now()),
             Err(_) => auth.refused.take(&address, Instant::now()),
         };
+
         let (actor, error) = match (within_rate, admitted) {
             (Ok(()), Ok(caller)) => return Ok(Self(Admin::new(shared, caller, needs))),
             (Ok(()), Err(refused)) => refused,
@@ -62,6 +64,7 @@ impl FromRequestParts<Arc<ListenerState>> for Manager {
             }
             (Err(seconds), Err((actor, _))) => (actor, too_many(Exhausted::KeyManager, seconds)),
         };
+
         record_refusal(
             parts,
             shared,
@@ -73,7 +76,7 @@ impl FromRequestParts<Arc<ListenerState>> for Manager {
     }
 }
 
-/// The caller if it is permitted; else its apparent identity and the error.
+/// Returns the caller if it is permitted, and otherwise its apparent identity with the error.
 async fn admit(
     parts: &Parts,
     shared: &ListenerState,
@@ -85,6 +88,7 @@ async fn admit(
     check(shared, proof, &caller, needs)
         .await
         .map_err(|error| (caller.actor(), error))?;
+
     Ok(caller)
 }
 
@@ -96,6 +100,7 @@ async fn check(
 ) -> Result<(), ApiError> {
     let cluster = &shared.app.cluster;
     let no_token = || Err(ApiError::Unauthorized(NO_TOKEN.to_owned()));
+
     if let KeyManagerProof::Token(_) = proof {
         if caller.has_node_token {
             // This node may not yet have applied a policy, which would end the token file's access.
@@ -108,6 +113,7 @@ async fn check(
             return no_token();
         }
     }
+
     authorize(shared, caller, needs).await?;
     let wants_token_on_top = matches!(proof, KeyManagerProof::AdminCertificate { token: Some(_) });
     if wants_token_on_top && !caller.has_node_token {

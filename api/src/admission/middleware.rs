@@ -1,4 +1,4 @@
-//! The steps around endpoints: host, cluster, path, deadline, panic, log line.
+//! Middleware around the endpoints: host, cluster and path checks, deadlines, panics and logging.
 
 use super::authenticate::authenticate;
 use super::authorize::{NO_CREDENTIALS, Requirement, record_refusal};
@@ -60,11 +60,12 @@ impl Admission {
 
     fn check_host(&self, parts: &Parts) -> Result<(), HostProblem> {
         match self.hosts.check(parts) {
-            // Balancers check health with HTTP/1.0, which has no Host. The lists are against
-            // browsers, which send one.
+            // Load balancers check health with HTTP/1.0, which has no Host header. The allowlists
+            // only defend against browsers, which always send one.
             Err(HostProblem::Missing) if is_health_check(parts) => return Ok(()),
-            checked => checked?,
+            result => result?,
         }
+
         let bounds = self.shared.as_ref().map(|shared| shared.bounds.now());
         bounds
             .as_ref()
@@ -72,7 +73,7 @@ impl Admission {
             .map_or(Ok(()), |hosts| hosts.check(parts))
     }
 
-    /// Checks the host, the source address and the site that asks, and normalises the path.
+    /// Checks the host, the source address and the requesting site, and normalises the path.
     fn check(&self, parts: &mut Parts) -> Result<(), ApiError> {
         if let Err(problem) = self.check_host(parts) {
             self.record_refusal(
@@ -83,19 +84,23 @@ impl Admission {
             );
             return Err(ApiError::Host(problem));
         }
+
         if let Some(uri) = normalised(&parts.uri) {
             parts.uri = uri;
         }
+
         if parts.extensions.get::<HealthOnly>().is_some() && !is_health_check(parts) {
-            let why = "the balancer's own address may check health only: ip-allowlist or the policy's addresses do not \
+            let reason = "the balancer's own address may check health only: ip-allowlist or the policy's addresses do not \
                        hold it";
-            self.record_refusal(parts, AuditRateLimit::Denied, Operation::Access, why);
-            return Err(ApiError::Forbidden(why.to_owned()));
+            self.record_refusal(parts, AuditRateLimit::Denied, Operation::Access, reason);
+            return Err(ApiError::Forbidden(reason.to_owned()));
         }
+
         if is_cross_site(parts) {
             self.record_refusal(parts, AuditRateLimit::Denied, Operation::Access, CROSS_SITE);
             return Err(ApiError::Forbidden(CROSS_SITE.to_owned()));
         }
+
         Ok(())
     }
 
@@ -104,9 +109,9 @@ impl Admission {
         parts: &Parts,
         limit: AuditRateLimit,
         operation: Operation,
-        why: &str,
+        cause: &str,
     ) {
-        let reason = format!("{} {}: {why}", parts.method, parts.uri.path());
+        let reason = format!("{} {}: {cause}", parts.method, parts.uri.path());
         self.audit.record_refusal(
             limit,
             &unauthenticated(parts, self.listener),
@@ -126,12 +131,14 @@ pub(crate) async fn admit(
     let mut response = trace::begin(&request)
         .around(answer(&admission, request, next), trace::answered)
         .await;
+
     if let Some(shared) = &admission.shared {
         instance::name(&shared.app, response.headers_mut());
         if is_admin {
             instance::mark_stale(&shared.app, response.headers_mut());
         }
     }
+
     response
 }
 
@@ -140,6 +147,7 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
     let (mut parts, body) = request.into_parts();
     let body = drained(&parts, body, &admission.drains);
     let target = OriginalTarget::of(&parts.uri);
+
     if let Err(refusal) = admission.check(&mut parts) {
         if trace::sign_route(parts.uri.path()).is_some() {
             crate::metrics::sign_not_admitted(&refusal);
@@ -150,13 +158,15 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
         }
         return refusal.into_response();
     }
+
     let method = parts.method.clone();
     let version = parts.version;
     let peer = parts.extensions.get::<Peer>().map(|peer| peer.addr);
     parts.extensions.insert(target.clone());
+
     // After a panic nothing of the request is used again, and shared state survives one: locks are
     // held over reads and single assignments only.
-    let answered = match admission.shared.as_ref().map_or(Ok(()), |shared| {
+    let result = match admission.shared.as_ref().map_or(Ok(()), |shared| {
         instance::check(&shared.app, &parts.headers)
     }) {
         Ok(()) => {
@@ -164,16 +174,18 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
                 .catch_unwind()
                 .await
         }
-        Err(elsewhere) => Ok(elsewhere.into_response()),
+        Err(error) => Ok(error.into_response()),
     };
-    let mut response = answered.unwrap_or_else(|panic| {
+    let mut response = result.unwrap_or_else(|panic| {
         tracing::error!(%method, path = target.0.path(), panic = message(&*panic), "a request handler panicked");
         ApiError::Internal.into_response()
     });
+
     if version >= Version::HTTP_2 {
         // RFC 9113, 8.2.2: connections are not managed by headers there.
         response.headers_mut().remove(CONNECTION);
     }
+
     tracing::debug!(
         %method,
         path = target.0.path(),
@@ -220,11 +232,13 @@ pub(crate) async fn enter(
     next: Next,
 ) -> Response {
     request.extensions_mut().insert(needs);
+
     let limit = if request.version() >= Version::HTTP_2 {
         deadline.http2
     } else {
         deadline.http1
     };
+
     match tokio::time::timeout(limit, next.run(request)).await {
         Ok(response) => response,
         Err(_) => {
@@ -241,6 +255,7 @@ pub(crate) async fn health_check(
     next: Next,
 ) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
+
     if shared.listener == ListenerKind::Token {
         let authenticated = match authenticate(&parts, &shared, None, None).await {
             Ok(caller) if !caller.is_authenticated() => {
@@ -258,9 +273,11 @@ pub(crate) async fn health_check(
             );
         })?;
     }
+
     if let Some(peer) = parts.extensions.get::<Peer>() {
         let caller = Caller::without_credentials(shared.listener, peer.clone(), &parts);
         shared.app.recent_callers.note(Purpose::Health, &caller);
     }
+
     Ok(next.run(Request::from_parts(parts, body)).await)
 }

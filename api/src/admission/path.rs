@@ -28,6 +28,7 @@ pub(super) fn normalised(uri: &Uri) -> Option<Uri> {
         Some(query) => format!("{path}?{query}"),
         None => path,
     };
+
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(target.parse().ok()?);
     Uri::from_parts(parts).ok()
@@ -38,6 +39,7 @@ fn collapsed(path: &str) -> Option<String> {
     if !trailing && !path.contains("//") {
         return None;
     }
+
     let segments: Vec<&str> = path
         .split('/')
         .filter(|segment| !segment.is_empty())
@@ -70,16 +72,18 @@ mod tests {
                 Some("https://localhost:9000/upcheck"),
             ),
         ];
+
         for (sent, expected) in cases {
             let sent: Uri = if sent.starts_with("//") {
-                // The parser of whole URIs would take the first segment for an authority; requests
-                // are not parsed so.
+                // The URI parser would take the first segment for an authority, which the request
+                // parser does not.
                 let mut parts = http::uri::Parts::default();
                 parts.path_and_query = Some(sent.parse().unwrap());
                 Uri::from_parts(parts).unwrap()
             } else {
                 sent.parse().unwrap()
             };
+
             assert_eq!(
                 normalised(&sent).map(|uri| uri.to_string()).as_deref(),
                 expected,

@@ -42,6 +42,7 @@ impl Authorizer<'_> {
         let Some(policy) = state.policy() else {
             return self.without_policy(operation);
         };
+
         self.check_bounds(policy, operation)?;
         self.may_under(policy, state, operation, key)
     }
@@ -66,6 +67,7 @@ impl Authorizer<'_> {
             Some(policy) => self.may_under(policy, state, operation, None).is_ok(),
             None => self.without_policy(operation).is_ok(),
         };
+
         may(Operation::Admin(policy::AdminVerb::Cluster))
             || may(Operation::Admin(policy::AdminVerb::PolicyWrite))
     }
@@ -75,6 +77,7 @@ impl Authorizer<'_> {
         let Some(policy) = state.policy() else {
             return self.without_policy(Operation::ListKeys);
         };
+
         self.check_bounds(policy, Operation::ListKeys)?;
         self.decide(state, Operation::ListKeys, |credentials| {
             let rights = policy.rights(credentials)?;
@@ -98,13 +101,14 @@ impl Authorizer<'_> {
         let Some(policy) = state.policy() else {
             return self.without_policy(operation);
         };
+
         self.check_bounds(policy, operation)?;
         self.decide(state, operation, |credentials| {
             policy.admit(credentials, request, now)
         })
     }
 
-    /// Those of `keys` with which the caller may do this. Takes a while for 100,000 keys.
+    /// Filters `keys` to those on which the caller may perform `operation`. Slow for 100,000 keys.
     pub(crate) fn reached(
         &self,
         policy: &Arc<Policy>,
@@ -114,6 +118,7 @@ impl Authorizer<'_> {
         let credentials = self
             .check_bounds(policy, operation)
             .and_then(|()| self.credentials(operation));
+
         match credentials
             .as_ref()
             .map(|credentials| policy.rights(credentials))
@@ -121,6 +126,7 @@ impl Authorizer<'_> {
             Ok(Ok(rights)) => keys.retain(|key| rights.reaches(operation, key)),
             Ok(Err(_)) | Err(_) => keys.clear(),
         }
+
         keys
     }
 
@@ -132,6 +138,7 @@ impl Authorizer<'_> {
     ) -> Decision {
         let credentials = self.credentials(operation)?;
         self.caller.check_not_revoked(state)?;
+
         by_policy(&credentials).map_err(|denial| {
             let names_caller = matches!(denial, Denial::UnknownCaller { .. });
             if names_caller {
@@ -146,6 +153,7 @@ impl Authorizer<'_> {
         let app = &self.shared.app;
         let name = self.common_name();
         let is_admin = name.is_some_and(|name| app.admins.iter().any(|admin| admin == name));
+
         let role = match operation {
             Operation::Sign(SigningType::CommitBoost) => return Err(self.refusal(NO_COMMITMENTS)),
             Operation::Sign(_) | Operation::ListKeys if is_admin => "api.admins",
@@ -168,6 +176,7 @@ impl Authorizer<'_> {
                 "api.admins"
             }
         };
+
         Ok(Permission {
             client: self.caller.name(),
             role: role.to_owned(),
@@ -179,6 +188,7 @@ impl Authorizer<'_> {
     fn check_bounds(&self, policy: &Arc<Policy>, operation: Operation) -> Result<(), String> {
         let bounds = self.shared.bounds.of(policy);
         bounds.check_address(operation, self.caller.peer.addr.ip())?;
+
         if bounds
             .hosts()
             .is_some_and(|hosts| !self.caller.hosts.iter().all(|host| hosts.allows(host)))
@@ -187,28 +197,32 @@ impl Authorizer<'_> {
                 "the policy does not let this be asked by this name of the host".to_owned(),
             );
         }
+
         Ok(())
     }
 
     /// The caller's credentials, less a certificate that this node's configuration rules out for
     /// `operation`. Where the listener requires a certificate, such a caller is refused.
     fn credentials(&self, operation: Operation) -> Result<policy::Caller<'_>, String> {
-        let (is_accepted, why_not) = match operation {
+        let (is_accepted, reason) = match operation {
             Operation::Sign(_) | Operation::ListKeys => (
                 self.shared.app.clients.allows(self.common_name()),
                 FOREIGN_CLIENT,
             ),
             Operation::KeyManager(_) | Operation::Admin(_) => (self.has_admin_issuer(), FOREIGN_CA),
         };
+
         let is_required = match operation {
             Operation::Sign(_) | Operation::ListKeys => self.shared.listener == ListenerKind::Api,
             Operation::KeyManager(_) | Operation::Admin(_) => {
                 self.shared.listener.requires_certificate()
             }
         };
+
         if is_required && !is_accepted {
-            return Err(self.refusal(why_not));
+            return Err(self.refusal(reason));
         }
+
         let credentials = self.caller.credentials();
         Ok(policy::Caller {
             certificate: credentials.certificate.filter(|_| is_accepted),
@@ -220,16 +234,16 @@ impl Authorizer<'_> {
         self.caller.certificate()?.common_name.as_deref()
     }
 
-    /// Whether the administrators' CA issued the certificate, if this node asks for that.
+    /// Whether the administrators' CA issued the certificate, if this node requires that.
     fn has_admin_issuer(&self) -> bool {
         !self.shared.app.admin_ca_required
             || self
                 .caller
                 .certificate()
-                .is_some_and(|shown| shown.from_admin_ca)
+                .is_some_and(|certificate| certificate.from_admin_ca)
     }
 
-    fn refusal(&self, why: &str) -> String {
-        format!("{why}; seen: {}", self.caller.credentials().describe())
+    fn refusal(&self, reason: &str) -> String {
+        format!("{reason}; seen: {}", self.caller.credentials().describe())
     }
 }

@@ -45,7 +45,7 @@ struct Key {
 }
 
 impl RecentCallers {
-    /// Counts a request that was let in.
+    /// Records an admitted request.
     pub(crate) fn note(&self, purpose: Purpose, caller: &Caller) {
         let key = Key {
             purpose,
@@ -54,6 +54,7 @@ impl RecentCallers {
             name: caller.name(),
         };
         let now = Instant::now();
+
         let mut callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((recent, last)) = callers.get_mut(&key) {
             recent.requests += 1;
@@ -61,6 +62,7 @@ impl RecentCallers {
             *last = now;
             return;
         }
+
         if callers.len() >= CALLERS_MAX
             && let Some(oldest) = callers
                 .iter()
@@ -69,6 +71,7 @@ impl RecentCallers {
         {
             callers.remove(&oldest);
         }
+
         callers.insert(
             key,
             (
@@ -89,6 +92,7 @@ impl RecentCallers {
             .values()
             .filter(|(_, last)| last.elapsed() <= WINDOW);
         let mut recent: Vec<RecentCaller> = recent.map(|(recent, _)| recent.clone()).collect();
+
         recent.sort_by_key(|recent| Reverse(recent.requests));
         recent
     }

@@ -1,7 +1,7 @@
 //! The policy's lists of hosts and addresses, parsed once per policy.
 //!
-//! A list that does not parse allows nobody: `policy apply` refuses such a list, so only a newer
-//! version can have let it in.
+//! A list that does not parse allows nobody. `policy apply` refuses such a list, so only a newer
+//! version can have stored it.
 
 use consigner_base::error::one_line;
 use consigner_net::{HostAllowlist, IpAllowlist};
@@ -16,11 +16,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub enum AddressGroup {
     /// Signing, and listing what can be signed with.
     Sign,
-    /// The key manager API.
     KeyManager,
-    /// The administrators' API.
     Admin,
-    /// Metrics.
     Metrics,
 }
 
@@ -32,6 +29,7 @@ pub fn policy_addresses(state: &State, groups: &[AddressGroup]) -> IpAllowlist {
     let Some(policy) = state.policy() else {
         return IpAllowlist::default();
     };
+
     let mut entries: Vec<&str> = Vec::new();
     for group in groups {
         match entries_of(policy, *group) {
@@ -39,8 +37,9 @@ pub fn policy_addresses(state: &State, groups: &[AddressGroup]) -> IpAllowlist {
             None => return IpAllowlist::default(),
         }
     }
-    IpAllowlist::parse(&entries).unwrap_or_else(|why| {
-        tracing::error!(%why, "the addresses of the policy are not understood: nobody is let in");
+
+    IpAllowlist::parse(&entries).unwrap_or_else(|error| {
+        tracing::error!(why = %error, "the addresses of the policy are not understood: nobody is let in");
         nobody()
     })
 }
@@ -67,13 +66,15 @@ impl SourceRules {
             .as_deref()
             .map(HostAllowlist::parse)
             .transpose();
-        let hosts = hosts.map_err(|why| format!("hosts: {}", one_line(&why)))?;
+        let hosts = hosts.map_err(|error| format!("hosts: {}", one_line(&error)))?;
+
         let list = |group: AddressGroup, name: &str| match entries_of(policy, group) {
             None => Ok(IpAllowlist::default()),
             Some(entries) => IpAllowlist::parse(entries)
-                .map_err(|why| format!("addresses: {name}: {}", one_line(&why))),
+                .map_err(|error| format!("addresses: {name}: {}", one_line(&error))),
         };
         list(AddressGroup::Metrics, "metrics")?;
+
         Ok(Self {
             hosts,
             sign: list(AddressGroup::Sign, "sign")?,
@@ -104,6 +105,7 @@ impl SourceRules {
         if self.addresses(operation).allows(address) {
             return Ok(());
         }
+
         Err(format!(
             "the policy does not let this be asked from the address {address}"
         ))
@@ -163,21 +165,25 @@ impl SourceRulesCache {
     }
 
     fn bounds_of(&self, current: Option<Arc<Policy>>) -> Arc<SourceRules> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.policy.as_ref().map(Arc::as_ptr) != current.as_ref().map(Arc::as_ptr) {
+        let mut cached = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        if cached.policy.as_ref().map(Arc::as_ptr) != current.as_ref().map(Arc::as_ptr) {
             let bounds = current.as_ref().map_or_else(
                 || Ok(SourceRules::default()),
                 |policy| SourceRules::of(policy),
             );
-            let bounds = bounds.unwrap_or_else(|why| {
-                tracing::error!(why, "the policy is not understood: nobody is let in");
+            let bounds = bounds.unwrap_or_else(|error| {
+                tracing::error!(
+                    why = error,
+                    "the policy is not understood: nobody is let in"
+                );
                 SourceRules::closed()
             });
-            *known = Known {
+            *cached = Known {
                 policy: current,
                 bounds: Arc::new(bounds),
             };
         }
-        Arc::clone(&known.bounds)
+
+        Arc::clone(&cached.bounds)
     }
 }

@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 /// How long a change waits for its record to be durable; a slower disk counts as broken.
 const DURABLE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The most records of one call that are in flight to the disk. Even with a full queue the sink
-/// reserves room for two such calls, the most that change keys at one time.
+/// The most records of one call that are in flight to the disk. Even with a full queue, the sink
+/// reserves room for two such calls, which is how many key-changing calls may run at once.
 const TOGETHER_MAX: usize = 500;
 
 /// The delay between the first dropped record and the record that counts the dropped ones.
@@ -53,8 +53,8 @@ impl Auditor {
         Self::with_duties(sink, 0)
     }
 
-    /// As [`Self::new`], with one in `one_in` signatures of duties; 0 for none. Blocks, exits,
-    /// deposits and registrations do not count as duties, and are always recorded.
+    /// Like [`Self::new`], but also records one in `one_in` duty signatures; 0 records none.
+    /// Blocks, exits, deposits and registrations do not count as duties, and are always recorded.
     #[must_use]
     pub fn with_duties(sink: Arc<dyn AuditSink>, one_in: u64) -> Self {
         Self(Arc::new(Inner {
@@ -140,6 +140,7 @@ impl Auditor {
                 ..event
             })
         });
+
         Box::pin(
             self.clone()
                 .write_durably(lines.collect())
@@ -155,6 +156,7 @@ impl Auditor {
     /// [`Self::record_outcome`] for a change of many keys.
     pub fn record_outcomes<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> DurableWrite {
         let lines = events.into_iter().map(|event| count_and_log(&event));
+
         Box::pin(
             self.clone()
                 .write_durably(lines.collect())
@@ -162,7 +164,7 @@ impl Auditor {
         )
     }
 
-    /// Whether this signature of a duty is one of those that are recorded.
+    /// Whether to record this duty signature. Advances the sampling counter.
     pub(crate) fn is_sampled(&self) -> bool {
         let one_in = self.0.duties_one_in;
         one_in > 0
@@ -187,6 +189,7 @@ impl Auditor {
 
     async fn report_left_out(self, limit: AuditRateLimit) {
         tokio::time::sleep(REPORT_AFTER).await;
+
         let reason = format!(
             "{} further lines: {}",
             self.0.budgets.take_left_out(limit),
@@ -201,16 +204,19 @@ impl Auditor {
     }
 
     async fn write_durably(self, lines: Vec<AuditEntry>) -> Result<(), String> {
-        for together in lines.chunks(TOGETHER_MAX) {
-            let writing = try_join_all(together.iter().map(|line| self.0.sink.keep(line.clone())));
-            let late = |_| Err(format!("no disk within {} s", DURABLE_DEADLINE.as_secs()));
-            if let Err(why) = tokio::time::timeout(DURABLE_DEADLINE, writing)
+        for chunk in lines.chunks(TOGETHER_MAX) {
+            let writes = try_join_all(chunk.iter().map(|line| self.0.sink.keep(line.clone())));
+            let timed_out = |_| Err(format!("no disk within {} s", DURABLE_DEADLINE.as_secs()));
+            if let Err(reason) = tokio::time::timeout(DURABLE_DEADLINE, writes)
                 .await
-                .unwrap_or_else(late)
+                .unwrap_or_else(timed_out)
             {
                 metrics::audit_not_kept();
-                tracing::error!(why, "lines of the audit are not known to be on disk");
-                return Err(why);
+                tracing::error!(
+                    why = reason,
+                    "lines of the audit are not known to be on disk"
+                );
+                return Err(reason);
             }
         }
         Ok(())

@@ -54,6 +54,7 @@ impl Actor {
             Some(_) => (peer.name(), Proof::Certificate),
             None => ("token".to_owned(), Proof::Token),
         };
+
         Self {
             identity,
             proof,
@@ -73,7 +74,7 @@ impl Actor {
         }
     }
 
-    /// The same, through this listener.
+    /// Sets the listener that the call came through.
     #[must_use]
     pub const fn at(mut self, door: &'static str) -> Self {
         self.door = Some(door);
@@ -171,22 +172,20 @@ pub enum Operation {
 pub enum Outcome {
     /// It is about to be tried; the line with its outcome follows, unless the process ended.
     Begun,
-    /// As asked.
+    /// It was done as requested.
     Done,
-    /// There was nothing to do: held already, removed already, unknown.
+    /// There was nothing to do: the item already existed, was already removed, or is unknown.
     Unchanged,
-    /// The caller may not, or slashing protection forbids it.
+    /// The caller is not permitted, or slashing protection forbids it.
     Refused,
-    /// It could not be done, or nobody knows whether it was.
+    /// It failed, or its result is unknown.
     Failed,
 }
 
 /// One line of the audit.
 #[derive(Debug, Clone, Copy)]
 pub struct Event<'a> {
-    /// The originator.
     pub actor: &'a Actor,
-    /// The action.
     pub operation: Operation,
     /// The validator, if the event is about one.
     pub key: Option<&'a PublicKey>,
@@ -194,14 +193,13 @@ pub struct Event<'a> {
     pub moment: Option<Moment>,
     /// Its index in the cluster's log, if known.
     pub log_index: Option<u64>,
-    /// The outcome.
     pub outcome: Outcome,
     /// Details for people, such as a reason or a count. Never a secret.
     pub reason: &'a str,
 }
 
 impl<'a> Event<'a> {
-    /// An event that is about no key.
+    /// An event that concerns no particular key.
     #[must_use]
     pub const fn new(
         actor: &'a Actor,
@@ -220,7 +218,7 @@ impl<'a> Event<'a> {
         }
     }
 
-    /// The same, about this key.
+    /// Sets the key that the event concerns.
     #[must_use]
     pub const fn about(mut self, key: Option<&'a PublicKey>) -> Self {
         self.key = key;
@@ -338,11 +336,13 @@ mod tests {
                 certificate: Some(Arc::new(certificate(name))),
             })
         };
+
         let node = Actor::node();
         let token = Actor::peer(&Peer {
             addr,
             certificate: None,
         });
+
         for (actor, namesake, proof) in
             [(&node, by("node"), "node"), (&token, by("token"), "token")]
         {

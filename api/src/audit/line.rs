@@ -62,8 +62,8 @@ pub struct StoredLine {
     pub(crate) reason: String,
 }
 
-/// Bytes of a reason that are kept: a path that somebody asked for, or a refusal that quotes it,
-/// may have 64 KiB.
+/// The most bytes of a reason that are kept. A requested path, or a refusal that quotes it, can be
+/// 64 KiB long.
 const REASON_BYTES_MAX: usize = 2048;
 
 /// Bytes of an identity that are kept: the subject of an access token may be as long as the token.
@@ -102,7 +102,7 @@ pub(super) fn entry(event: &Event<'_>) -> AuditEntry {
     }
 }
 
-/// The beginning of a text, whole characters only.
+/// Truncates a text at a character boundary.
 fn cut(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }
@@ -121,6 +121,7 @@ pub(super) fn log(line: &AuditEntry, outcome: Outcome) {
     } = line;
     let address = line.address.map(tracing::field::display);
     let key = line.key.map(tracing::field::display);
+
     match outcome {
         Outcome::Begun | Outcome::Done | Outcome::Unchanged => {
             tracing::info!(
@@ -154,7 +155,9 @@ mod tests {
             moment: Some(Moment::Slot(5)),
             ..event
         };
+
         let line = entry(&event);
+
         assert!(line.time_ms > 1_600_000_000_000);
         let expected = AuditEntry {
             time_ms: line.time_ms,
@@ -180,6 +183,7 @@ mod tests {
             identity: "x".repeat(100_000),
             ..Actor::node()
         };
+
         let line = entry(&Event::new(
             &actor,
             Operation::Access,
@@ -190,6 +194,7 @@ mod tests {
             (line.reason.len(), line.identity.len()),
             (REASON_BYTES_MAX, IDENTITY_BYTES_MAX)
         );
+
         let odd = format!("x{long}");
         let line = entry(&Event::new(
             &actor,

@@ -7,11 +7,10 @@
 //! | a decision or an observation | [`Auditor::record`] | no |
 //! | what a caller can cause at will (a foreign host, a wrong token) | [`Auditor::record_rate_limited`] | no |
 //!
-//! No change goes unrecorded: its record `begun` is on disk before anything is proposed, or the
-//! change is refused with
-//! 503. If the outcome cannot be written, or the process dies first, `begun` stands alone and the
-//!      outcome must be looked
-//! up in the cluster. The answer is then 503 as well, and the call may be repeated.
+//! No change goes unrecorded: its `begun` record is on disk before anything is proposed, or else
+//! the change is refused with status 503. If the outcome cannot be written, or the process dies
+//! first, `begun` stands alone and the outcome must be looked up in the cluster. The caller then
+//! gets a 503 as well, and may repeat the call.
 
 mod auditor;
 mod event;

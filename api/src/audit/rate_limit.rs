@@ -1,36 +1,37 @@
 //! Rate limits for audit records that callers can cause at will.
 //!
-//! The audit often shares a disk with the Raft log, and unbounded writes would fill it and stop the
-//! node. That holds for strangers as for a client whose certificate was stolen. Each kind and
-//! caller has its own limit, so that a flood of one does not hide another; records beyond it are
-//! counted and reported in one.
+//! The audit log often shares a disk with the Raft log, and unbounded writes would fill it and stop
+//! the node. Both strangers and a client with a stolen certificate could cause such writes. Each
+//! kind and caller has its own limit, so that one flood does not hide another. Records over the
+//! limit are counted, and the count is reported in a single record.
 
 use crate::limits::bucket::{Bucket, Buckets, RateLimit};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-/// Shows every caller of a misconfigured site; a lasting flood writes some 50 MB a day.
+/// Enough to record every caller of a misconfigured site. A sustained flood writes about 50 MB a
+/// day.
 const STRANGERS: RateLimit = RateLimit {
     burst: 100,
     per_second: 1,
 };
 
-/// Shows an epoch's registrations of ten thousand validators, and every conflict of a validator
-/// that runs twice. A lasting flood writes some 250 MB a day.
+/// Enough to record one epoch's registrations of ten thousand validators, and every conflict of a
+/// validator that runs twice. A sustained flood writes about 250 MB a day.
 const CLIENTS: RateLimit = RateLimit {
     burst: 10_000,
     per_second: 5,
 };
 
-/// Shows the first minutes of an outage for ten thousand validators. A lasting flood writes some 50
-/// MB a day.
+/// Enough to record the first minutes of an outage for ten thousand validators. A sustained flood
+/// writes about 50 MB a day.
 const OUTAGES: RateLimit = RateLimit {
     burst: 10_000,
     per_second: 1,
 };
 
-/// All callers together may write so many times what one may.
+/// The limit for all callers together, as a multiple of the limit for one.
 const CALLERS_AT_FULL_RATE: u32 = 4;
 
 /// The kinds of records that are rate-limited.
@@ -128,17 +129,19 @@ impl Budgets {
         };
 
         let mut budgets = self.lock();
-        let full = || Budget {
+        let new_budget = || Budget {
             by_caller: Buckets::new(kind.rate()),
             total: Bucket::full(total_rate, now),
             left_out: 0,
             is_report_due: false,
         };
-        let budget = budgets.entry(kind).or_insert_with(full);
+        let budget = budgets.entry(kind).or_insert_with(new_budget);
+
         if budget.by_caller.take(caller, now).is_ok() && budget.total.take(total_rate, now).is_ok()
         {
             return true;
         }
+
         budget.left_out += 1;
         budget.is_report_due = budget.is_report_due || schedule_report();
         false
@@ -171,6 +174,7 @@ mod tests {
                 .filter(|_| budgets.take(AuditRateLimit::Denied, caller, now, || true))
                 .count()
         };
+
         assert_eq!(
             ["a", "a", "b", "c", "d", "e"].map(written),
             [100, 0, 100, 100, 100, 0]
@@ -187,6 +191,7 @@ mod tests {
                 .filter(|_| budgets.take(AuditRateLimit::Hosts, "one", start + after, || true))
                 .count()
         };
+
         assert_eq!(written(Duration::ZERO), STRANGERS.burst as usize);
         assert_eq!(written(every / 2), 0);
         assert_eq!(written(every * 3 / 2), 1);

@@ -12,7 +12,7 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// An endpoint that takes longer to name its cluster is left out.
+/// An endpoint that takes longer than this to name its cluster is left out.
 const IDENTIFY: Duration = Duration::from_secs(2);
 
 /// The cluster that answers at an endpoint.
@@ -42,15 +42,18 @@ impl Endpoint {
 /// Whether all can be nodes of one cluster. A node that names no id fits any cluster.
 #[must_use]
 pub fn are_one_cluster(endpoints: &[Endpoint]) -> bool {
-    let one = |ids: BTreeSet<&String>| ids.len() < 2;
-    one(endpoints
-        .iter()
-        .filter_map(|endpoint| endpoint.cluster.as_ref())
-        .collect())
-        && one(endpoints
+    let at_most_one = |ids: BTreeSet<&String>| ids.len() < 2;
+    at_most_one(
+        endpoints
+            .iter()
+            .filter_map(|endpoint| endpoint.cluster.as_ref())
+            .collect(),
+    ) && at_most_one(
+        endpoints
             .iter()
             .filter_map(|endpoint| endpoint.instance.as_ref())
-            .collect())
+            .collect(),
+    )
 }
 
 /// Asks for the status of all members.
@@ -61,8 +64,8 @@ pub async fn status(client: &ClusterClient) -> Result<ClusterStatus, CallError> 
         .json()
 }
 
-/// Asks for the status and the overview; an older node has none. Only the endpoints in `alive` are
-/// asked, if there are any: a frozen one would hold up every call.
+/// Fetches the status and the overview, which older nodes lack. If `alive` is not empty, only those
+/// endpoints are asked, because a frozen one would hold up every call.
 pub async fn overview(
     client: &ClusterClient,
     alive: &[Endpoint],
@@ -71,6 +74,7 @@ pub async fn overview(
     client
         .endpoints
         .retain(|url| alive.is_empty() || alive.iter().any(|endpoint| endpoint.url == *url));
+
     match client.get_json(path::CLUSTER_OVERVIEW, QUICK_TIMEOUT).await {
         Ok(answer) => Ok((answer.json()?, Some(answer.json()?))),
         Err(CallError::Status {
@@ -83,20 +87,21 @@ pub async fn overview(
 
 /// Asks every endpoint for its cluster, all at once; those that do not answer are left out.
 pub async fn endpoints(client: &ClusterClient) -> Vec<Endpoint> {
-    let asked = client.endpoints().iter().map(async |url| {
+    let requests = client.endpoints().iter().map(async |url| {
         let answer = client
             .only(url)
             .call(Method::GET, "/upcheck", &[], Bytes::new(), IDENTIFY)
             .await
             .ok()?;
-        let said = |name| Some(answer.response.headers.get(name)?.to_str().ok()?.to_owned());
+        let header = |name| Some(answer.response.headers.get(name)?.to_str().ok()?.to_owned());
         Some(Endpoint {
             url: url.clone(),
-            cluster: said(CLUSTER_HEADER),
-            instance: said(INSTANCE_HEADER),
+            cluster: header(CLUSTER_HEADER),
+            instance: header(INSTANCE_HEADER),
         })
     });
-    futures::future::join_all(asked)
+
+    futures::future::join_all(requests)
         .await
         .into_iter()
         .flatten()
@@ -141,6 +146,7 @@ pub async fn import(
     } else {
         ""
     };
+
     client
         .post_json(
             &format!("{}{query}", path::HISTORY_IMPORT),

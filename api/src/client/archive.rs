@@ -10,7 +10,6 @@ const ELECTION: Duration = Duration::from_secs(30);
 /// The answer of one endpoint.
 #[derive(Debug)]
 pub struct Look {
-    /// The endpoint.
     pub endpoint: String,
     /// Its view, or why there is none.
     pub view: Result<ArchiveView, CallError>,
@@ -43,6 +42,7 @@ pub async fn mark(client: &ClusterClient) -> Result<Option<CursorView>, CallErro
             Err(error) => failure = failure.or(error),
         }
     }
+
     cursors
         .into_iter()
         .max_by_key(|cursor| cursor.as_ref().map(|cursor| cursor.index))

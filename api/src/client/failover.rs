@@ -97,18 +97,23 @@ impl ClusterClient {
     /// answer. For calls that must all go to one node.
     pub async fn first_to_answer<T>(
         &self,
-        look: impl AsyncFn(&Self) -> Result<T, CallError>,
+        call: impl AsyncFn(&Self) -> Result<T, CallError>,
     ) -> Result<(Self, T), CallError> {
         let mut failure = CallError::NoEndpoint;
         let mut best: Option<(Contact, Self, T)> = None;
+
         for endpoint in self.endpoints() {
             let only = self.only(endpoint);
-            let looked = look(&only).await;
+            let result = call(&only).await;
             let contact = *only.contact.lock().unwrap_or_else(PoisonError::into_inner);
-            match looked {
-                Ok(seen) if contact == Contact::Current => return Ok((only, seen)),
-                Ok(seen) if best.as_ref().is_none_or(|(known, ..)| contact > *known) => {
-                    best = Some((contact, only, seen))
+            match result {
+                Ok(value) if contact == Contact::Current => return Ok((only, value)),
+                Ok(value)
+                    if best
+                        .as_ref()
+                        .is_none_or(|(best_contact, ..)| contact > *best_contact) =>
+                {
+                    best = Some((contact, only, value))
                 }
                 Ok(_) => {}
                 Err(error) if error.may_pass() || contact != Contact::Current => {
@@ -117,7 +122,8 @@ impl ClusterClient {
                 Err(error) => return Err(error),
             }
         }
-        best.map(|(_, only, seen)| (only, seen)).ok_or(failure)
+
+        best.map(|(_, only, value)| (only, value)).ok_or(failure)
     }
 }
 
@@ -135,6 +141,7 @@ mod tests {
                     && contact.is_final(StatusCode::CONFLICT, false)
             );
         }
+
         assert!(!Empty.is_final(StatusCode::FORBIDDEN, false));
         assert!(
             Current.is_final(StatusCode::FORBIDDEN, true) && Current.is_final(StatusCode::OK, true)
@@ -151,6 +158,7 @@ mod tests {
             (Stale(9), StatusCode::OK),
             (Current, StatusCode::SERVICE_UNAVAILABLE),
         ];
+
         assert!(
             worst_first
                 .map(|(contact, status)| contact.rank(status))
@@ -161,22 +169,37 @@ mod tests {
     #[test]
     fn the_most_telling_error_is_kept_in_any_order() {
         let status = StatusCode::SERVICE_UNAVAILABLE;
-        let said = |message: &str| CallError::Status {
+        let status_error = |message: &str| CallError::Status {
             url: "u".to_owned(),
             status,
             message: message.to_owned(),
         };
-        let down = |why: &str| CallError::Unreachable(vec![why.to_owned()]);
-        let kept = |errors: [CallError; 3]| {
+        let down = |reason: &str| CallError::Unreachable(vec![reason.to_owned()]);
+        let most_telling = |errors: [CallError; 3]| {
             errors
                 .into_iter()
                 .fold(CallError::NoEndpoint, CallError::or)
                 .to_string()
         };
-        assert!(kept([said("no quorum"), said(NO_CLUSTER), down("a")]).ends_with("no quorum"));
-        assert!(kept([down("a"), said(NO_CLUSTER), said("no quorum")]).ends_with("no quorum"));
+
+        assert!(
+            most_telling([
+                status_error("no quorum"),
+                status_error(NO_CLUSTER),
+                down("a")
+            ])
+            .ends_with("no quorum")
+        );
+        assert!(
+            most_telling([
+                down("a"),
+                status_error(NO_CLUSTER),
+                status_error("no quorum")
+            ])
+            .ends_with("no quorum")
+        );
         assert_eq!(
-            kept([down("a"), down("b"), down("c")]),
+            most_telling([down("a"), down("b"), down("c")]),
             "no endpoint answered: a; b; c"
         );
     }

@@ -11,10 +11,10 @@ use serde_json::json;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Connections after which a load balancer has led to each node of the largest cluster.
+/// How many connections it takes for a load balancer to reach every node of the largest cluster.
 pub const BALANCER_TRIES: usize = 8;
 
-/// What a node says of its keyholder.
+/// A node's report on its keyholder.
 #[derive(Debug, Clone)]
 pub struct Shown {
     /// What an attestation document must contain.
@@ -28,6 +28,7 @@ pub async fn show(node: &ClusterClient) -> Result<Shown, CallError> {
     let mut nonce = Root([0; Root::LENGTH]);
     getrandom::fill(&mut nonce.0)
         .map_err(|error| CallError::Crypto(format!("no random bytes: {error}")))?;
+
     match node
         .get(&format!("{}?nonce={nonce}", path::KEYHOLDER))
         .await
@@ -66,15 +67,18 @@ pub(super) async fn post_parcels(
     loop {
         let mut answer = node.post_json(path, body.clone(), LONG_TIMEOUT).await?;
         let status = answer.response.status;
+
         let is_earlier_release = status == StatusCode::NOT_FOUND
             || (status == StatusCode::BAD_REQUEST
                 && answer.message().starts_with("the body is not"));
         if is_earlier_release {
             answer.response.status = StatusCode::MISDIRECTED_REQUEST;
         }
+
         if answer.response.status != StatusCode::MISDIRECTED_REQUEST || tries == BALANCER_TRIES {
             return answer.ok();
         }
+
         tries += 1;
         node.reconnect();
     }
@@ -83,11 +87,11 @@ pub(super) async fn post_parcels(
 /// One node of [`visit_all`].
 #[derive(Debug)]
 pub struct Visit<T> {
-    /// Its id, unless it did not tell.
+    /// The node's id, if it is known.
     pub node: Option<u64>,
     /// Where it was asked; `None` for a member without a known address.
     pub url: Option<String>,
-    /// What the visit gave, or why the node was not reached.
+    /// The result of the visit, or why the node was not reached.
     pub outcome: Result<T, String>,
 }
 
@@ -97,12 +101,13 @@ pub async fn visit_all<T>(
     client: &ClusterClient,
     visit: impl AsyncFn(&ClusterClient, Shown) -> T,
 ) -> Vec<Visit<T>> {
-    // Without the right to see the members, the endpoints must do.
+    // Without permission to list the members, only the endpoints are visited.
     let members = admin::status(client)
         .await
         .map(|status| status.nodes)
         .unwrap_or_default();
     let seen = RefCell::new(BTreeSet::new());
+
     let ask = async |url: String, member: Option<u64>| {
         let at = client.at(&url);
         let shown = match show(&at).await {
@@ -115,24 +120,29 @@ pub async fn visit_all<T>(
                 });
             }
         };
+
         let node = shown.report.as_ref().map(|report| report.node).or(member);
         if node.is_some_and(|node| !seen.borrow_mut().insert(node)) {
             return None;
         }
+
         Some(Visit {
             node,
             url: Some(url),
             outcome: Ok(visit(&at, shown).await),
         })
     };
+
     let unseen = || -> Vec<&MemberStatus> {
         members
             .iter()
-            .filter(|one| !seen.borrow().contains(&one.id))
+            .filter(|member_status| !seen.borrow().contains(&member_status.id))
             .collect()
     };
+
     let named = client.endpoints();
     let mut visits: Vec<_> = join_all(named.iter().map(|url| ask(url.clone(), None))).await;
+
     let answering: Vec<&String> = named
         .iter()
         .zip(&visits)
@@ -143,11 +153,13 @@ pub async fn visit_all<T>(
                 .then_some(url)
         })
         .collect();
+
     let advertised = unseen()
         .into_iter()
         .filter_map(|member| Some((url_of(member)?, member.id)));
     let (known, others): (Vec<_>, Vec<_>) = advertised.partition(|(url, _)| named.contains(url));
     visits.extend(join_all(others.into_iter().map(|(url, id)| ask(url, Some(id)))).await);
+
     for url in answering.into_iter().flat_map(|url| [url; BALANCER_TRIES]) {
         if unseen().iter().any(|member| member.status.is_some()) {
             client.at(url).reconnect();
@@ -158,6 +170,7 @@ pub async fn visit_all<T>(
             );
         }
     }
+
     summarise(
         visits.into_iter().flatten().collect(),
         &unseen(),
@@ -165,9 +178,9 @@ pub async fn visit_all<T>(
     )
 }
 
-/// One line for each node: failed tries of a node that was reached in the end are dropped, and
-/// `unseen` members that nobody tried are added. `named` has the members whose advertised URL is an
-/// endpoint.
+/// Reduces the visits to one per node. Failed attempts at a node that was reached in the end are
+/// dropped, and `unseen` members that were never tried are added. `named` holds the members whose
+/// advertised URL is an endpoint.
 fn summarise<T>(
     mut visits: Vec<Visit<T>>,
     unseen: &[&MemberStatus],
@@ -178,21 +191,24 @@ fn summarise<T>(
             .node
             .or_else(|| named.get(visit.url.as_ref()?).copied());
     }
+
     let is_unseen = |node| unseen.iter().any(|member| member.id == node);
     visits.retain(|visit| visit.outcome.is_ok() || visit.node.is_none_or(is_unseen));
+
     for member in unseen {
         if visits.iter().all(|visit| visit.node != Some(member.id)) {
-            let why = member
+            let reason = member
                 .error
                 .as_deref()
                 .unwrap_or("no endpoint leads to it; name it with --endpoint");
             visits.push(Visit {
                 node: Some(member.id),
                 url: None,
-                outcome: Err(why.to_owned()),
+                outcome: Err(reason.to_owned()),
             });
         }
     }
+
     visits.sort_by_key(|visit| (visit.node.is_none(), visit.node));
     visits
 }

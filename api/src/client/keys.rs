@@ -75,6 +75,7 @@ pub async fn import(
             .await?
             .ok()?,
     };
+
     let report: Data<KeyStatus> = answer.json()?;
     complete(&answer, &report.data, secrets.len())?;
     Ok(report.data)
@@ -84,12 +85,13 @@ fn encrypt(secrets: &[&SecretKey], recipient: &Recipient) -> Result<EncryptedKey
     let encrypt = |secret: &&SecretKey| {
         let pubkey = secret.public_key();
         let parcel = Parcel::of_secret(&pubkey, secret, recipient)
-            .map_err(|why| CallError::Crypto(why.to_string()))?;
+            .map_err(|error| CallError::Crypto(error.to_string()))?;
         Ok(EncryptedKey {
             pubkey,
             parcel: parcel.into(),
         })
     };
+
     Ok(EncryptedKeys {
         recipient: *recipient,
         keys: secrets
@@ -122,6 +124,7 @@ fn complete(answer: &Answer, lines: &[KeyStatus], keys: usize) -> Result<(), Cal
     if lines.len() == keys {
         return Ok(());
     }
+
     let reason = format!("{} answers to {keys} keys", lines.len());
     Err(CallError::Answer {
         url: answer.url.clone(),
@@ -147,8 +150,8 @@ fn import_request<'a>(
     }
 }
 
-/// Erased when the last reference is dropped. The buffer never grows, so no copy of a secret is
-/// left behind.
+/// Builds a body that is erased when its last reference is dropped. The buffer never grows, so no
+/// copy of a secret is left behind.
 fn import_body(
     secrets: &[&SecretKey],
     history: Option<&str>,
@@ -158,12 +161,14 @@ fn import_body(
     let texts: Vec<_> = secrets.iter().map(|secret| secret.expose_hex()).collect();
     let mut request = import_request(history, accept, justified_epoch);
     let length = json!(request).to_string().len() + secrets.len() * SECRET_BYTES;
+
     request.keys = texts
         .iter()
         .map(|text| PlainKey {
             secret: text.as_str(),
         })
         .collect();
+
     let mut body = Zeroizing::new(Vec::with_capacity(length));
     let _infallible = serde_json::to_writer(&mut *body, &request);
     Bytes::from_owner(body)
@@ -182,6 +187,7 @@ pub async fn delete(
         .post_json(path::KEYS_DELETE, json!(request).to_string(), LONG_TIMEOUT)
         .await?
         .ok()?;
+
     let deletion: Deletion = answer.json()?;
     complete(&answer, &deletion.data, public_keys.len())?;
     Ok(deletion)
@@ -259,11 +265,13 @@ mod tests {
         let secrets = [interop_secret(0), interop_secret(1)];
         let secrets: Vec<&SecretKey> = secrets.iter().collect();
         let body = import_body(&secrets, Some("{\"a\":\"b\"}"), &[], None);
+
         assert!(
             body.len() <= 64 + 2 * SECRET_BYTES,
             "the body grew and left copies behind: {}",
             body.len()
         );
+
         let value: serde_json::Value = serde_json::from_slice(&body).unwrap();
         assert_eq!(value["slashing_protection"], "{\"a\":\"b\"}");
         let keys = value["keys"].as_array().unwrap();
@@ -272,6 +280,7 @@ mod tests {
             let sent: SecretKey = key["secret"].as_str().unwrap().parse().unwrap();
             assert_eq!(sent.public_key(), secret.public_key());
         }
+
         let bare: serde_json::Value =
             serde_json::from_slice(&import_body(&secrets, None, &[], None)).unwrap();
         assert_eq!(
@@ -279,6 +288,7 @@ mod tests {
             1,
             "older nodes know no other field"
         );
+
         let named = import_body(&secrets, None, &[secrets[1].public_key()], None);
         let named: serde_json::Value = serde_json::from_slice(&named).unwrap();
         assert_eq!(
@@ -303,6 +313,7 @@ mod tests {
             status: "deleted".to_owned(),
             message: None,
         };
+
         assert!(complete(&answer, std::slice::from_ref(&line), 1).is_ok());
         let error = complete(&answer, &[line], 2).unwrap_err();
         assert!(error.to_string().contains("1 answers to 2 keys"), "{error}");

@@ -11,17 +11,18 @@ pub type Members = BTreeMap<u64, Result<String, String>>;
 /// Asks the cluster for its members and finds the API URL of each.
 pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
     let mut endpoints = BTreeMap::new();
-    let mut answered = Vec::new();
+    let mut statuses = Vec::new();
     let mut failure = CallError::NoEndpoint;
     for (url, status) in client.ask_each(admin::status).await {
         match status {
             Ok(status) => {
                 endpoints.insert(status.node, url.clone());
-                answered.push(status);
+                statuses.push(status);
             }
             Err(error) => failure = failure.or(error),
         }
     }
+
     // A node that was wiped or removed has an outdated member list, so the most advanced one
     // counts.
     let applied = |status: &ClusterStatus| {
@@ -33,7 +34,8 @@ pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
             .as_ref()?
             .applied_index
     };
-    let status = answered.into_iter().max_by_key(applied).ok_or(failure)?;
+    let status = statuses.into_iter().max_by_key(applied).ok_or(failure)?;
+
     let url_of = |node: &MemberStatus| {
         if let Some(url) = endpoints.get(&node.id) {
             return Ok(url.clone());
@@ -48,6 +50,7 @@ pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
             url => Ok(url.to_owned()),
         }
     };
+
     Ok(status
         .nodes
         .iter()
@@ -60,7 +63,8 @@ pub async fn endpoint_of(client: &ClusterClient, node: u64) -> Option<ClusterCli
     if client.endpoints().len() == 1 {
         return None;
     }
-    let asked = client.endpoints().iter().map(|url| {
+
+    let requests = client.endpoints().iter().map(|url| {
         let only = client.only(url);
         Box::pin(async move {
             admin::status(&only)
@@ -71,7 +75,8 @@ pub async fn endpoint_of(client: &ClusterClient, node: u64) -> Option<ClusterCli
                 .ok_or(())
         })
     });
-    futures::future::select_ok(asked)
+
+    futures::future::select_ok(requests)
         .await
         .ok()
         .map(|(only, _)| only)

@@ -47,8 +47,8 @@ const SHOWN_BYTES_MAX: usize = 400;
 pub struct ClusterClient {
     http: HttpsClient,
     endpoints: Vec<String>,
-    /// The instance id in the first answer: by mistake, the endpoints may belong to several
-    /// clusters.
+    /// The instance id in the first answer. It is pinned because the endpoints may, by mistake,
+    /// belong to several clusters.
     instance: Arc<OnceLock<HeaderValue>>,
     /// How current the node was that answered last.
     contact: Arc<Mutex<Contact>>,
@@ -63,7 +63,6 @@ pub enum CallError {
     /// This machine cannot make a nonce, or encrypt a secret.
     #[error("{0}")]
     Crypto(String),
-    /// No endpoint is known.
     #[error("no endpoint given")]
     NoEndpoint,
     /// No endpoint answered; holds the error of each.
@@ -72,26 +71,19 @@ pub enum CallError {
     /// The cluster answered with an error status.
     #[error("{url} answered {status}: {message}")]
     Status {
-        /// The URL that answered.
         url: String,
-        /// Its status.
         status: StatusCode,
         /// The error text of the answer.
         message: String,
     },
     /// The answer does not parse.
     #[error("{url} gave an answer that is not understood: {reason}")]
-    Answer {
-        /// The URL that answered.
-        url: String,
-        /// The reason.
-        reason: String,
-    },
+    Answer { url: String, reason: String },
 }
 
 impl CallError {
-    /// Whether the node does not know the path, as one of an earlier release does not. A node that
-    /// serves the path on another port answers 404 too, but names that port's setting.
+    /// Whether the node does not know the path, like a node of an earlier release. A node that
+    /// serves the path on another port also answers 404, but names that port's setting.
     pub fn is_unknown_path(&self) -> bool {
         matches!(self, Self::Status { status: StatusCode::NOT_FOUND, message, .. } if !message.contains("admin.listen"))
     }
@@ -121,11 +113,13 @@ impl ClusterClient {
         if endpoints.is_empty() {
             return Err(CallError::NoEndpoint);
         }
+
         let endpoints = endpoints
             .into_iter()
             .map(|url| url.trim_end_matches('/').to_owned())
             .collect();
         let http = HttpsClient::new(client_config(tls, ALPN_API)?, idle_per_host);
+
         Ok(Self {
             http,
             endpoints,
@@ -156,7 +150,8 @@ impl ClusterClient {
     /// Closes the idle connections, so that a load balancer chooses anew.
     pub fn reconnect(&self) {
         for endpoint in &self.endpoints {
-            let _next_call_reports_it = self.http.forget_idle(endpoint);
+            // Any error is reported by the next call.
+            let _ignored = self.http.forget_idle(endpoint);
         }
     }
 
@@ -187,9 +182,10 @@ impl ClusterClient {
         body: Bytes,
         deadline: Duration,
     ) -> Result<Answer, CallError> {
-        let mut refusals = Vec::new();
+        let mut errors = Vec::new();
         let mut best: Option<(_, Answer)> = None;
         let is_read = method == Method::GET || path == path::POLICY_CHECK;
+
         for endpoint in &self.endpoints {
             let has_answer = best
                 .as_ref()
@@ -199,12 +195,14 @@ impl ClusterClient {
             } else {
                 deadline
             };
+
             let url = format!("{endpoint}{path}");
-            let named = self
+            let instance_header = self
                 .instance
                 .get()
                 .map(|instance| (INSTANCE_HEADER, instance.clone()));
-            let headers: Vec<_> = headers.iter().cloned().chain(named).collect();
+            let headers: Vec<_> = headers.iter().cloned().chain(instance_header).collect();
+
             match self
                 .http
                 .request(method.clone(), &url, &headers, body.clone(), deadline)
@@ -214,21 +212,24 @@ impl ClusterClient {
                     if let Some(instance) = response.headers.get(INSTANCE_HEADER) {
                         self.instance.get_or_init(|| instance.clone());
                     }
+
                     let contact = Contact::of(&response.headers);
                     *self.contact.lock().unwrap_or_else(PoisonError::into_inner) = contact;
                     if contact.is_final(response.status, is_read) {
                         return Ok(Answer { url, response });
                     }
+
                     let rank = contact.rank(response.status);
-                    if best.as_ref().is_none_or(|(known, _)| rank > *known) {
+                    if best.as_ref().is_none_or(|(best_rank, _)| rank > *best_rank) {
                         best = Some((rank, Answer { url, response }));
                     }
                 }
-                Err(error) => refusals.push(one_line(&error)),
+                Err(error) => errors.push(one_line(&error)),
             }
         }
+
         best.map(|(_, answer)| answer)
-            .ok_or(CallError::Unreachable(refusals))
+            .ok_or(CallError::Unreachable(errors))
     }
 
     /// `GET` that expects JSON.
@@ -304,7 +305,6 @@ impl ClusterClient {
 pub struct Answer {
     /// The URL that was asked first (redirects may have led elsewhere).
     pub url: String,
-    /// Status, headers, body.
     pub response: Response,
 }
 
@@ -333,6 +333,7 @@ impl Answer {
         if is_unexplained && self.is_from_empty_node() {
             message.push_str(NO_CLUSTER);
         }
+
         CallError::Status {
             url: self.url,
             status: self.response.status,
@@ -374,13 +375,13 @@ pub async fn retry<T, E, F: Future<Output = Result<T, E>>>(
     is_transient: impl Fn(&E) -> bool,
     call: impl Fn() -> F,
 ) -> Result<T, E> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         match call().await {
-            Err(error) if is_transient(&error) && begun.elapsed() < timeout => {
+            Err(error) if is_transient(&error) && started.elapsed() < timeout => {
                 tokio::time::sleep(RETRY_PAUSE).await
             }
-            ended => return ended,
+            result => return result,
         }
     }
 }

@@ -60,6 +60,7 @@ pub async fn minimal(client: &ClusterClient, which: &KeySelection) -> Result<Fil
         &format!("{}?{}", path::HISTORY_EXPORT, which.query()),
     )
     .await?;
+
     let wanted = which.wanted();
     file.data.retain(|validator| wanted(&validator.pubkey));
     Ok(file)
@@ -79,11 +80,13 @@ pub async fn recorded(
     } else {
         format!("&{query}")
     };
+
     let mut page: Page = get_when_free(
         client,
         &format!("{}?after={after}{upto}{keys}", path::HISTORY_RECORDED),
     )
     .await?;
+
     let wanted = which.wanted();
     page.interchange
         .data
@@ -91,7 +94,7 @@ pub async fn recorded(
     Ok(page)
 }
 
-/// Asks again while the node is busy.
+/// Fetches `path`, retrying while the node is busy.
 async fn get_when_free<T: serde::de::DeserializeOwned>(
     client: &ClusterClient,
     path: &str,
@@ -107,11 +110,12 @@ pub async fn watermarks(
     client: &ClusterClient,
     which: &KeySelection,
 ) -> Result<Watermarks, CallError> {
-    let mut found: Watermarks =
+    let mut response: Watermarks =
         get_when_free(client, &format!("{}?{}", path::WATERMARKS, which.query())).await?;
+
     let wanted = which.wanted();
-    found.data.retain(|line| wanted(&line.pubkey));
-    Ok(found)
+    response.data.retain(|line| wanted(&line.pubkey));
+    Ok(response)
 }
 
 /// Raises low watermarks, or reports what that would change. Values far ahead of the clock need
@@ -139,6 +143,7 @@ pub async fn raise(
         dry_run,
         allow_future,
     };
+
     client.post(path::WATERMARKS_RAISE, &request).await
 }
 
@@ -154,6 +159,7 @@ pub async fn set_high(
             .post(path::HIGH_WATERMARK_CLEAR, &ClearHighWatermark { dry_run })
             .await;
     };
+
     let request = SetHighWatermark {
         epoch: Number::Text(to.epoch.clone()),
         slot: Number::Text(to.slot.clone()),

@@ -1,8 +1,8 @@
 //! Chooses the data key for new keys from the members' reports.
 //!
-//! Every member must have it open. A member that cannot be asked must be no worse off: it needs a
-//! data key that already holds keys in any case, and in a cluster without keys it has nothing to
-//! lose.
+//! Every member must have it open. A member that cannot be reached must not end up worse off: it
+//! needs a data key that already holds keys in any case, and in a cluster without keys it has
+//! nothing to lose.
 
 use consigner_raft::{DataKeyHealth, Description, Sealing};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// The [`consigner_raft::SealerHealth::error`] of a member whose first attempt is still running.
 pub(super) const BEING_OPENED: &str = "being opened";
 
-/// How [`consigner_keys::Keyholder::trouble`] begins.
+/// The prefix of [`consigner_keys::Keyholder::trouble`].
 const NO_KEYHOLDER: &str = "no keyholder";
 
 /// A data key of the cluster.
@@ -42,48 +42,56 @@ impl MemberViews {
     /// The best data key that every member can open. Preferred is one without errors, then one
     /// under the master key in use, then the one with the most keys.
     pub(super) fn best(&self) -> Option<&DataKeyUsage> {
-        let has_lapsed = |held| {
-            self.obstacles(held)
+        let has_lapsed = |data_key| {
+            self.obstacles(data_key)
                 .any(|(_, obstacle)| matches!(obstacle, Obstacle::Lapsed(_)))
         };
-        let usable = self.held.iter().filter(|held| self.is_usable(held));
-        usable.max_by_key(|held| (!has_lapsed(held), self.is_current(held), held.keys))
+        let usable = self.held.iter().filter(|data_key| self.is_usable(data_key));
+        usable.max_by_key(|data_key| {
+            (
+                !has_lapsed(data_key),
+                self.is_current(data_key),
+                data_key.keys,
+            )
+        })
     }
 
-    pub(super) fn is_usable(&self, held: &DataKeyUsage) -> bool {
-        self.blockers(held).next().is_none()
+    pub(super) fn is_usable(&self, data_key: &DataKeyUsage) -> bool {
+        self.blockers(data_key).next().is_none()
     }
 
     /// Whether it is wrapped under the master key in use, according to all members that report
     /// this.
-    pub(super) fn is_current(&self, held: &DataKeyUsage) -> bool {
-        self.healths(held).all(|health| health.current)
+    pub(super) fn is_current(&self, data_key: &DataKeyUsage) -> bool {
+        self.healths(data_key).all(|health| health.current)
     }
 
     /// Whether a better data key than [`Self::best`] only waits for members that are opening it.
     pub(super) fn is_pending(&self) -> bool {
         let best = self.best();
         let is_better =
-            |held| best.is_none_or(|best| self.is_current(held) && !self.is_current(best));
-        let is_opening = |held| {
-            self.blockers(held)
+            |data_key| best.is_none_or(|best| self.is_current(data_key) && !self.is_current(best));
+        let is_opening = |data_key| {
+            self.blockers(data_key)
                 .all(|(_, obstacle)| matches!(obstacle, Obstacle::Opening))
         };
-        self.held
-            .iter()
-            .any(|held| is_better(held) && !self.is_usable(held) && is_opening(held))
+
+        self.held.iter().any(|data_key| {
+            is_better(data_key) && !self.is_usable(data_key) && is_opening(data_key)
+        })
     }
 
     /// Whether a new data key is wanted, and every member can be expected to open it.
     pub(super) fn wants_new(&self) -> bool {
-        let serves = |held| {
-            self.healths(held)
+        let serves = |data_key| {
+            self.healths(data_key)
                 .any(|health| health.open && health.error.is_none())
         };
-        let exists = self
-            .held
-            .iter()
-            .any(|held| self.is_current(held) && (self.is_usable(held) || serves(held)));
+
+        let exists = self.held.iter().any(|data_key| {
+            self.is_current(data_key) && (self.is_usable(data_key) || serves(data_key))
+        });
+
         let may_open = |member: &Result<Description, String>| match member {
             Ok(Description {
                 sealing: Some(sealing),
@@ -93,39 +101,48 @@ impl MemberViews {
             Ok(_) => self.best().is_none(),
             Err(_) => !self.has_keys(),
         };
+
         !exists && self.disagreement().is_none() && self.members.values().all(may_open)
     }
 
     /// Why there is no [`Self::best`], and what to do; `failure` is why no data key could be made.
     pub(super) fn refusal(&self, failure: Option<String>) -> String {
         let mut reasons: Vec<String> = self.disagreement().into_iter().chain(failure).collect();
-        for held in &self.held {
-            let id = hex::encode(held.id);
-            reasons.extend(self.blockers(held).map(|(node, obstacle)| match obstacle {
-                Obstacle::Opening => format!("node {node} is still opening data key {id}"),
-                Obstacle::Closed(why) | Obstacle::Lapsed(why) => {
-                    format!("node {node} cannot open data key {id}: {why}")
-                }
-                Obstacle::Unknown(why) => {
-                    format!("node {node} does not say whether it opens data key {id}: {why}")
-                }
-            }));
+
+        for data_key in &self.held {
+            let id = hex::encode(data_key.id);
+            reasons.extend(
+                self.blockers(data_key)
+                    .map(|(node, obstacle)| match obstacle {
+                        Obstacle::Opening => format!("node {node} is still opening data key {id}"),
+                        Obstacle::Closed(error) | Obstacle::Lapsed(error) => {
+                            format!("node {node} cannot open data key {id}: {error}")
+                        }
+                        Obstacle::Unknown(error) => {
+                            format!(
+                                "node {node} does not say whether it opens data key {id}: {error}"
+                            )
+                        }
+                    }),
+            );
         }
+
         for (node, member) in &self.members {
             let reason = match member {
                 Ok(description) => description
                     .sealing
                     .as_ref()
                     .and_then(|sealing| sealing.error.as_ref())
-                    .map(|why| ("has a failing sealer", why)),
-                Err(why) => self.has_keys().then_some(("does not answer", why)),
+                    .map(|error| ("has a failing sealer", error)),
+                Err(error) => self.has_keys().then_some(("does not answer", error)),
             };
-            if let Some((what, why)) =
-                reason.filter(|(_, why)| !reasons.iter().any(|said| said.contains(*why)))
+            if let Some((what, error)) = reason
+                .filter(|(_, error)| !reasons.iter().any(|existing| existing.contains(*error)))
             {
-                reasons.push(format!("node {node} {what}: {why}"));
+                reasons.push(format!("node {node} {what}: {error}"));
             }
         }
+
         format!(
             "there is no data key that every member can open: {}; give all members the same keys.sealer, with the old \
              master key beside the new one, and access to it, then import again",
@@ -143,36 +160,38 @@ impl MemberViews {
             .filter_map(|(node, member)| Some((*node, member.as_ref().ok()?.sealing.as_ref()?)))
     }
 
-    fn healths(&self, held: &DataKeyUsage) -> impl Iterator<Item = &DataKeyHealth> {
-        let id = hex::encode(held.id);
+    fn healths(&self, data_key: &DataKeyUsage) -> impl Iterator<Item = &DataKeyHealth> {
+        let id = hex::encode(data_key.id);
         self.sealings()
             .filter_map(move |(_, sealing)| sealing.data_keys.get(&id))
     }
 
     fn has_keys(&self) -> bool {
-        self.held.iter().any(|held| held.keys > 0)
+        self.held.iter().any(|data_key| data_key.keys > 0)
     }
 
-    fn blockers(&self, held: &DataKeyUsage) -> impl Iterator<Item = (u64, Obstacle)> {
-        self.obstacles(held).filter(|(_, obstacle)| match obstacle {
-            Obstacle::Opening | Obstacle::Closed(_) => true,
-            Obstacle::Lapsed(_) => held.keys == 0,
-            Obstacle::Unknown(_) => held.keys == 0 && self.has_keys(),
-        })
+    fn blockers(&self, data_key: &DataKeyUsage) -> impl Iterator<Item = (u64, Obstacle)> {
+        self.obstacles(data_key)
+            .filter(|(_, obstacle)| match obstacle {
+                Obstacle::Opening | Obstacle::Closed(_) => true,
+                Obstacle::Lapsed(_) => data_key.keys == 0,
+                Obstacle::Unknown(_) => data_key.keys == 0 && self.has_keys(),
+            })
     }
 
-    fn obstacles(&self, held: &DataKeyUsage) -> impl Iterator<Item = (u64, Obstacle)> {
+    fn obstacles(&self, data_key: &DataKeyUsage) -> impl Iterator<Item = (u64, Obstacle)> {
         self.members
             .iter()
-            .filter_map(|(node, member)| Some((*node, obstacle(member, held)?)))
+            .filter_map(|(node, member)| Some((*node, obstacle(member, data_key)?)))
     }
 }
 
-fn obstacle(member: &Result<Description, String>, held: &DataKeyUsage) -> Option<Obstacle> {
+fn obstacle(member: &Result<Description, String>, data_key: &DataKeyUsage) -> Option<Obstacle> {
     let description = match member {
         Ok(description) => description,
-        Err(why) => return Some(Obstacle::Unknown(why.clone())),
+        Err(reason) => return Some(Obstacle::Unknown(reason.clone())),
     };
+
     let not_arrived = || Some(Obstacle::Unknown("it has not arrived there".to_owned()));
     let Some(sealing) = &description.sealing else {
         // An earlier version reports only whether all data keys of a sealer are open, and how many
@@ -180,32 +199,39 @@ fn obstacle(member: &Result<Description, String>, held: &DataKeyUsage) -> Option
         let Some(sealer) = description
             .sealers
             .iter()
-            .find(|sealer| sealer.kind == held.sealer)
+            .find(|sealer| sealer.kind == data_key.sealer)
         else {
             return not_arrived();
         };
-        let why = sealer
+
+        let reason = sealer
             .error
             .clone()
-            .filter(|_| held.keys == 0 || description.keys_waiting > 0)?;
-        return Some(if why == BEING_OPENED {
+            .filter(|_| data_key.keys == 0 || description.keys_waiting > 0)?;
+        return Some(if reason == BEING_OPENED {
             Obstacle::Opening
         } else {
-            Obstacle::Closed(why)
+            Obstacle::Closed(reason)
         });
     };
-    if let Some(why) = &sealing.keyholder_error {
-        return Some(Obstacle::Unknown(why.clone()));
+
+    if let Some(reason) = &sealing.keyholder_error {
+        return Some(Obstacle::Unknown(reason.clone()));
     }
-    let Some(DataKeyHealth { open, error, .. }) = sealing.data_keys.get(&hex::encode(held.id))
+
+    let Some(DataKeyHealth { open, error, .. }) = sealing.data_keys.get(&hex::encode(data_key.id))
     else {
         return not_arrived();
     };
+
     if *open {
         error.clone().map(Obstacle::Lapsed)
-    } else if let Some(why) = error.as_ref().filter(|why| why.starts_with(NO_KEYHOLDER)) {
+    } else if let Some(reason) = error
+        .as_ref()
+        .filter(|reason| reason.starts_with(NO_KEYHOLDER))
+    {
         // It signs nothing, like a member that is down.
-        Some(Obstacle::Unknown(why.clone()))
+        Some(Obstacle::Unknown(reason.clone()))
     } else {
         Some(error.clone().map_or(Obstacle::Opening, Obstacle::Closed))
     }
@@ -218,8 +244,8 @@ mod tests {
 
     type Member = Result<Description, String>;
 
-    /// Data key `n` is wrapped under master key `n`. A letter for each: open, closed, lapsed, being
-    /// opened.
+    /// Data key `n` is wrapped under master key `n`. `states` has one letter per data key: `o`pen,
+    /// `c`losed, `l`apsed or `b`eing opened.
     fn member(master: u8, states: &str) -> Member {
         let health = |(id, state): (u8, char)| {
             let error = "cl".contains(state).then(|| "denied".to_owned());
@@ -394,14 +420,15 @@ mod tests {
                 false,
             ),
         ];
+
         for (case, keys, members, best, wants_new) in cases {
             let survey = survey(keys, members);
-            let seen = (
-                survey.best().map(|held| held.id[0]),
+            let actual = (
+                survey.best().map(|data_key| data_key.id[0]),
                 survey.wants_new(),
                 survey.is_pending(),
             );
-            assert_eq!(seen, (best, wants_new, false), "{case}");
+            assert_eq!(actual, (best, wants_new, false), "{case}");
         }
     }
 

@@ -27,6 +27,7 @@ const POLL: Duration = Duration::from_millis(100);
 pub fn describe_keys(key_loader: &KeyLoader) -> Description {
     let status = key_loader.status();
     let in_use = key_loader.sealers().in_use();
+
     let sealer = |(kind, error): (&String, &Option<String>)| {
         let is_opening = status
             .data_keys
@@ -39,17 +40,19 @@ pub fn describe_keys(key_loader: &KeyLoader) -> Description {
                 .or_else(|| is_opening.then(|| BEING_OPENED.to_owned())),
         }
     };
-    let data_key = |known: &DataKeyStatus| {
-        let current = known.current && known.sealer == in_use.kind();
+
+    let data_key = |key_status: &DataKeyStatus| {
+        let current = key_status.current && key_status.sealer == in_use.kind();
         (
-            hex::encode(known.id),
+            hex::encode(key_status.id),
             DataKeyHealth {
-                open: known.open,
+                open: key_status.open,
                 current,
-                error: known.error.clone(),
+                error: key_status.error.clone(),
             },
         )
     };
+
     Description {
         not_ready: key_loader.not_ready(),
         sealers: status.sealers.iter().map(sealer).collect(),
@@ -74,7 +77,7 @@ pub(crate) async fn renewed_data_key(
     cluster
         .barrier(BARRIER_DEADLINE)
         .await
-        .map_err(|why| why.to_string())?;
+        .map_err(|error| error.to_string())?;
     current_data_key(cluster, key_loader).await
 }
 
@@ -84,39 +87,42 @@ pub(crate) async fn current_data_key(
     cluster: &Cluster,
     key_loader: &Arc<KeyLoader>,
 ) -> Result<[u8; 16], String> {
-    let mut seen = survey(cluster, key_loader).await;
+    let mut views = survey(cluster, key_loader).await;
     let mut failure = None;
-    if seen.wants_new() {
+
+    if views.wants_new() {
         match add_data_key(cluster, key_loader, None).await {
             Ok(id) => {
                 // This node, too, must have applied it.
                 cluster
                     .barrier(BARRIER_DEADLINE)
                     .await
-                    .map_err(|why| why.to_string())?;
-                seen = survey(cluster, key_loader).await;
-                if seen
+                    .map_err(|error| error.to_string())?;
+                views = survey(cluster, key_loader).await;
+                if views
                     .held
                     .iter()
-                    .any(|held| held.id == id && !seen.is_usable(held))
+                    .any(|data_key| data_key.id == id && !views.is_usable(data_key))
                 {
                     let _left_to_rewrap = cluster
                         .commit(proposal::remove_data_key(id), COMMIT_DEADLINE)
                         .await;
                 }
             }
-            Err(why) => {
+            Err(error) => {
                 failure = Some(format!(
-                    "node {} cannot make a data key: {why}",
+                    "node {} cannot make a data key: {error}",
                     cluster.node_id()
                 ))
             }
         }
     }
-    let Some(best) = seen.best() else {
-        return Err(seen.refusal(failure));
+
+    let Some(best) = views.best() else {
+        return Err(views.refusal(failure));
     };
-    if !seen.is_current(best) {
+
+    if !views.is_current(best) {
         tracing::warn!(
             data_key = hex::encode(best.id),
             sealer = best.sealer,
@@ -124,27 +130,29 @@ pub(crate) async fn current_data_key(
             "new keys are sealed under the old master key until every member can open the new one; see `cluster status`"
         );
     }
+
     Ok(best.id)
 }
 
 /// Why [`current_data_key`] would fail, as far as can be told without changing anything.
 pub(crate) async fn objection(cluster: &Cluster, key_loader: &KeyLoader) -> Option<String> {
-    let seen = survey(cluster, key_loader).await;
-    match seen.best() {
-        _ if seen.wants_new() => None,
+    let views = survey(cluster, key_loader).await;
+    match views.best() {
+        _ if views.wants_new() => None,
         Some(best) => key_loader
             .refuses_to_seal(best.id)
             .await
             .map(|refusal| refusal.to_string()),
-        None => Some(seen.refusal(None)),
+        None => Some(views.refusal(None)),
     }
 }
 
 /// Asks all members, and again while one of them is opening a better data key.
 async fn survey(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
-    let until = Instant::now() + OPENING_DEADLINE;
+    let deadline = Instant::now() + OPENING_DEADLINE;
     loop {
         let held = cluster.read(held);
+
         // An unused data key may be new: a member's report on it counts only once the member has
         // received it.
         let mut settled = None;
@@ -157,6 +165,7 @@ async fn survey(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
                     .unwrap_or_default(),
             );
         }
+
         let described = |(id, status): (u64, Result<NodeStatus, String>)| {
             let is_behind = settled
                 .as_ref()
@@ -170,7 +179,8 @@ async fn survey(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
             };
             (id, described)
         };
-        let seen = MemberViews {
+
+        let views = MemberViews {
             members: cluster
                 .cluster_status()
                 .await
@@ -179,9 +189,11 @@ async fn survey(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
                 .collect(),
             held,
         };
-        if !seen.is_pending() || Instant::now() >= until {
-            return seen;
+
+        if !views.is_pending() || Instant::now() >= deadline {
+            return views;
         }
+
         tokio::time::sleep(POLL).await;
     }
 }
@@ -205,15 +217,17 @@ pub(crate) async fn add_data_key(
     let data_key = key_loader
         .generate_data_key(kind)
         .await
-        .map_err(|why| one_line(&why))?;
+        .map_err(|error| one_line(&error))?;
     let id = data_key.id;
+
     let added = match key_loader.probe_data_key(&data_key).await {
         Ok(()) => cluster
             .commit(proposal::add_data_key(data_key), COMMIT_DEADLINE)
             .await
-            .map_err(|why| one_line(&why)),
-        Err(why) => Err(one_line(&why)),
+            .map_err(|error| one_line(&error)),
+        Err(error) => Err(one_line(&error)),
     };
+
     // If it was committed after all, it is opened again from the state.
     added
         .map(|_| id)

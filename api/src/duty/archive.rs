@@ -19,7 +19,7 @@ use tokio::sync::SemaphorePermit;
 /// Entries that are read at one time; each has at most 256 KiB.
 const ENTRIES_AT_ONCE: usize = 128;
 
-/// The length of each list. A client that keeps retrying adds a refusal each time.
+/// The most items in each list. A client that keeps retrying adds a refusal each time.
 const ITEMS_MAX: usize = 64;
 
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,7 +59,8 @@ pub(super) struct Record {
     pub conflicts_with: Option<String>,
 }
 
-/// `turn` is held until the disk is read, even if the request is dropped.
+/// Searches this node's archive, then the database. `turn` is held until the disk has been read,
+/// even if the request is dropped.
 pub(super) async fn search(
     app: &Arc<App>,
     question: Question,
@@ -156,6 +157,7 @@ fn read_rows(
         else {
             break;
         };
+
         entries
             .iter()
             .for_each(|entry| evidence.add(entry, question));
@@ -174,7 +176,7 @@ fn read_rows(
     Ok(())
 }
 
-/// Bisects the log. Its times rise with its indexes, but for the seconds by which clocks differ.
+/// Bisects the log. Its times rise with its indexes, except for a few seconds of clock skew.
 fn last_index_before(
     cluster: &Cluster,
     time_ms: u64,
@@ -284,6 +286,7 @@ impl ArchiveEvidence {
         if question.is_about(record.duty) && !self.records.contains(&record) {
             self.records.push(record.clone());
         }
+
         self.signed.push(record);
     }
 
@@ -299,6 +302,7 @@ impl ArchiveEvidence {
         let conflicts_with = record
             .violation
             .and_then(|violation| self.describe_rival(violation));
+
         self.records.push(Record {
             conflicts_with,
             ..record

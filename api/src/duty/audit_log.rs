@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
-/// The length of each list. With the longest reasons, an answer still fits a call between nodes.
+/// The most items in each list. Even with the longest reasons, an answer then fits into one peer
+/// call.
 const ITEMS_MAX: usize = 64;
 
 /// Refused callers with different names or reasons.
@@ -42,7 +43,7 @@ pub(super) struct NodeEvidence {
     pub gaps: Vec<String>,
 }
 
-/// A series of like requests.
+/// A series of similar requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Request {
@@ -76,7 +77,7 @@ impl Request {
     }
 }
 
-/// A request, and the node that has noted it.
+/// A request, and the node that recorded it.
 #[derive(Clone, Copy)]
 pub(super) struct NodeRequest<'a> {
     pub node: u64,
@@ -122,6 +123,7 @@ pub(super) fn search(audit: &Auditor, question: &Question) -> Result<NodeEvidenc
             "{unreadable} lines of its audit log are damaged; run `consigner audit verify`"
         ));
     }
+
     Ok(reader.finish(stopped_at_ms.unwrap_or(u64::MAX)))
 }
 
@@ -176,6 +178,7 @@ impl<'a> Reader<'a> {
             ("left-out", _) | ("checkpoint", "gap") => self.note_left_out(time_ms),
             _ => {}
         }
+
         self.last_line_ms = self.last_line_ms.max(time_ms);
     }
 
@@ -236,6 +239,7 @@ impl<'a> Reader<'a> {
             (None, Some(epoch)) => epoch == self.question.epoch,
             (None, None) => self.question.is_in_epoch(line.time_ms),
         };
+
         is_duty && is_in_time && line.key.as_ref() == Some(&self.pubkey)
     }
 
@@ -252,6 +256,7 @@ impl<'a> Reader<'a> {
                 is_crash: true,
             });
         }
+
         self.enter(State::Unknown { since_ms: time_ms }, time_ms);
     }
 
@@ -277,6 +282,7 @@ impl<'a> Reader<'a> {
             }
             Some(State::Ready) | None => return,
         };
+
         self.add_outage(Outage {
             period: Period {
                 from_ms,
@@ -374,5 +380,6 @@ fn add_to_series(list: &mut Vec<Request>, line: StoredLine, max: usize) -> bool 
     } else {
         return false;
     }
+
     true
 }

@@ -1,5 +1,5 @@
-//! Records in the audit log when this node is ready and who leads. Behind a balancer, no request
-//! arrives during an outage, so these lines are all that it leaves.
+//! Records in the audit log when this node is ready and which node leads. Behind a load balancer no
+//! request arrives during an outage, so these lines are its only trace.
 
 use crate::app::{App, NodeReadiness};
 use crate::audit::{Actor, Auditor, Event, Operation, Outcome};
@@ -65,6 +65,7 @@ impl Recorder {
             recorded_ms: now_ms,
             checked_ms: now_ms,
         };
+
         recorder.record(readiness, now_ms);
         recorder
     }

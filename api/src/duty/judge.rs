@@ -29,7 +29,7 @@ const RETRY: &str = "If the client asked again, it may have got the signature: a
 /// A client asks for its RANDAO reveal at most this long before the block's slot.
 const RANDAO_LEAD_MS: u64 = 12_000;
 
-/// No epoch that anybody asks about is that far ahead, but a slot that is taken for an epoch is.
+/// No real epoch of interest is a year ahead, but a slot number mistaken for an epoch is.
 const YEAR_MS: u64 = 365 * 86_400_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -163,7 +163,7 @@ impl<'a> Evidence<'a> {
                 .map(move |request| NodeRequest { node, request })
         };
         let mut requests: Vec<_> = nodes.iter().flat_map(of_node).collect();
-        requests.sort_by_key(|noted| noted.request.time_ms);
+        requests.sort_by_key(|entry| entry.request.time_ms);
 
         Self {
             question,
@@ -186,8 +186,8 @@ impl<'a> Evidence<'a> {
         let requested = self
             .requests
             .iter()
-            .filter(|noted| is_block(noted.request))
-            .filter_map(|noted| noted.request.slot);
+            .filter(|entry| is_block(entry.request))
+            .filter_map(|entry| entry.request.slot);
 
         let slots: BTreeSet<_> = recorded.chain(requested).map(Some).collect();
         if slots.is_empty() {
@@ -216,7 +216,7 @@ impl<'a> Evidence<'a> {
         self.requests
             .iter()
             .copied()
-            .find(|noted| duty.is_asked_for_by(noted.request) && noted.request.ended(outcome))
+            .find(|entry| duty.is_asked_for_by(entry.request) && entry.request.ended(outcome))
     }
 
     /// The request that caused this record, if it got no signature.
@@ -270,8 +270,8 @@ impl<'a> Evidence<'a> {
         if let Some(record) = self.signature(duty) {
             return self.judge_signature(duty, record);
         }
-        if let Some(noted) = self.first_request(duty, Outcome::Done) {
-            return duty.verdict_by_request(DutyOutcome::Signed, noted, request_sentence(noted));
+        if let Some(entry) = self.first_request(duty, Outcome::Done) {
+            return duty.verdict_by_request(DutyOutcome::Signed, entry, request_sentence(entry));
         }
 
         if let Some(record) = self.records(duty).next() {
@@ -287,11 +287,11 @@ impl<'a> Evidence<'a> {
             };
             return duty.verdict_by_record(outcome, record, record_sentence(record));
         }
-        if let Some(noted) = self.first_request(duty, Outcome::Refused) {
-            return duty.verdict_by_request(DutyOutcome::Refused, noted, request_sentence(noted));
+        if let Some(entry) = self.first_request(duty, Outcome::Refused) {
+            return duty.verdict_by_request(DutyOutcome::Refused, entry, request_sentence(entry));
         }
-        if let Some(noted) = self.first_request(duty, Outcome::Failed) {
-            return duty.verdict_by_request(DutyOutcome::Failed, noted, request_sentence(noted));
+        if let Some(entry) = self.first_request(duty, Outcome::Failed) {
+            return duty.verdict_by_request(DutyOutcome::Failed, entry, request_sentence(entry));
         }
 
         self.judge_other_requests(duty)
@@ -314,9 +314,9 @@ impl<'a> Evidence<'a> {
         }
 
         if self.first_request(duty, Outcome::Done).is_none() {
-            if let Some(noted) = self.undelivered(duty, record) {
+            if let Some(entry) = self.undelivered(duty, record) {
                 // A client that times out usually asks again, and that is answered at once.
-                let has_timed_out = noted.request.log_index.is_none() && duty == Duty::Attestation;
+                let has_timed_out = entry.request.log_index.is_none() && duty == Duty::Attestation;
                 let outcome = if has_timed_out {
                     DutyOutcome::Unknown
                 } else {
@@ -329,7 +329,7 @@ impl<'a> Evidence<'a> {
                 };
                 let summary = format!(
                     "{summary} But that request got no signature: {}. {retry}",
-                    noted.request.reason
+                    entry.request.reason
                 );
                 return duty.verdict_by_record(outcome, record, summary);
             }
@@ -348,19 +348,20 @@ impl<'a> Evidence<'a> {
                 rival.client
             );
         }
+
         duty.verdict_by_record(DutyOutcome::Signed, record, summary)
     }
 
-    /// The duty itself is not on record, but a request that it needs, or one whose type is not
-    /// known.
+    /// Judges a duty that is not on record itself, by a request that it depends on or one of
+    /// unknown type.
     fn judge_other_requests(&self, duty: Duty) -> Option<DutyVerdict> {
         let mut unsigned = self
             .requests
             .iter()
             .copied()
-            .filter(|noted| !noted.request.ended(Outcome::Done));
-        let outcome_of = |noted: NodeRequest<'_>| {
-            if noted.request.ended(Outcome::Refused) {
+            .filter(|entry| !entry.request.ended(Outcome::Done));
+        let outcome_of = |entry: NodeRequest<'_>| {
+            if entry.request.ended(Outcome::Refused) {
                 DutyOutcome::Refused
             } else {
                 DutyOutcome::Failed
@@ -369,39 +370,39 @@ impl<'a> Evidence<'a> {
 
         // Every validator attests, so that is the likely type.
         if duty == Duty::Attestation {
-            let noted = unsigned.find(|noted| noted.request.is_unread())?;
-            let summary = format!("{} Its type is not known.", request_sentence(noted));
-            return Some(duty.verdict_by_request(outcome_of(noted), noted, summary));
+            let entry = unsigned.find(|entry| entry.request.is_unread())?;
+            let summary = format!("{} Its type is not known.", request_sentence(entry));
+            return Some(duty.verdict_by_request(outcome_of(entry), entry, summary));
         }
 
         let due = self.question.due;
-        let is_in_time = |noted: &NodeRequest<'_>, lead_ms: u64| {
+        let is_in_time = |entry: &NodeRequest<'_>, lead_ms: u64| {
             due.is_none_or(|due| {
-                noted.request.reaches_into(Period {
+                entry.request.reaches_into(Period {
                     from_ms: due.from_ms.saturating_sub(lead_ms),
                     ..due
                 })
             })
         };
         let is_reveal =
-            |noted: &NodeRequest<'_>| noted.request.operation == SigningType::RandaoReveal.name();
-        if let Some(noted) = unsigned
+            |entry: &NodeRequest<'_>| entry.request.operation == SigningType::RandaoReveal.name();
+        if let Some(entry) = unsigned
             .clone()
-            .find(|noted| is_reveal(noted) && is_in_time(noted, RANDAO_LEAD_MS))
+            .find(|entry| is_reveal(entry) && is_in_time(entry, RANDAO_LEAD_MS))
         {
             let summary = format!(
                 "{} A client needs that before it can ask for a block.",
-                request_sentence(noted)
+                request_sentence(entry)
             );
-            return Some(duty.verdict_by_request(outcome_of(noted), noted, summary));
+            return Some(duty.verdict_by_request(outcome_of(entry), entry, summary));
         }
 
-        let noted = unsigned.find(|noted| noted.request.is_unread() && is_in_time(noted, 0))?;
+        let entry = unsigned.find(|entry| entry.request.is_unread() && is_in_time(entry, 0))?;
         let summary = format!(
             "{} That may have been for a block.",
-            request_sentence(noted)
+            request_sentence(entry)
         );
-        Some(duty.verdict_by_request(DutyOutcome::Unknown, noted, summary))
+        Some(duty.verdict_by_request(DutyOutcome::Unknown, entry, summary))
     }
 
     /// No request is on record.
@@ -459,6 +460,7 @@ impl<'a> Evidence<'a> {
         if outage.period.length_ms() * 3 >= due.length_ms() && !outage.is_start_unknown {
             return duty.verdict(DutyOutcome::Failed, summary);
         }
+
         duty.verdict(
             DutyOutcome::Unknown,
             format!(
@@ -494,6 +496,7 @@ impl<'a> Evidence<'a> {
         {
             advice += "The client may have tried only a node that was down, as listed below. ";
         }
+
         match self.archive.signed_for_others {
             0 => {
                 advice
@@ -526,10 +529,10 @@ impl<'a> Evidence<'a> {
         let requests = self
             .requests
             .iter()
-            .filter(|noted| !is_archived(noted.request));
-        events.extend(requests.map(|noted| DutyEvent {
-            time_ms: noted.request.time_ms,
-            text: describe_request(*noted),
+            .filter(|entry| !is_archived(entry.request));
+        events.extend(requests.map(|entry| DutyEvent {
+            time_ms: entry.request.time_ms,
+            text: describe_request(*entry),
         }));
 
         for (node, evidence) in &self.nodes {
@@ -595,9 +598,11 @@ fn gaps(question: &Question, archive: &ArchiveEvidence, members: &Members) -> Ve
                 format_ms(late.begins_ms)
             ));
         }
+
         gaps.extend(reasons.into_iter().map(|reason| {
             format!("Whether requests failed at node {node}, whose records are missing: {reason}.")
         }));
     }
+
     gaps
 }

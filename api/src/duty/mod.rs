@@ -73,6 +73,7 @@ pub(crate) async fn explain(
         .into_iter()
         .map(|(id, answer)| (id, answer.and_then(parse)))
         .collect();
+
     Ok(judge::report(&question, &archive?, &nodes))
 }
 

@@ -8,7 +8,7 @@ use consigner_base::time::format_ms;
 /// A time in which no node could sign.
 pub(super) struct ClusterOutage {
     pub period: Period,
-    /// Every node crashed, which left no note of when. So the outage may have begun later.
+    /// Every node crashed, which left no record of the time, so the outage may have begun later.
     pub is_start_unknown: bool,
     /// Each node's reason.
     causes: Vec<String>,
@@ -64,6 +64,7 @@ impl ClusterOutage {
             outage.is_start_unknown &= first.is_crash;
             outage.causes.push(format!("node {node}: {}", first.reason));
         }
+
         Some(outage)
     }
 
@@ -82,7 +83,7 @@ impl ClusterOutage {
     }
 }
 
-/// A node's outages, with those that touch as one.
+/// A node's outages, with adjacent ones merged.
 fn joined_outages(evidence: &NodeEvidence) -> Vec<Period> {
     let mut periods: Vec<Period> = evidence
         .outages
@@ -96,5 +97,6 @@ fn joined_outages(evidence: &NodeEvidence) -> Vec<Period> {
         }
         touches
     });
+
     periods
 }

@@ -24,7 +24,7 @@ pub(crate) enum When {
     LastEpoch,
 }
 
-/// A stretch of time in Unix milliseconds, without its end.
+/// A half-open time interval in Unix milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Period {
     pub from_ms: u64,

@@ -90,10 +90,10 @@ pub(super) fn record_sentence(record: &Record) -> String {
     )
 }
 
-pub(super) fn request_sentence(noted: NodeRequest<'_>) -> String {
+pub(super) fn request_sentence(request: NodeRequest<'_>) -> String {
     format!(
         "At {}, {}.",
-        format_with_millis(noted.request.time_ms),
-        describe_request(noted)
+        format_with_millis(request.request.time_ms),
+        describe_request(request)
     )
 }

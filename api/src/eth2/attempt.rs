@@ -23,7 +23,8 @@ const MALFORMED: &str =
 
 const ABANDONED: &str = "the client hung up, or the deadline passed, before there was an answer";
 
-/// One sign request in flight. A batch is one until it is parsed, and then one for each key.
+/// One sign request in flight. A batch is a single attempt until it is parsed, and then one attempt
+/// per key.
 pub(super) struct SignAttempt<'a> {
     client: &'a Client,
     key: Option<PublicKey>,
@@ -32,7 +33,7 @@ pub(super) struct SignAttempt<'a> {
     moment: Option<Moment>,
     /// The root of a commitment. Nothing else says what the validator is bound to.
     commitment: Option<Root>,
-    /// When it began to wait for the cluster's verdict.
+    /// When the request began to wait for the cluster's verdict.
     asked: Option<Instant>,
     /// The log index of the verdict.
     log_index: Option<u64>,
@@ -48,6 +49,7 @@ impl<'a> SignAttempt<'a> {
                 record.text("consigner.public_key", key.to_string());
             }
         });
+
         Self {
             client,
             key,
@@ -61,53 +63,57 @@ impl<'a> SignAttempt<'a> {
         }
     }
 
-    /// The body was parsed.
+    /// Records the details of the parsed request.
     pub(super) fn parsed(&mut self, request: &SignRequest) {
         self.key = Some(request.public_key);
         self.signing_type = Some(request.signing_type);
         self.moment = request.particulars.moment;
+
         if let (SigningType::CommitBoost, SignedObject::Other(root)) =
             (request.signing_type, request.signable.object)
         {
             self.commitment = Some(root);
         }
+
         annotate(|record| trace::parsed(record, request));
     }
 
-    /// The body of a batch was parsed.
+    /// Splits the attempt of a parsed batch into one attempt per key.
     pub(super) fn one_for_each(mut self, requests: &[SignRequest]) -> Vec<Self> {
         if let Some(first) = requests.first() {
             self.parsed(first);
         }
-        let each = requests
+
+        let attempts = requests
             .iter()
             .map(|request| Self {
                 key: Some(request.public_key),
                 ..self
             })
             .collect();
+
         self.is_answered = true;
-        each
+        attempts
     }
 
-    /// The cluster is asked for its verdict.
+    /// Starts timing the wait for the cluster's verdict.
     pub(super) const fn asks(&mut self, now: Instant) {
         self.asked = Some(now);
     }
 
     fn time_agreement(&mut self) {
-        if let Some((signing_type, asked)) = self.signing_type.zip(self.asked.take()) {
-            metrics::agreement(signing_type, asked.elapsed());
+        if let Some((signing_type, since)) = self.signing_type.zip(self.asked.take()) {
+            metrics::agreement(signing_type, since.elapsed());
         }
     }
 
-    /// The cluster permitted the signature.
+    /// Records that the cluster permitted the signature.
     pub(super) fn permitted(&mut self, permit: &SignPermit) {
         self.time_agreement();
         self.log_index = permit.log_index();
     }
 
-    /// The answer is known.
+    /// Records the outcome in the metrics, the log and the audit log.
     pub(super) fn answered(&mut self, error: Option<&ApiError>) {
         self.is_answered = true;
         if let Some(ApiError::Refused {
@@ -117,6 +123,7 @@ impl<'a> SignAttempt<'a> {
         {
             self.log_index = Some(*log_index);
         }
+
         // Other errors arise on this node, before the cluster is asked.
         if matches!(
             error,
@@ -124,6 +131,7 @@ impl<'a> SignAttempt<'a> {
         ) {
             self.time_agreement();
         }
+
         metrics::sign_answered(self.signing_type, error, self.started.elapsed());
         record::answered(&self.client.shared.app.cluster, Some(self.request()), error);
         self.log(error);
@@ -134,6 +142,7 @@ impl<'a> SignAttempt<'a> {
         let epoch = self
             .moment
             .map(|moment| self.client.shared.app.network.epoch_at_slot(moment.slot()));
+
         Asked {
             client: &self.client.name,
             key: self.key,
@@ -166,6 +175,7 @@ impl<'a> SignAttempt<'a> {
             Some(ApiError::BadRequest(_)) => MALFORMED.to_owned(),
             Some(error) => error.to_string(),
         };
+
         self.write_audit_line(outcome, &reason, limit);
     }
 
@@ -209,16 +219,18 @@ impl<'a> SignAttempt<'a> {
             Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => {
                 shared.slashing_log.may_write()
             }
-            Some(failed) if failed.is_our_failure() => shared.unanswered_log.may_write(),
+            Some(failure) if failure.is_our_failure() => shared.unanswered_log.may_write(),
             Some(_) => shared.not_signed_log.may_write(),
         };
         if !may_write {
             return;
         }
+
         let key = self.key.as_ref().map(tracing::field::display);
         let peer = &self.client.caller.peer.addr;
         let client = &self.client.name;
         let kind = self.signing_type.map_or("unknown", SigningType::name);
+
         match error {
             None => tracing::debug!(key, kind, %peer, client, "signed"),
             Some(ApiError::Refused { violation, .. }) => {
@@ -230,9 +242,9 @@ impl<'a> SignAttempt<'a> {
             Some(ApiError::NotLeader { api_url, .. }) => {
                 tracing::debug!(key, kind, %peer, client, api_url, "redirected");
             }
-            Some(failed) if failed.is_our_failure() => {
+            Some(failure) if failure.is_our_failure() => {
                 let epoch = self.request().epoch;
-                tracing::warn!(key, kind, epoch, %peer, client, reason = failed.to_string(), "a duty is not answered");
+                tracing::warn!(key, kind, epoch, %peer, client, reason = failure.to_string(), "a duty is not answered");
             }
             Some(other) => {
                 tracing::info!(key, kind, %peer, client, outcome = other.outcome(), error = ?other, "not signed");
@@ -245,13 +257,14 @@ impl<'a> SignAttempt<'a> {
 pub(super) fn not_admitted(shared: &ListenerState, error: &ApiError) {
     metrics::sign_not_admitted(error);
     record::answered(&shared.app.cluster, None, Some(error));
+
     if error.is_our_failure() && shared.unanswered_log.may_write() {
         tracing::warn!(reason = error.to_string(), "a duty is not answered");
     }
 }
 
-/// Signatures that propose, exit or move value are recorded each time, under this limit. Duties
-/// come by the thousand.
+/// The audit rate limit for signatures that are always recorded: those that propose, exit or move
+/// value. Other duties come by the thousand, so they are only sampled.
 const fn limit_if_always_recorded(signing_type: SigningType) -> Option<AuditRateLimit> {
     if matches!(
         signing_type,

@@ -5,7 +5,7 @@
 //! JSON, whatever `Accept` says: there is no other form.
 
 use super::attempt::{SignAttempt, not_admitted};
-use super::steps::{self, Signed};
+use super::steps::{self, SignResult};
 use super::trace;
 use crate::admission::Client;
 use crate::admission::path::OriginalTarget;
@@ -47,12 +47,14 @@ pub(crate) async fn post(
     request: Request,
 ) -> Result<Response, ApiError> {
     let client = client.inspect_err(|error| not_admitted(&shared, error))?;
-    // Redirected only on the operator's word: during an upgrade the leader may lack this route.
+    // Redirect only if the operator configured it: during an upgrade the leader may lack this
+    // route.
     let routing = match shared.app.follower_requests {
         FollowerRequests::Redirect => Routing::Redirect,
         FollowerRequests::Auto | FollowerRequests::Forward => Routing::Forward,
     };
     let target = request.extensions().get::<OriginalTarget>().cloned();
+
     let mut attempt = SignAttempt::begin(&client, None);
     let batch = steps::read(&client, request, SignBatch::parse).await;
     let counted = batch.and_then(|batch| {
@@ -68,10 +70,12 @@ pub(crate) async fn post(
             requests,
         },
     ) = counted.inspect_err(|error| attempt.answered(Some(error)))?;
+
     let mut attempts = attempt.one_for_each(&requests);
     let (within_rate, _) = requests.split_at(requests.len() - too_many.len());
     let mut results = steps::sign(within_rate, &client, routing, &mut attempts).await;
     results.extend(too_many.into_iter().map(Err));
+
     if let Some(redirect) = results
         .iter()
         .position(|result| matches!(result, Err(ApiError::NotLeader { .. })))
@@ -86,17 +90,19 @@ pub(crate) async fn post(
             .for_each(|attempt| attempt.answered(Some(&redirect)));
         return Err(redirect.for_request(target));
     }
+
     attempts
         .iter_mut()
         .zip(&results)
         .for_each(|(attempt, result)| attempt.answered(result.as_ref().err()));
     annotate(|record| trace::batch_answered(record, &results));
+
     answer(identifiers, results)
 }
 
-fn answer(identifiers: Vec<String>, mut results: Vec<Signed>) -> Result<Response, ApiError> {
-    // Balancers and the sidecar read only the status, and another node may sign where this one
-    // signs nothing.
+fn answer(identifiers: Vec<String>, mut results: Vec<SignResult>) -> Result<Response, ApiError> {
+    // Load balancers and the sidecar read only the status. If this node signed nothing, answer 503
+    // so that they try another node.
     if results.iter().all(Result::is_err)
         && let Some(position) = results
             .iter()
@@ -105,7 +111,8 @@ fn answer(identifiers: Vec<String>, mut results: Vec<Signed>) -> Result<Response
     {
         return Err(unavailable);
     }
-    let result = |(identifier, signed): (String, Signed)| match signed {
+
+    let key_result = |(identifier, signed): (String, SignResult)| match signed {
         Ok(signature) => KeyResult::Signed {
             identifier,
             signature,
@@ -118,11 +125,12 @@ fn answer(identifiers: Vec<String>, mut results: Vec<Signed>) -> Result<Response
             KeyResult::NotSigned { identifier, error }
         }
     };
+
     Ok(Json(
         identifiers
             .into_iter()
             .zip(results)
-            .map(result)
+            .map(key_result)
             .collect::<Vec<_>>(),
     )
     .into_response())

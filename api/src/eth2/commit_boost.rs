@@ -35,6 +35,7 @@ struct KeyWithProxies {
 pub(crate) async fn get_pubkeys(client: Client) -> Result<Response, ApiError> {
     let app = &client.shared.app;
     app.barrier().await?;
+
     let (keys, policy) = app.cluster.read(|state| {
         client
             .authorizer()
@@ -53,6 +54,7 @@ pub(crate) async fn get_pubkeys(client: Client) -> Result<Response, ApiError> {
             proxy_bls: [],
             proxy_ecdsa: [],
         });
+
         Json(KeyList {
             keys: keys.collect(),
         })
@@ -68,6 +70,7 @@ pub(crate) async fn request_signature(
     request: Request,
 ) -> Result<Json<Signature>, ApiError> {
     let client = client.inspect_err(|error| not_admitted(&shared, error))?;
+
     steps::sign_one(
         &client,
         None,

@@ -7,25 +7,25 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use consigner_rules::PublicKey;
 
-/// The most characters of an invalid identifier that an error quotes: a little more than a valid
-/// one has.
+/// How many characters of an invalid identifier an error quotes: a little more than a valid one
+/// has.
 const QUOTED_MAX: usize = 100;
 
 pub(super) fn public_key(
     identifier: Result<Path<String>, PathRejection>,
 ) -> Result<PublicKey, ApiError> {
     let Path(text) = identifier
-        .map_err(|why| ApiError::BadRequest(format!("identifier: {}", why.body_text())))?;
+        .map_err(|error| ApiError::BadRequest(format!("identifier: {}", error.body_text())))?;
     parse(&text).map_err(ApiError::BadRequest)
 }
 
 fn parse(text: &str) -> Result<PublicKey, String> {
-    text.parse().map_err(|why| {
+    text.parse().map_err(|error| {
         let mut quoted: String = text.chars().take(QUOTED_MAX).collect();
         if quoted.len() < text.len() {
             quoted.push_str("...");
         }
-        format!("identifier {quoted:?} is not a BLS public key: {why}")
+        format!("identifier {quoted:?} is not a BLS public key: {error}")
     })
 }
 
@@ -58,14 +58,17 @@ mod tests {
                 "identifier \"0x1234\" is not a BLS public key: expected 48 bytes of hexadecimal, got 4 characters",
             ),
         ];
+
         for (text, expected) in cases {
             assert_eq!(parse(text).unwrap_err(), expected);
         }
+
         let not_hex = "zz".repeat(48);
         assert_eq!(
             parse(&not_hex).unwrap_err(),
             format!("identifier \"{not_hex}\" is not a BLS public key: not hexadecimal")
         );
+
         let long = parse(&"é".repeat(5000)).unwrap_err();
         assert!(long.contains("...") && long.len() < 400, "{long}");
     }

@@ -20,15 +20,18 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Re
     if !accept::takes_json(&headers) {
         return Err(ApiError::NotAcceptable);
     }
+
     let app = &client.shared.app;
     app.barrier().await?;
     let (keys, policy) = app.cluster.read(|state| {
         let keys: Vec<PublicKey> = state.keys().map(|sealed| sealed.public_key).collect();
         (keys, state.policy().cloned())
     });
+
     if policy.is_some() {
         client.may_list()?;
     }
+
     // Looking up and writing 100,000 keys takes some ten milliseconds.
     compute(move || match policy {
         Some(policy) => Json(
@@ -46,10 +49,12 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Re
 pub(crate) async fn high_watermark(client: Client) -> Result<Json<Value>, ApiError> {
     let app = &client.shared.app;
     app.barrier().await?;
+
     let body = match app.cluster.read(|state| state.cluster().high_watermark) {
         Some(limit) => json!({"epoch": limit.epoch.to_string(), "slot": limit.slot.to_string()}),
         None => json!({}),
     };
+
     client.may_list()?;
     Ok(Json(body))
 }

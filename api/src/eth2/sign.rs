@@ -35,6 +35,7 @@ pub(crate) async fn post(
     let parse = move |body: &[u8], network: &Network| SignRequest::parse(key, body, network);
     let signature = steps::sign_one(&client, Some(key), request, parse, routing).await;
     let signature = signature.map_err(|error| error.for_request(target))?;
+
     Ok(answer(&signature, format))
 }
 

@@ -29,12 +29,12 @@ const BODY: BodyLimits = BodyLimits {
 /// milliseconds.
 const LARGE_BODY_BYTES: usize = 64 << 10;
 
-/// How long a signature waits for this node's lease. With the wait for a leader before it, less
-/// than the 5 s after which Teku gives up.
+/// How long a signature waits for this node's lease. Together with the preceding wait for a leader,
+/// this stays below the 5 s after which Teku gives up.
 const RELEASE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The answer for one key.
-pub(super) type Signed = Result<Signature, ApiError>;
+pub(super) type SignResult = Result<Signature, ApiError>;
 
 /// All steps for a request with one key. `key` is `None` if only the body names it.
 pub(super) async fn sign_one(
@@ -43,7 +43,7 @@ pub(super) async fn sign_one(
     request: Request,
     parse: impl FnOnce(&[u8], &Network) -> Result<SignRequest, ParseError> + Send + 'static,
     routing: Routing,
-) -> Signed {
+) -> SignResult {
     let mut attempt = SignAttempt::begin(client, key);
     let signature = async {
         let request = read(client, request, parse).await?;
@@ -57,7 +57,7 @@ pub(super) async fn sign_one(
     signature.inspect(|_| annotate(trace::signed))
 }
 
-/// Reads and parses, in a slot for readers.
+/// Reads and parses the body while holding one of the reader slots.
 pub(super) async fn read<T: Send + 'static>(
     client: &Client,
     request: Request,
@@ -69,10 +69,12 @@ pub(super) async fn read<T: Send + 'static>(
         .reader(&client.name)
         .ok_or_else(|| shed("sign_readers"))?;
     let body = read_body(request, BODY, Some((&shared.body_bytes, &client.name))).await?;
+
     let network = &shared.app.network;
     if body.len() <= LARGE_BODY_BYTES {
         return Ok(parse(&body, network).inspect_err(metrics::not_parsed)?);
     }
+
     // The request's deadline bounds this wait.
     let permit = shared
         .large_parses
@@ -85,22 +87,26 @@ pub(super) async fn read<T: Send + 'static>(
         let _permit = permit;
         parse(&body, &network)
     });
+
     Ok(parsed.await?.inspect_err(metrics::not_parsed)?)
 }
 
-/// Answers requests of one type, in order, each in a slot of their priority. `attempts` begins with
-/// theirs. The caller must not wait for anything before the signatures leave.
+/// Signs requests of one type, in order, each holding a slot of that type's priority. `attempts[i]`
+/// belongs to `requests[i]`; further attempts are left alone. The caller must not wait for anything
+/// before it sends the signatures.
 pub(super) async fn sign(
     requests: &[SignRequest],
     client: &Client,
     routing: Routing,
     attempts: &mut [SignAttempt<'_>],
-) -> Vec<Signed> {
+) -> Vec<SignResult> {
     let Some(priority) = requests.first().map(|first| first.signing_type.priority()) else {
         return Vec::new();
     };
+
     let app = &client.shared.app;
     let admit: Admit<'_> = &|state, request| client.may_sign(state, request);
+
     let (share, slots) = take_slots(requests, client, priority);
     let spare = match (share, &slots) {
         (Priority::Blocks, None) => client.shared.sign_requests.spare_block(&client.name),
@@ -117,6 +123,7 @@ pub(super) async fn sign(
         .iter_mut()
         .take(served.len())
         .for_each(|attempt| attempt.asks(now));
+
     let mut results = Vec::new();
     if !served.is_empty() {
         let authorize = app.cluster.authorize(served, &client.name, routing, admit);
@@ -126,6 +133,7 @@ pub(super) async fn sign(
                 trace::authorized(record, answers)
             })
             .await;
+
         let mut signatures = Vec::with_capacity(permits.len());
         for ((permit, request), attempt) in permits.into_iter().zip(served).zip(attempts) {
             let permit = permit
@@ -134,15 +142,17 @@ pub(super) async fn sign(
             signatures
                 .push(async move { Ok(app.keyring.sign_with(permit?, urgency(priority)).await?) });
         }
+
         results = join_all(signatures).await;
         release(served, client, admit, &mut results).await;
     }
+
     results.extend(unserved.iter().map(|_| Err(shed(label(share)))));
     results
 }
 
-/// Slots for all requests or for none, so that a busy node leaves a whole batch to another. A batch
-/// that is larger than its whole share gets that share.
+/// Takes slots for all requests or for none, so that a busy node leaves the whole batch to another
+/// node. A batch that is larger than its priority's whole share gets that share.
 fn take_slots<'c>(
     requests: &[SignRequest],
     client: &'c Client,
@@ -152,28 +162,35 @@ fn take_slots<'c>(
     if let Some(slots) = limit.of(Priority::Others, requests.len()) {
         return (Priority::Others, Some(slots));
     }
+
     // A caller that may not have this signed must not take the slots of those that may.
     let cluster = &client.shared.app.cluster;
-    let may = cluster.read(|state| {
+    let is_permitted = cluster.read(|state| {
         requests
             .iter()
             .any(|request| client.may_sign(state, request).is_ok())
     });
-    let share = if may { priority } else { Priority::Others };
+    let share = if is_permitted {
+        priority
+    } else {
+        Priority::Others
+    };
+
     (
         share,
         limit.of(share, requests.len().min(limit.share(share))),
     )
 }
 
-/// The process may have been frozen meanwhile, and a deletion (S6) or a revocation (S9)
-/// acknowledged because this node's lease had run out. So lease, key and permission are checked
-/// again, once the last signature is made.
+/// Checks the lease, the key and the permission again, after the last signature is made.
+///
+/// The process may have been frozen meanwhile, and a deletion (S6) or a revocation (S9) may have
+/// been acknowledged because this node's lease had run out.
 async fn release(
     requests: &[SignRequest],
     client: &Client,
     admit: Admit<'_>,
-    results: &mut [Signed],
+    results: &mut [SignResult],
 ) {
     let signed: Vec<&SignRequest> = requests
         .iter()
@@ -181,9 +198,11 @@ async fn release(
         .filter(|(_, result)| result.is_ok())
         .map(|(request, _)| request)
         .collect();
+
     if signed.is_empty() {
         return;
     }
+
     let mut releases = client
         .shared
         .app
@@ -191,6 +210,7 @@ async fn release(
         .may_release(&signed, RELEASE_DEADLINE, admit)
         .await
         .map(Vec::into_iter);
+
     for (result, request) in results
         .iter_mut()
         .filter(|result| result.is_ok())
@@ -206,7 +226,8 @@ async fn release(
     }
 }
 
-/// Nobody waits for a slot: 503 at once, so that the client asks another node.
+/// Sheds a request with an immediate 503 instead of queueing it, so that the client tries another
+/// node.
 fn shed(limit: &'static str) -> ApiError {
     metrics::shed(limit);
     ApiError::Unavailable(

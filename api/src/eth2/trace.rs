@@ -17,11 +17,11 @@ pub(crate) fn sign_route(path: &str) -> Option<&'static str> {
         return Some("POST /signer/v1/request_signature");
     }
 
-    let mut below = path
+    let mut segments = path
         .split('/')
         .filter(|segment| !segment.is_empty())
         .skip_while(|segment| *segment != "eth2");
-    match (below.nth(1), below.next()) {
+    match (segments.nth(1), segments.next()) {
         (Some("sign"), Some(_)) => Some("POST /api/v1/eth2/sign/{identifier}"),
         (Some("sign"), None) => Some("POST /api/v1/eth2/sign"),
         _ => None,
@@ -33,9 +33,11 @@ pub(crate) fn begin(request: &Request) -> Span {
     if !trace::is_on() || request.method() != Method::POST {
         return Span::default();
     }
+
     let Some(name) = sign_route(request.uri().path()) else {
         return Span::default();
     };
+
     let caller = caller(request.headers());
     let mut span = Span::server(name, caller);
     span.annotate(|record| {
@@ -44,15 +46,17 @@ pub(crate) fn begin(request: &Request) -> Span {
             record.tracestate =
                 trace::tracestate(headers.iter().filter_map(|value| value.to_str().ok()));
         }
+
         record.text("http.request.method", "POST");
         record.text("http.route", name.trim_start_matches("POST "));
         record.text("url.scheme", "https");
         if let Some(peer) = request.extensions().get::<Peer>() {
             record.text("client.address", peer.addr.ip().to_string());
         }
-        // Every answer replaces it.
+        // Overwritten by every response, so it only remains if there is none.
         record.text("consigner.outcome", "abandoned");
     });
+
     span
 }
 
@@ -72,9 +76,9 @@ pub(super) fn parsed(record: &mut Record, request: &SignRequest) {
     }
 }
 
-/// A refusal is an answer; only the lack of one is a failure.
-pub(super) fn authorized(record: &mut Record, answers: &[Result<SignPermit, AuthorizeError>]) {
-    for answer in answers {
+/// Marks the span as failed only if the cluster was unavailable: a refusal is a valid answer.
+pub(super) fn authorized(record: &mut Record, results: &[Result<SignPermit, AuthorizeError>]) {
+    for answer in results {
         if let Err(AuthorizeError::Unavailable { reason }) = answer {
             return record.fail(reason);
         }
@@ -100,7 +104,8 @@ pub(super) fn batch_answered(record: &mut Record, results: &[Result<Signature, A
     }
 }
 
-/// The outcome is noted by then: by the handler, or by the error that became the response.
+/// Records the status. The outcome has already been recorded, by the handler or by the error that
+/// became the response.
 pub(crate) fn answered(record: &mut Record, response: &Response) {
     record.number("http.response.status_code", response.status().as_u16());
 }

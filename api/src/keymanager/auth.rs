@@ -28,10 +28,7 @@ pub struct KeyManagerListener {
 #[derive(Debug, Clone)]
 pub enum KeyManagerProof {
     /// An administrator's certificate, and the token on top if there is one.
-    AdminCertificate {
-        /// The token.
-        token: Option<TokenHash>,
-    },
+    AdminCertificate { token: Option<TokenHash> },
     /// For a listener whose client certificate is optional. Without a policy this token is
     /// required, and a certificate only names the caller; with a policy, the policy decides.
     Token(TokenHash),

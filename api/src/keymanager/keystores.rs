@@ -32,10 +32,11 @@ use std::sync::Arc;
 /// they take a dozen seconds on one core.
 const CHUNK: usize = 16;
 
-/// People's passwords have some dozens of bytes, and normalising one takes eleven times its memory.
+/// Real passwords have a few dozen bytes, and normalising one takes eleven times its size in
+/// memory.
 const PASSWORD_BYTES_MAX: usize = 4096;
 
-/// Characters of an unknown field that a refusal repeats.
+/// How many characters of an unknown field's name an error quotes.
 const NAME_SHOWN_MAX: usize = 40;
 
 const SHAPE: &str =
@@ -66,6 +67,7 @@ pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> 
         .cluster
         .read(|state| state.keys().map(|sealed| sealed.public_key).collect());
     admin.recheck_locally()?;
+
     // 100,000 keys are 15 MB of text.
     compute(move || {
         // Every key can be deleted. A sealed key does not keep its derivation path.
@@ -79,6 +81,7 @@ pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> 
             .into_iter()
             .map(entry)
             .collect();
+
         Ok(Json(Data { data }).into_response())
     })
     .await?
@@ -99,9 +102,11 @@ pub(crate) async fn import(
     let body = read_secret_body(request, BodyLimits::SECRET_KEYS).await?;
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
     let (keystores, protection) = compute(move || parse_import(&body, &root)).await??;
+
     let request = Arc::new(ImportRequest::begin(admin, protection, "from a keystore").await?);
     let mut results = Vec::with_capacity(keystores.len());
     let mut keystores = keystores.into_iter().peekable();
+
     while keystores.peek().is_some() {
         let chunk: Vec<_> = keystores.by_ref().take(CHUNK).collect();
         let request = Arc::clone(&request);
@@ -118,6 +123,7 @@ pub(crate) async fn import(
         });
         results.extend(imported.await?);
     }
+
     request.acknowledge(&mut results).await?;
     // The specification's items name no key.
     results.iter_mut().for_each(|result| result.pubkey = None);
@@ -137,6 +143,7 @@ pub(crate) fn parse_import(
         slashing_protection,
         accept,
     } = secrets::parse(body, SHAPE)?;
+
     if keystores.len() != passwords.len() {
         return Err(ApiError::BadRequest(format!(
             "keystores and passwords: {} and {} items; passwords[i] must unlock keystores[i]",
@@ -144,12 +151,14 @@ pub(crate) fn parse_import(
             passwords.len()
         )));
     }
+
     if slashing_protection
         .as_deref()
         .is_none_or(|text| text.trim().is_empty())
     {
         refuse_misspelt_history(body)?;
     }
+
     let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?;
     Ok((keystores.into_iter().zip(passwords).collect(), protection))
 }
@@ -165,9 +174,11 @@ fn refuse_misspelt_history(body: &[u8]) -> Result<(), ApiError> {
                 .iter()
                 .any(|word| lower.contains(word))
     };
+
     let Some(name) = fields.keys().find(is_history) else {
         return Ok(());
     };
+
     let name: String = name.chars().take(NAME_SHOWN_MAX).collect();
     Err(ApiError::BadRequest(format!(
         "the field {name:?} is not known: what the keys have signed comes in \"slashing_protection\""
@@ -176,17 +187,21 @@ fn refuse_misspelt_history(body: &[u8]) -> Result<(), ApiError> {
 
 async fn decrypt(app: &App, (text, password): Locked) -> Item {
     let parse = move || {
-        parse_keystore(&text, &password).map_err(|why| (Keystore::named_in(text.as_bytes()), why))
+        parse_keystore(&text, &password)
+            .map_err(|reason| (Keystore::named_in(text.as_bytes()), reason))
     };
+
     let (keystore, password) = match compute(parse).await {
         Ok(Ok(parsed)) => parsed,
-        Ok(Err((name, why))) => return Item::Unreadable(name, why),
+        Ok(Err((name, reason))) => return Item::Unreadable(name, reason),
         Err(error) => return Item::Unreadable(None, error.to_string()),
     };
+
     let name = keystore.public_key();
     if let Some(public_key) = name.filter(|name| app.cluster.read(|state| state.holds(name))) {
         return Item::Held(public_key);
     }
+
     match app.decrypt.decrypt(keystore, password).await {
         Ok((secret, reading)) => {
             if reading != SecretVariant::Plain {
@@ -198,14 +213,14 @@ async fn decrypt(app: &App, (text, password): Locked) -> Item {
             let derived = compute(move || Item::Secret(secret.public_key(), secret.into())).await;
             derived.unwrap_or_else(|error| Item::Unreadable(name, error.to_string()))
         }
-        Err(why) if name.is_none() => Item::Unreadable(
+        Err(reason) if name.is_none() => Item::Unreadable(
             None,
             format!(
                 "{}; it names no key, so no history was merged for it",
-                one_line(&why)
+                one_line(&reason)
             ),
         ),
-        Err(why) => Item::Unreadable(name, one_line(&why)),
+        Err(reason) => Item::Unreadable(name, one_line(&reason)),
     }
 }
 
@@ -217,6 +232,7 @@ pub(crate) fn parse_keystore(
     if password.len() > PASSWORD_BYTES_MAX {
         return Err(format!("password longer than {PASSWORD_BYTES_MAX} bytes"));
     }
-    let keystore = Keystore::parse(text.as_bytes()).map_err(|why| one_line(&why))?;
+
+    let keystore = Keystore::parse(text.as_bytes()).map_err(|error| one_line(&error))?;
     Ok((keystore, Password::new(password)))
 }

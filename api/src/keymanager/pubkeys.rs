@@ -13,8 +13,8 @@ const QUOTED_MAX: usize = 110;
 pub(crate) fn read(body: &[u8]) -> Result<Vec<PublicKey>, ApiError> {
     let DeleteKeys { pubkeys } = secrets::parse(body, "{\"pubkeys\": [\"0x..\", ..]}")?;
     let parsed = pubkeys.iter().enumerate().map(|(index, text)| {
-        parse(text).map_err(|why| {
-            ApiError::BadRequest(format!("pubkeys[{index}] {}: {why}", quoted(text)))
+        parse(text).map_err(|reason| {
+            ApiError::BadRequest(format!("pubkeys[{index}] {}: {reason}", quoted(text)))
         })
     });
     parsed.collect()
@@ -25,8 +25,9 @@ pub(crate) fn parse(text: &str) -> Result<PublicKey, String> {
     if !text.starts_with("0x") {
         return Err("must begin with 0x".to_owned());
     }
+
     text.parse()
-        .map_err(|why: consigner_rules::primitives::HexError| why.to_string())
+        .map_err(|error: consigner_rules::primitives::HexError| error.to_string())
 }
 
 fn quoted(text: &str) -> String {
@@ -47,6 +48,7 @@ mod tests {
         let keys =
             read(format!("{{\"pubkeys\":[\"0x{digits}\"], \"more\": 1}}").as_bytes()).unwrap();
         assert_eq!(keys, [PublicKey([0xab; 48])]);
+
         for (wrong, named) in [
             (digits.clone(), "must begin with 0x"),
             (format!("0X{digits}"), "must begin with 0x"),
@@ -62,6 +64,7 @@ mod tests {
                 "{text}"
             );
         }
+
         for wrong in [
             "",
             "[]",

@@ -36,11 +36,12 @@ pub(crate) async fn import(_manager: Manager, request: Request) -> Result<Json<V
         &body,
         "{\"remote_keys\": [{\"pubkey\": \"0x..\", \"url\": \"..\"}, ..]}",
     )?;
+
     let statuses = remote_keys
         .iter()
         .map(|remote| match pubkeys::parse(&remote.pubkey) {
             Ok(_) => json!({"status": "error", "message": NOT_HERE}),
-            Err(why) => json!({"status": "error", "message": format!("pubkey: {why}")}),
+            Err(reason) => json!({"status": "error", "message": format!("pubkey: {reason}")}),
         });
     Ok(Json(json!({"data": statuses.collect::<Value>()})))
 }

@@ -25,16 +25,10 @@ pub enum TokenError {
         "the token has {chars} characters, fewer than {TOKEN_CHARS_MIN}; make one with: openssl rand -hex 32 \
          (surrounding white space does not count)"
     )]
-    TooShort {
-        /// Its length.
-        chars: usize,
-    },
+    TooShort { chars: usize },
     /// Too long for a header.
     #[error("the token has {bytes} bytes, more than {TOKEN_BYTES_MAX}")]
-    TooLong {
-        /// Its length.
-        bytes: usize,
-    },
+    TooLong { bytes: usize },
     /// A header cannot carry it.
     #[error(
         "the token holds other characters than visible ASCII; make one with: openssl rand -hex 32"
@@ -55,6 +49,7 @@ impl TokenHash {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::TooLong { bytes: token.len() });
         }
+
         Ok(Self(Arc::new(RwLock::new(
             Sha256::digest(token.as_bytes()).into(),
         ))))
@@ -93,6 +88,7 @@ mod tests {
     fn only_the_whole_token_is_right() {
         let hash = TokenHash::of(&format!("  {TOKEN}\r\n")).unwrap();
         assert!(hash.matches(TOKEN.as_bytes()));
+
         for wrong in [
             TOKEN[1..].to_owned(),
             TOKEN.to_uppercase(),
@@ -114,6 +110,7 @@ mod tests {
             TokenHash::of("").map(drop),
             Err(TokenError::TooShort { chars: 0 })
         );
+
         let long = "x".repeat(TOKEN_BYTES_MAX + 1);
         assert_eq!(
             TokenHash::of(&long).map(drop),
@@ -121,6 +118,7 @@ mod tests {
                 bytes: TOKEN_BYTES_MAX + 1
             })
         );
+
         for foreign in [
             format!("{TOKEN} {TOKEN}"),
             format!("{TOKEN}é"),
@@ -132,6 +130,7 @@ mod tests {
                 "{foreign:?}"
             );
         }
+
         let shown = format!(
             "{:?} {}",
             TokenHash::of(TOKEN).unwrap(),
@@ -145,6 +144,7 @@ mod tests {
         let token = TokenHash::of(TOKEN).unwrap();
         let other = TokenHash::of(&TOKEN.replace('0', "1")).unwrap();
         let shared = token.clone();
+
         token.replace(&other);
         assert!(
             !shared.matches(TOKEN.as_bytes()) && shared.matches(TOKEN.replace('0', "1").as_bytes())

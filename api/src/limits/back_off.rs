@@ -10,8 +10,8 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Addresses remembered at one time: under 100 bytes each. Beyond, those whose wait ends first are
-/// forgotten.
+/// The most addresses remembered, at under 100 bytes each. Beyond that, those whose wait ends first
+/// are forgotten.
 const ADDRESSES_MAX: usize = 16_384;
 
 /// The length of the IPv6 prefix that counts as one address: the owner of an address usually has
@@ -21,7 +21,7 @@ const SITE_BITS: u32 = 64;
 /// The back-off after failed credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CredentialBackoff {
-    /// Failures of one address that cost nothing: a token mistyped, one rotated.
+    /// Failures per address that cause no wait, to allow for a mistyped or rotated token.
     pub free: u32,
     /// The wait after the first failure beyond those.
     pub first: Duration,
@@ -67,6 +67,7 @@ impl FailedCredentialTracker {
             .addresses
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
+
         match addresses.get(&site(address)) {
             Some(failed) if failed.until > now => Err(failed.until - now),
             Some(_) | None => Ok(()),
@@ -79,10 +80,12 @@ impl FailedCredentialTracker {
             .addresses
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
+
         let address = site(address);
         if addresses.len() >= ADDRESSES_MAX && !addresses.contains_key(&address) {
             self.forget(&mut addresses, now);
         }
+
         let failed = addresses.entry(address).or_insert(Failed {
             count: 0,
             until: now,
@@ -90,6 +93,7 @@ impl FailedCredentialTracker {
         if self.is_forgiven(failed, now) {
             failed.count = 0;
         }
+
         failed.count = failed.count.saturating_add(1);
         // Concurrent attempts must not shorten a wait.
         failed.until = failed.until.max(now + self.wait(failed.count));
@@ -114,15 +118,17 @@ impl FailedCredentialTracker {
         if addresses.len() < ADDRESSES_MAX {
             return;
         }
+
         let mut ends: Vec<Instant> = addresses.values().map(|failed| failed.until).collect();
         let middle = ends.len() / 2;
         let (_, median, _) = ends.select_nth_unstable(middle);
         let median = *median;
+
         let mut surplus = ADDRESSES_MAX / 2;
         addresses.retain(|_, failed| {
-            let goes = failed.until <= median && surplus > 0;
-            surplus -= usize::from(goes);
-            !goes
+            let evict = failed.until <= median && surplus > 0;
+            surplus -= usize::from(evict);
+            !evict
         });
     }
 }
@@ -156,14 +162,15 @@ mod tests {
     #[test]
     fn the_wait_doubles_up_to_a_cap_and_is_forgiven_by_time_alone() {
         let failures = FailedCredentialTracker::new(RULES);
-        let ours = address("192.0.2.1");
+        let peer = address("192.0.2.1");
         let mut now = Instant::now();
+
         for expected in [0, 0, 1, 2, 4, 8, 10, 10] {
-            assert_eq!(failures.check(ours, now), Ok(()));
-            failures.failed(ours, now);
+            assert_eq!(failures.check(peer, now), Ok(()));
+            failures.failed(peer, now);
             let wait = Duration::from_secs(expected);
             assert_eq!(
-                failures.check(ours, now).err(),
+                failures.check(peer, now).err(),
                 (expected > 0).then_some(wait),
                 "{expected}"
             );
@@ -174,23 +181,26 @@ mod tests {
             );
             now += wait;
         }
+
         now += RULES.longest;
-        failures.failed(ours, now);
-        assert_eq!(failures.check(ours, now), Err(RULES.longest), "not yet");
+        failures.failed(peer, now);
+        assert_eq!(failures.check(peer, now), Err(RULES.longest), "not yet");
+
         now += RULES.longest * 2 + Duration::from_nanos(1);
-        failures.failed(ours, now);
-        assert_eq!(failures.check(ours, now), Ok(()), "started anew");
+        failures.failed(peer, now);
+        assert_eq!(failures.check(peer, now), Ok(()), "started anew");
     }
 
     #[test]
     fn attempts_on_their_way_together_all_count() {
         let failures = FailedCredentialTracker::new(RULES);
-        let ours = address("192.0.2.1");
+        let peer = address("192.0.2.1");
         let now = Instant::now();
+
         for _ in 0..100 {
-            failures.failed(ours, now);
+            failures.failed(peer, now);
         }
-        assert_eq!(failures.check(ours, now), Err(RULES.longest));
+        assert_eq!(failures.check(peer, now), Err(RULES.longest));
     }
 
     #[test]
@@ -201,6 +211,7 @@ mod tests {
             failures.failed(address(&format!("2001:db8:0:1:{number}::1")), now);
             failures.failed(address(&format!("::ffff:192.0.2.{number}")), now);
         }
+
         assert!(failures.check(address("2001:db8:0:1::9"), now).is_err());
         assert_eq!(failures.check(address("2001:db8:0:2::9"), now), Ok(()));
         assert_eq!(
@@ -208,6 +219,7 @@ mod tests {
             Ok(()),
             "each of them once"
         );
+
         for _ in 0..2 {
             failures.failed(address("192.0.2.1"), now);
         }
@@ -219,6 +231,7 @@ mod tests {
         let failures = FailedCredentialTracker::new(RULES);
         let start = Instant::now();
         let numbered = |number: u32| IpAddr::V4(Ipv4Addr::from(number));
+
         for number in 0..3 * u32::try_from(ADDRESSES_MAX).unwrap() {
             // Each later than the one before, so that the first ones are forgotten first.
             let now = start + Duration::from_micros(u64::from(number));
@@ -228,6 +241,7 @@ mod tests {
             assert!(failures.check(numbered(number), now).is_err(), "{number}");
             assert!(failures.addresses.lock().unwrap().len() <= ADDRESSES_MAX);
         }
+
         failures.failed(numbered(7), start + Duration::from_secs(60));
         failures.failed(numbered(0), start + Duration::from_secs(120));
         assert!(
@@ -246,6 +260,7 @@ mod tests {
         };
         let failures = FailedCredentialTracker::new(rules);
         failures.failed(address("192.0.2.1"), Instant::now());
+
         let failures = FailedCredentialTracker {
             rules: CredentialBackoff { free: 0, ..rules },
             ..failures

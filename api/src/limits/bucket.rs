@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-/// Callers that are tracked at one time. Beyond, those with a full bucket are forgotten; if there
-/// is none, newcomers share one bucket, so that nobody can fill the memory.
+/// The most callers tracked at one time. Beyond that, those with a full bucket are forgotten. If
+/// there are none, newcomers share one bucket, so that nobody can exhaust the memory.
 const CALLERS_MAX: usize = 1024;
 
 /// The name of that shared bucket; no certificate or address has it.
@@ -14,9 +14,9 @@ const SHARED: &str = "";
 /// How often one caller may call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RateLimit {
-    /// Calls at once after a pause.
+    /// The most calls allowed at once after a pause.
     pub burst: u32,
-    /// Calls per second in the long run.
+    /// The sustained number of calls per second.
     pub per_second: u32,
 }
 
@@ -73,10 +73,12 @@ impl Buckets {
             burst: limit.burst.max(1),
             per_second: limit.per_second.max(1),
         };
+
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(bucket) = callers.get_mut(caller) {
             return bucket.take(limit, now);
         }
+
         if callers.len() >= CALLERS_MAX {
             callers.retain(|_, bucket| bucket.calls_at(now) < f64::from(bucket.limit.burst));
         }
@@ -109,11 +111,13 @@ impl Bucket {
             calls: self.calls_at(now).min(f64::from(limit.burst)),
             filled: now.max(self.filled),
         };
+
         if self.calls < 1.0 {
             let seconds = (1.0 - self.calls) / f64::from(limit.per_second);
             // At most one call is missing, so this is a small number.
             return Err((seconds.ceil() as u64).max(1));
         }
+
         self.calls -= 1.0;
         Ok(())
     }
@@ -139,6 +143,7 @@ mod tests {
         let start = Instant::now();
         let taken =
             |caller: &str, after: u64| buckets.take(caller, start + Duration::from_millis(after));
+
         for _ in 0..3 {
             assert_eq!(taken("alice", 0), Ok(()));
         }
@@ -147,6 +152,7 @@ mod tests {
         assert_eq!(taken("alice", 400), Err(1));
         assert_eq!(taken("alice", 500), Ok(()), "two calls per second");
         assert_eq!(taken("alice", 500), Err(1));
+
         for _ in 0..3 {
             assert_eq!(taken("alice", 3_600_000), Ok(()), "never more than a burst");
         }
@@ -160,15 +166,18 @@ mod tests {
             per_second: 1,
         });
         let start = Instant::now();
+
         for number in 0..CALLERS_MAX {
             assert_eq!(buckets.take(&number.to_string(), start), Ok(()));
         }
+
         // None of them has a full bucket, so newcomers share one.
         for number in 0..2 {
             assert_eq!(buckets.take(&format!("new {number}"), start), Ok(()));
         }
         assert_eq!(buckets.take("new 2", start), Err(1));
         assert_eq!(buckets.take("7", start), Ok(()), "its own second call");
+
         let held = |buckets: &Buckets| buckets.callers.lock().map_or(0, |callers| callers.len());
         assert_eq!(held(&buckets), CALLERS_MAX + 1);
         assert_eq!(
@@ -206,6 +215,7 @@ mod tests {
                 start + Duration::from_secs(after),
             )
         };
+
         for _ in 0..10 {
             assert_eq!(taken(10, 5, 0), Ok(()));
         }
@@ -215,10 +225,12 @@ mod tests {
             Err(1),
             "a greater limit fills from now on"
         );
+
         for _ in 0..50 {
             assert_eq!(taken(100, 50, 1), Ok(()));
         }
         assert_eq!(taken(100, 50, 1), Err(1));
+
         for _ in 0..2 {
             assert_eq!(taken(2, 1, 60), Ok(()), "a smaller one holds at once");
         }

@@ -1,19 +1,19 @@
 //! Limits concurrent sign requests, so that the most valuable ones get through under overload.
 //!
-//! All priorities share the slots, and each may take one only while less than its share is taken.
-//! So attestations find the slots that other duties must leave free, and blocks those that
-//! attestations must leave free. Nobody waits.
+//! All priorities share one pool of slots, and each may take a slot only while fewer than its share
+//! are in use. Other duties thus leave slots free for attestations, and attestations leave slots
+//! free for blocks. No request ever waits for a slot.
 
 use consigner_keys::SignPriority;
 use consigner_net::{Budget, Share};
 use consigner_rules::message::Priority;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Requests of one client that may be reading their body, for each that may be served.
+/// How many requests of one client may be reading their body, per serving slot.
 const READERS_PER_SLOT: usize = 2;
 
-/// Blocks that are served beyond the limit, so that a client who fills it with its own keeps nobody
-/// from proposing.
+/// Blocks served beyond the limit, so that a client that fills it with its own blocks cannot keep
+/// others from proposing.
 const SPARE_BLOCKS: usize = 16;
 
 /// The percentage of slots in use from which a priority is refused.
@@ -54,7 +54,7 @@ pub(crate) struct ConcurrencyLimit {
     served_max: usize,
 }
 
-/// Slots, until they are dropped.
+/// One or more slots, released on drop.
 #[derive(Debug)]
 #[must_use = "the slot is given back at once"]
 pub(crate) struct Slot<'a> {
@@ -76,17 +76,17 @@ impl ConcurrencyLimit {
         }
     }
 
-    /// A slot for reading and parsing a body; `None` when the client has taken its part.
+    /// A slot for reading and parsing a body; `None` if the client has used up its share.
     pub(crate) fn reader(&self, client: &str) -> Option<Share> {
         self.readers.take(client, 1)
     }
 
-    /// A slot for a block that has found no other.
+    /// A spare slot for a block that found no regular one.
     pub(crate) fn spare_block(&self, client: &str) -> Option<Share> {
         self.spare_blocks.take(client, 1)
     }
 
-    /// Slots for so many signatures; `None` when this priority's share has no room for all of them.
+    /// Slots for `count` signatures; `None` if this priority's share has no room for all of them.
     pub(crate) fn of(&self, priority: Priority, count: usize) -> Option<Slot<'_>> {
         take(&self.served, count, self.share(priority))
     }
@@ -105,9 +105,9 @@ fn bound(slots: usize, priority: Priority) -> usize {
 }
 
 fn take(taken: &AtomicUsize, count: usize, bound: usize) -> Option<Slot<'_>> {
-    let more = |before: usize| before.checked_add(count).filter(|after| *after <= bound);
+    let add = |before: usize| before.checked_add(count).filter(|after| *after <= bound);
     taken
-        .fetch_update(Ordering::AcqRel, Ordering::Acquire, more)
+        .fetch_update(Ordering::AcqRel, Ordering::Acquire, add)
         .ok()
         .map(|_| Slot { taken, count })
 }
@@ -148,6 +148,7 @@ mod tests {
             .into_iter()
             .map(|priority| all(&slots, priority))
             .collect();
+
         assert_eq!(
             taken.iter().map(Vec::len).collect::<Vec<_>>(),
             [60, 25, 10, 5]
@@ -157,6 +158,7 @@ mod tests {
                 .into_iter()
                 .all(|priority| slots.of(priority, 1).is_none())
         );
+
         drop(taken);
         assert_eq!(
             all(&slots, Priority::Blocks).len(),
@@ -188,6 +190,7 @@ mod tests {
                 "{served}"
             );
         }
+
         assert_eq!(bound(usize::MAX, Priority::Blocks), usize::MAX);
         assert!(
             PRIORITIES
@@ -203,6 +206,7 @@ mod tests {
         let batch = slots.of(Priority::Attestations, 80).unwrap();
         assert!(slots.of(Priority::Attestations, 6).is_none());
         assert_eq!(all(&slots, Priority::Attestations).len(), 5);
+
         drop(batch);
         assert_eq!(all(&slots, Priority::Attestations).len(), 85);
     }

@@ -56,8 +56,8 @@ impl Default for Limits {
 /// The one bucket of a listener.
 const EVERYBODY: &str = "everybody";
 
-/// Overviews for one identity: each asks every member. A page takes one in five seconds, `--watch`
-/// one a second.
+/// The rate of overviews per identity, each of which queries every member. The page fetches one
+/// every five seconds, `--watch` one every second.
 const POLLS: RateLimit = RateLimit {
     per_second: 20,
     burst: 200,
@@ -80,6 +80,7 @@ impl Limiter {
             ListenerKind::Admin { .. } => limits.per_listener.admin,
             ListenerKind::Token => limits.per_listener.token_listener,
         };
+
         Self {
             per_identity: limits.per_identity,
             // A caller without a limit is not counted, so the default is never used.
@@ -100,8 +101,9 @@ impl Limiter {
         else {
             return Ok(());
         };
-        let waits = failures.check(peer.addr.ip(), Instant::now());
-        waits.map_err(|wait| too_many(Exhausted::FailedCredentials, whole_seconds(wait)))
+
+        let result = failures.check(peer.addr.ip(), Instant::now());
+        result.map_err(|wait| too_many(Exhausted::FailedCredentials, whole_seconds(wait)))
     }
 
     /// Counts an unknown or revoked token, or a forged or expired access token. A missing one does
@@ -132,6 +134,7 @@ impl Limiter {
             let taken = self.identities.take_within(identity, limit, now);
             taken.map_err(|seconds| too_many(Exhausted::Identity, seconds))?;
         }
+
         let Some(total) = &self.total else {
             return Ok(());
         };

@@ -8,31 +8,34 @@ use std::cmp::Reverse;
 
 const ELECTIONS_MAX: usize = 5;
 
-/// Of slashable requests, and of the others.
+/// The most refusals kept of each kind: slashable requests, and all others.
 const REFUSALS_MAX: usize = 5;
 
-/// Moves a member's times to the clock that says `now_ms`, by whole minutes: a wrong clock must not
-/// hide its counts.
+/// Shifts a member's times by whole minutes to match the clock that says `now_ms`, so that a wrong
+/// clock does not hide its counts.
 pub(super) fn align(activity: &mut Activity, now_ms: u64) {
-    let apart = now_ms
+    let skew_ms = now_ms
         .cast_signed()
         .saturating_sub(activity.now_ms.cast_signed());
     let minute_ms = MINUTE_MS.cast_signed();
-    let minutes = apart.saturating_add(minute_ms / 2).div_euclid(minute_ms);
-    let moved = |time_ms: u64| {
+    let minutes = skew_ms.saturating_add(minute_ms / 2).div_euclid(minute_ms);
+
+    let shift = |time_ms: u64| {
         time_ms
             .saturating_add_signed(minutes.saturating_mul(minute_ms))
             .min(now_ms)
     };
-    activity.since_ms = moved(activity.since_ms);
+
+    activity.since_ms = shift(activity.since_ms);
     activity
         .refusals
         .iter_mut()
-        .for_each(|refusal| refusal.time_ms = moved(refusal.time_ms));
+        .for_each(|refusal| refusal.time_ms = shift(refusal.time_ms));
     activity
         .elections
         .iter_mut()
-        .for_each(|elected| elected.time_ms = moved(elected.time_ms));
+        .for_each(|elected| elected.time_ms = shift(elected.time_ms));
+
     let counted = std::mem::take(&mut activity.minutes).into_iter();
     activity.minutes = counted
         .map(|(minute, counts)| (minute.saturating_add_signed(minutes), counts))
@@ -48,8 +51,8 @@ fn activities(status: &ClusterStatus) -> impl Iterator<Item = &Activity> {
     answered(status).filter_map(|node| node.activity.as_deref())
 }
 
-/// From when on a member's counts are whole; `None` if it has sent none. Before its first start
-/// there was nothing to count.
+/// The time from which a member's counts are complete; `None` if it sent none. Before its first
+/// start there was nothing to count.
 fn counted_since(member: &MemberStatus) -> Option<u64> {
     let status = member.status.as_ref()?;
     let since_ms = status.activity.as_ref()?.since_ms;
@@ -76,6 +79,7 @@ pub(super) fn minutes(status: &ClusterStatus, now_ms: u64) -> Vec<Minute> {
                 .all(|member| counted_since(member).is_some_and(|since| since <= time_ms)),
         }
     };
+
     (running.saturating_sub(MINUTES - 1)..=running)
         .map(merged)
         .collect()
@@ -101,6 +105,7 @@ pub(super) fn missing(status: &ClusterStatus, overview: &Overview) -> Vec<String
             }),
         }
     };
+
     status.nodes.iter().filter_map(sentence).collect()
 }
 
@@ -109,6 +114,7 @@ pub(super) fn elections(status: &ClusterStatus) -> Vec<Elected> {
     let mut all: Vec<Elected> = activities(status)
         .flat_map(|activity| activity.elections.clone())
         .collect();
+
     all.sort_by_key(|elected| (Reverse(elected.term), elected.time_ms));
     all.dedup_by_key(|elected| elected.term);
     all.truncate(ELECTIONS_MAX);
@@ -121,6 +127,7 @@ pub(super) fn refusals(status: &ClusterStatus) -> Vec<Refusal> {
         .flat_map(|activity| activity.refusals.clone())
         .collect();
     all.sort_by_key(|refusal| Reverse(refusal.time_ms));
+
     let mut kept = [0; 2];
     all.retain(|refusal| {
         let kept = &mut kept[usize::from(refusal.slashable)];

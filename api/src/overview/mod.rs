@@ -1,5 +1,5 @@
-//! Gathers the facts of the status page. Nothing here needs a quorum, and a silent member costs one
-//! second.
+//! Gathers the facts for the status page. Nothing here needs a quorum, and a member that does not
+//! answer delays it by one second.
 
 mod merge;
 pub(crate) mod record;
@@ -36,10 +36,12 @@ pub(crate) struct Document {
 pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
     let cluster = &admin.app.cluster;
     let mut status = ClusterStatus::new(cluster.node_id(), cluster.cluster_activity().await);
+
     let turn = GATHERING
         .acquire()
         .await
         .map_err(|_closed| ApiError::Internal)?;
+
     compute(move || {
         let _turn = turn;
         let now_ms = now_ms();
@@ -50,8 +52,10 @@ pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
         nodes
             .filter_map(|node| node.activity.as_deref_mut())
             .for_each(|activity| merge::align(activity, now_ms));
+
         let overview = overview(&admin, &status, now_ms);
-        // It names every key and client.
+
+        // The raw activity names every key and client, so it must not reach the caller.
         status
             .nodes
             .iter_mut()
@@ -64,19 +68,21 @@ pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
 
 fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
     let app = &admin.app;
-    let sight = Sight::of(admin);
+    let visibility = Sight::of(admin);
     let mut hides_idle = false;
     let validators = idle::summary(app, |idle| {
         let count = idle.len();
-        let seen = sight.keys(idle);
-        hides_idle = seen.len() < count;
-        seen
+        let visible = visibility.keys(idle);
+        hides_idle = visible.len() < count;
+        visible
     });
-    let whole = merge::refusals(status);
-    let refusals: Vec<Refusal> = whole
+
+    let unredacted = merge::refusals(status);
+    let refusals: Vec<Refusal> = unredacted
         .iter()
-        .map(|refusal| sight.redacted(refusal))
+        .map(|refusal| visibility.redacted(refusal))
         .collect();
+
     let mut overview = Overview {
         time_ms: now_ms,
         network: app.identity.network.clone(),
@@ -85,27 +91,34 @@ fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
         keys: sections::keys(status, validators.total),
         validators,
         archive: sections::archive(app, status, now_ms),
-        certificates: sections::certificates(status, client_certificates(admin, &sight), now_ms),
+        certificates: sections::certificates(
+            status,
+            client_certificates(admin, &visibility),
+            now_ms,
+        ),
         elections: merge::elections(status),
-        withheld: (hides_idle || refusals != whole).then(|| sight.why_not().to_owned()),
+        withheld: (hides_idle || refusals != unredacted).then(|| visibility.why_not().to_owned()),
         refusals,
         ..Overview::default()
     };
+
     overview.missing = merge::missing(status, &overview);
     (overview.verdict, overview.findings) = verdict::judge(status, &overview);
     overview
 }
 
-/// The caller's own certificate, and those that this node has seen lately: owner, purpose and end.
+/// The caller's own certificate and those that this node has seen lately, as owner, purpose and
+/// expiry.
 fn client_certificates(
     admin: &Admin,
-    sight: &Sight<'_>,
+    visibility: &Sight<'_>,
 ) -> impl Iterator<Item = (String, String, i64)> {
-    let recent = if sight.sees_clients() {
+    let recent = if visibility.sees_clients() {
         admin.app.recent_callers.list()
     } else {
         Vec::new()
     };
+
     let own_name = admin.caller.name();
     let others = recent
         .into_iter()

@@ -17,7 +17,7 @@ pub(crate) struct Asked<'a> {
 }
 
 /// A request was answered.
-pub(crate) fn answered(cluster: &Cluster, asked: Option<Asked<'_>>, error: Option<&ApiError>) {
+pub(crate) fn answered(cluster: &Cluster, request: Option<Asked<'_>>, error: Option<&ApiError>) {
     match error {
         None => cluster.activity().signed(now_ms()),
         // The leader counts it.
@@ -30,29 +30,29 @@ pub(crate) fn answered(cluster: &Cluster, asked: Option<Asked<'_>>, error: Optio
             ),
             failed: error.is_our_failure(),
             reason: Some(error.to_string()),
-            ..refusal(cluster, asked)
+            ..refusal(cluster, request)
         }),
     }
 }
 
 /// The client went away, or the deadline passed.
-pub(crate) fn abandoned(cluster: &Cluster, asked: Asked<'_>) {
+pub(crate) fn abandoned(cluster: &Cluster, request: Asked<'_>) {
     let cause = "No answer in time".to_owned();
     cluster.activity().not_signed(Refusal {
         cause,
         failed: true,
-        ..refusal(cluster, Some(asked))
+        ..refusal(cluster, Some(request))
     });
 }
 
-fn refusal(cluster: &Cluster, asked: Option<Asked<'_>>) -> Refusal {
+fn refusal(cluster: &Cluster, request: Option<Asked<'_>>) -> Refusal {
     Refusal {
         time_ms: now_ms(),
         node: cluster.node_id(),
-        signing_type: asked.and_then(|asked| Some(asked.signing_type?.name().to_owned())),
-        pubkey: asked.and_then(|asked| asked.key),
-        client: asked.map(|asked| asked.client.to_owned()),
-        epoch: asked.and_then(|asked| asked.epoch),
+        signing_type: request.and_then(|request| Some(request.signing_type?.name().to_owned())),
+        pubkey: request.and_then(|request| request.key),
+        client: request.map(|request| request.client.to_owned()),
+        epoch: request.and_then(|request| request.epoch),
         ..Refusal::default()
     }
 }
@@ -74,6 +74,7 @@ fn cause(error: &ApiError) -> &'static str {
             Violation::AboveCeiling(_) => "Duty ahead of the clock",
         };
     }
+
     match error.outcome() {
         "refused" => "Request for another chain",
         "malformed" => "Malformed request",

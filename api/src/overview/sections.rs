@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// The doctor's bounds.
+/// The same thresholds as `consigner doctor` uses.
 const CERTIFICATE_NOTICE_MS: u64 = 30 * DAY_MS;
 const CERTIFICATE_WARNING_MS: u64 = 7 * DAY_MS;
 const ARCHIVE_LAG_MAX_MS: u64 = 5 * 60_000;
@@ -23,6 +23,7 @@ pub(super) fn members(status: &ClusterStatus, known: &BTreeMap<u64, Member>) -> 
     let voters = answered(status)
         .find(|node| node.id == status.node)
         .map(|node| node.voters.as_slice());
+
     let row = |MemberStatus { id, status, error }: &MemberStatus| {
         let member = status
             .as_ref()
@@ -42,10 +43,11 @@ pub(super) fn members(status: &ClusterStatus, known: &BTreeMap<u64, Member>) -> 
             hour: activity.map(|activity| activity.minutes.values().copied().sum()),
         }
     };
+
     status.nodes.iter().map(row).collect()
 }
 
-/// As `/ready` decides.
+/// Why a node does not sign, by the same rules as `/ready`.
 fn not_signing(node: &NodeStatus) -> Option<String> {
     let none_open = (node.keys > 0 && node.description.keys_open == 0)
         .then(|| "none of its keys is open".to_owned());
@@ -75,8 +77,10 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
         };
         Some(format!("{}: {state}", node.member.name))
     };
+
     let details: Vec<String> = answered(status).filter_map(trouble).collect();
     let most = answered(status).map(waiting).max().unwrap_or(0);
+
     if most > 0 {
         let is_everywhere = answered(status).all(|node| waiting(node) > 0);
         let summary = format!(
@@ -94,6 +98,7 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
             details,
         };
     }
+
     if !details.is_empty() {
         return Section {
             level: Level::Warning,
@@ -101,6 +106,7 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
             details,
         };
     }
+
     if total == 0 {
         return Section {
             level: Level::Notice,
@@ -108,6 +114,7 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
             details,
         };
     }
+
     let kinds: BTreeSet<&str> = answered(status)
         .flat_map(|node| &node.description.sealers)
         .map(|s| &*s.kind)
@@ -143,11 +150,13 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
         troubles
             .push("Rows are missing on this node; it asks the other members for them.".to_owned());
     }
+
     let entries = format!(
         "{} {}",
         number(outbox.rows),
         agreeing(outbox.rows, "entry", "entries")
     );
+
     let lag_ms = outbox
         .oldest_ms
         .map_or(0, |oldest| now_ms.saturating_sub(oldest));
@@ -156,6 +165,7 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
     if is_full {
         troubles.push("Its rows take over 80 % of their share of this node's disk.".to_owned());
     }
+
     let level = if is_behind || !troubles.is_empty() {
         Level::Warning
     } else {
@@ -167,6 +177,7 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
         Some(_) => "Up to date".to_owned(),
         None => "Kept on each node".to_owned(),
     };
+
     let place = match &app.archive {
         Some(archive) => format!(
             "{entries} waiting for Postgres at {}.",
@@ -175,6 +186,7 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
         None => format!("{entries} on this node; no database is set."),
     };
     troubles.push(place);
+
     Section {
         level,
         summary,
@@ -182,8 +194,8 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
     }
 }
 
-/// Each member's first certificate to end, and those of `clients`, given by owner, purpose and end
-/// in Unix seconds.
+/// Each member's earliest-expiring certificate, and those of `clients`, given as owner, purpose and
+/// expiry in Unix seconds.
 pub(super) fn certificates(
     status: &ClusterStatus,
     clients: impl Iterator<Item = (String, String, i64)>,
@@ -193,6 +205,7 @@ pub(super) fn certificates(
         let end = node.description.certificate.as_ref()?;
         Some((node.member.name.clone(), end.what.clone(), end.not_after))
     });
+
     let row = |(owner, what, not_after): (String, String, i64)| {
         let not_after_ms = u64::try_from(not_after).unwrap_or(0).saturating_mul(1_000);
         let level = match not_after_ms.saturating_sub(now_ms) {
@@ -207,6 +220,7 @@ pub(super) fn certificates(
             level,
         }
     };
+
     let soonest: BTreeSet<CertificateRow> = nodes.chain(clients).map(row).collect();
     soonest.into_iter().take(CERTIFICATES_MAX).collect()
 }

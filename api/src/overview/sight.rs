@@ -13,7 +13,7 @@ const NOT_GRANTED: &str = "Some names are left out: keys need admin.keys-list, c
 const NOT_CURRENT: &str =
     "Keys and clients are not named: without a quorum this node may not know the newest policy.";
 
-/// What one caller could read on other routes.
+/// What one caller may see, which is what it could read on other routes.
 pub(super) struct Sight<'a> {
     admin: &'a Admin,
     /// Those routes pass a barrier first; an overview cannot wait for one.
@@ -56,8 +56,8 @@ impl<'a> Sight<'a> {
         self.may(AdminVerb::PolicyRead, None)
     }
 
-    /// A reason may quote the key, the client and the slashing record. That of a malformed batch
-    /// may quote any key.
+    /// Removes from a refusal what the caller may not see. The reason may quote the key, the client
+    /// and the slashing record; that of a malformed batch may quote any key.
     pub(super) fn redacted(&self, refusal: &Refusal) -> Refusal {
         let reaches = |verb| self.may(verb, refusal.pubkey.as_ref());
         let sees_key = reaches(AdminVerb::KeysList);
@@ -65,6 +65,7 @@ impl<'a> Sight<'a> {
         let sees_reason = sees_client
             && reaches(AdminVerb::HistoryExport)
             && (refusal.pubkey.is_some() || self.sees_every_key());
+
         Refusal {
             pubkey: refusal.pubkey.filter(|_| sees_key),
             epoch: refusal.epoch.filter(|_| sees_reason),

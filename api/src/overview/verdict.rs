@@ -7,13 +7,13 @@ use crate::wire::{ClusterStatus, Finding, Level, MemberRow, Minute, Overview, Ve
 use consigner_raft::{NodeStatus, Sealing};
 use std::cmp::Reverse;
 
-/// Minutes without a signature that are no accident: a validator attests once in each epoch, so two
-/// may be nearly two epochs apart, but those of many validators spread over all slots.
+/// Minutes without a signature that cannot be chance. A validator attests once per epoch, so two
+/// attestations may be nearly two epochs apart, but those of many validators spread over all slots.
 const QUIET_MINUTES: usize = 14;
 const QUIET_MINUTES_OF_MANY: usize = 4;
 const MANY: u64 = 32;
 
-/// Requests without a signature are news for this many minutes.
+/// Requests without a signature are reported for this many minutes.
 const RECENT_MINUTES: usize = 5;
 
 /// Fewer refusals or failures than this are a warning only if nothing is signed.
@@ -27,11 +27,11 @@ const CHECK_CLIENTS: &str =
 const CHECK_SEALER: &str =
     "Nodes keep trying. If this lasts, check `keys.sealer` and the key service behind it.";
 
-fn finding(level: Level, what: impl Into<String>, why: impl Into<String>, cure: &str) -> Finding {
+fn finding(level: Level, what: impl Into<String>, cause: impl Into<String>, cure: &str) -> Finding {
     Finding {
         level,
         what: what.into(),
-        why: why.into(),
+        why: cause.into(),
         cure: cure.to_owned(),
     }
 }
@@ -41,15 +41,18 @@ pub(super) fn judge(status: &ClusterStatus, overview: &Overview) -> (Verdict, Ve
     let facts = Facts { status, overview };
     let outage = facts.outage();
     let is_out = outage.is_some();
+
     let mut findings = match outage {
         Some(outage) => vec![outage],
         None => [facts.members(), facts.validators(), facts.requests()].concat(),
     };
     findings.extend(facts.upkeep());
     findings.sort_by_key(|finding| Reverse(finding.level));
+
     let validators = &overview.validators;
     let is_signing = overview.total(QUIET_MINUTES).signed > 0 || validators.attesting > 0;
     let is_signing = is_signing && facts.quiet_minutes().is_none();
+
     let (level, headline) = match findings.first() {
         Some(worst) if is_out => (worst.level, format!("Not signing: {}", worst.what)),
         Some(worst) if validators.total == 0 && worst.level == Level::Notice => (
@@ -81,6 +84,7 @@ pub(super) fn judge(status: &ClusterStatus, overview: &Overview) -> (Verdict, Ve
         ),
         Some(_) | None => (Level::Ok, "Everything is signing".to_owned()),
     };
+
     (
         Verdict {
             level,
@@ -148,6 +152,7 @@ impl Facts<'_> {
         let quiet = minutes
             .take_while(|minute| counts(minute) && minute.counts.signed == 0)
             .count();
+
         // The running minute may just have begun.
         let whole = quiet.saturating_sub(1);
         let limit = if attesting >= MANY {
@@ -166,11 +171,13 @@ impl Facts<'_> {
                 agreeing(self.serving(), "serves", "does not serve")
             );
         }
+
         let verb = agreeing(self.serving(), "serves", "serve");
         let serving = format!("{} of {} {verb}", self.serving(), count(members, "node"));
         let Some(leader) = self.status.leader().filter(|_| self.has_quorum()) else {
             return format!("{serving}.");
         };
+
         let margin = match self.spare() {
             0 if self.voters() == 1 => "It is the only voter".to_owned(),
             0 => "One more failure stops all signing".to_owned(),
@@ -187,17 +194,20 @@ impl Facts<'_> {
         if self.serving() > 0 {
             return None;
         }
-        let critical = |what, why: String, cure| Some(finding(Level::Critical, what, why, cure));
-        let asked = self.overview.name_of(self.status.node);
+
+        let critical =
+            |what, cause: String, cure| Some(finding(Level::Critical, what, cause, cure));
+        let own_name = self.overview.name_of(self.status.node);
         if self.voters() == 0 {
             let cure = "If your cluster exists, bring this node in with `consigner cluster add` or `replace`. Only if \
                         there is none, form one with `consigner cluster init`, once and through one node.";
             return critical(
                 "this node is in no cluster",
-                format!("{asked} is new, or has lost its data"),
+                format!("{own_name} is new, or has lost its data"),
                 cure,
             );
         }
+
         if !self.has_quorum() && self.voters_reached() < self.quorum() {
             let silent = self
                 .overview
@@ -205,8 +215,8 @@ impl Facts<'_> {
                 .iter()
                 .filter(|member| member.role.is_none());
             let silent: Vec<&str> = silent.map(|member| member.name.as_str()).collect();
-            let why = format!(
-                "{asked} reaches {} of {} and needs {}. No answer from {}",
+            let cause = format!(
+                "{own_name} reaches {} of {} and needs {}. No answer from {}",
                 self.voters_reached(),
                 count(self.voters(), "voter"),
                 self.quorum(),
@@ -214,8 +224,9 @@ impl Facts<'_> {
             );
             let cure = "Start the missing nodes, or repair the network to their peer ports. If only this node is cut \
                         off, the others still sign: ask one of them. Never start a node from a copy of its disk.";
-            return critical("no quorum", why, cure);
+            return critical("no quorum", cause, cure);
         }
+
         let reached = self
             .overview
             .members
@@ -226,6 +237,7 @@ impl Facts<'_> {
             .collect();
         reasons.sort_unstable();
         reasons.dedup();
+
         let has_keyholder_error = |node: &NodeStatus| {
             node.description
                 .sealing
@@ -239,6 +251,7 @@ impl Facts<'_> {
                 "Check each keyholder's process, memory and disk.",
             );
         }
+
         if self.has_quorum() && self.overview.keys.level >= Level::Warning {
             return critical(
                 "keys are waiting for a sealer",
@@ -246,12 +259,13 @@ impl Facts<'_> {
                 CHECK_SEALER,
             );
         }
+
         let cure = "An election or a start takes seconds. If this lasts, read the nodes' logs and run `consigner doctor`.";
         critical("no node is ready", reasons.join("; "), cure)
     }
 
     fn members(&self) -> Vec<Finding> {
-        let of = |member: &MemberRow| {
+        let member_finding = |member: &MemberRow| {
             let MemberRow {
                 id,
                 name,
@@ -260,18 +274,18 @@ impl Facts<'_> {
                 lag,
                 ..
             } = member;
-            let (what, why, cure) = match (role, trouble, lag) {
-                (None, Some(why), _) => (
+            let (what, cause, cure) = match (role, trouble, lag) {
+                (None, Some(cause), _) => (
                     format!("{name} does not answer"),
-                    why.clone(),
+                    cause.clone(),
                     format!(
                         "Start it, or repair the network to it. If its disk is lost, start an empty node and run \
                          `consigner cluster replace --id {id} --with NEW_ID`."
                     ),
                 ),
-                (Some(_), Some(why), _) => (
+                (Some(_), Some(cause), _) => (
                     format!("{name} is not ready"),
-                    why.clone(),
+                    cause.clone(),
                     "The other nodes sign meanwhile. If this lasts, read its log and run `consigner doctor`."
                         .to_owned(),
                 ),
@@ -282,9 +296,16 @@ impl Facts<'_> {
                 ),
                 (_, None, _) => return None,
             };
-            Some(finding(Level::Warning, what, why, &cure))
+            Some(finding(Level::Warning, what, cause, &cure))
         };
-        let mut findings: Vec<Finding> = self.overview.members.iter().filter_map(of).collect();
+
+        let mut findings: Vec<Finding> = self
+            .overview
+            .members
+            .iter()
+            .filter_map(member_finding)
+            .collect();
+
         let keys = &self.overview.keys;
         let is_unreported = |node: &NodeStatus| {
             node.description.not_ready.is_none()
@@ -298,6 +319,7 @@ impl Facts<'_> {
                 CHECK_SEALER,
             ));
         }
+
         findings
     }
 
@@ -310,6 +332,7 @@ impl Facts<'_> {
                 count(validators.total, "validator")
             )
         };
+
         let mut findings = Vec::new();
         if validators.total == 0 {
             let cure = "Bring keys in with `consigner keys import`, or make some with `consigner keys generate`.";
@@ -320,6 +343,7 @@ impl Facts<'_> {
                 cure,
             ));
         }
+
         if let Some(alert) = answered(self.status).find_map(|node| node.description.floor_alert()) {
             let cure = "Check the beacon nodes and the clocks, then correct the floor with `consigner cluster resume`.";
             findings.push(finding(
@@ -329,6 +353,7 @@ impl Facts<'_> {
                 cure,
             ));
         }
+
         if let Some(minutes) = self.quiet_minutes() {
             let what = format!("nothing was signed for {minutes} minutes");
             findings.push(finding(
@@ -338,31 +363,34 @@ impl Facts<'_> {
                 CHECK_CLIENTS,
             ));
         }
+
         if validators.stopped > 0 {
             let level = if validators.attesting == 0 {
                 Level::Critical
             } else {
                 Level::Warning
             };
-            let why = format!(
+            let cause = format!(
                 "No attestation for more than {}",
                 count(validators.idle_epochs, "epoch")
             );
             findings.push(finding(
                 level,
                 format!("{} stopped attesting", share(validators.stopped)),
-                why,
+                cause,
                 CHECK_CLIENTS,
             ));
         }
+
         if validators.ahead > 0 {
             let what = format!("{} cannot attest", share(validators.ahead));
-            let why =
+            let cause =
                 "A slashing record that lies in the future forbids every attestation until then";
             let cure =
                 "Check the clocks of nodes and clients, and `consigner history watermark show`.";
-            findings.push(finding(Level::Warning, what, why, cure));
+            findings.push(finding(Level::Warning, what, cause, cure));
         }
+
         if validators.unused > 0 {
             let what = match validators.unused {
                 all if all == validators.total => "no validator has attested yet".to_owned(),
@@ -372,16 +400,17 @@ impl Facts<'_> {
                     agreeing(some, "has", "have")
                 ),
             };
-            let why = "That is normal just after an import, and before activation";
-            findings.push(finding(Level::Notice, what, why, CHECK_CLIENTS));
+            let cause = "That is normal just after an import, and before activation";
+            findings.push(finding(Level::Notice, what, cause, CHECK_CLIENTS));
         }
+
         findings
     }
 
     fn requests(&self) -> Vec<Finding> {
         let recent = self.overview.total(RECENT_MINUTES);
-        let of = |unsigned: u64, failed: bool, verb: &str, cure: &str| {
-            let is_much = recent.signed == 0
+        let request_finding = |unsigned: u64, failed: bool, verb: &str, cure: &str| {
+            let is_significant = recent.signed == 0
                 || (unsigned >= FEW && unsigned.saturating_mul(100) > recent.signed);
             let last = self
                 .overview
@@ -391,38 +420,43 @@ impl Facts<'_> {
             let cause = last
                 .map(|last| format!(". The last: {}", last.cause.to_lowercase()))
                 .unwrap_or_default();
-            let why = format!(
+
+            let detail = format!(
                 "In the last {RECENT_MINUTES} minutes, beside {}{cause}",
                 count(recent.signed, "signature")
             );
             let what = format!("{} {verb}", count(unsigned, "request"));
             (unsigned > 0).then(|| {
                 finding(
-                    if is_much {
+                    if is_significant {
                         Level::Warning
                     } else {
                         Level::Notice
                     },
                     what,
-                    why,
+                    detail,
                     cure,
                 )
             })
         };
-        let refused = of(
+
+        let refused = request_finding(
             recent.refused,
             false,
             agreeing(recent.refused, "was refused", "were refused"),
             "See the last refusals. If they are slashable, make sure that only one client uses each key.",
         );
         let cure = "Clients may ask again. If it goes on, look for `a duty is not answered` in the nodes' logs.";
-        [of(recent.failed, true, "failed", cure), refused]
-            .into_iter()
-            .flatten()
-            .collect()
+        [
+            request_finding(recent.failed, true, "failed", cure),
+            refused,
+        ]
+        .into_iter()
+        .flatten()
+        .collect()
     }
 
-    /// What does not stop a signature yet.
+    /// Findings that do not stop signing yet.
     fn upkeep(&self) -> Vec<Finding> {
         let Overview {
             certificates,
@@ -430,6 +464,7 @@ impl Facts<'_> {
             time_ms,
             ..
         } = self.overview;
+
         let mut findings = Vec::new();
         if let Some(first) = certificates
             .first()
@@ -452,6 +487,7 @@ impl Facts<'_> {
                 cure,
             ));
         }
+
         if archive.level != Level::Ok {
             let cure = "Signing does not wait for it, but its rows fill the disks. Run `consigner archive status`.";
             findings.push(finding(
@@ -461,6 +497,7 @@ impl Facts<'_> {
                 cure,
             ));
         }
+
         let all_answer = self.status.nodes.iter().all(|node| node.status.is_some());
         for node in answered(self.status) {
             let name = &node.member.name;
@@ -469,7 +506,7 @@ impl Facts<'_> {
                 .as_ref()
                 .is_some_and(|activity| activity.is_disk_filling)
             {
-                let why = format!(
+                let cause = format!(
                     "{} % are used",
                     node.description.disk_used_percent.unwrap_or(100)
                 );
@@ -477,31 +514,34 @@ impl Facts<'_> {
                 findings.push(finding(
                     Level::Warning,
                     format!("the disk of {name} is filling up"),
-                    why,
+                    cause,
                     cure,
                 ));
             }
+
             // The links to a member that is down are all lossy.
             if all_answer && !node.description.warnings.is_empty() {
-                let why = node.description.warnings.join("; ");
+                let cause = node.description.warnings.join("; ");
                 findings.push(finding(
                     Level::Notice,
                     format!("{name} warns"),
-                    why,
+                    cause,
                     "Run `consigner doctor`.",
                 ));
             }
         }
+
         let sealings = answered(self.status)
             .filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
-        if let Some(why) = Sealing::disagreement(sealings) {
+        if let Some(cause) = Sealing::disagreement(sealings) {
             findings.push(finding(
                 Level::Notice,
                 "the master keys differ",
-                why,
+                cause,
                 "Give all nodes the same `keys.sealer`.",
             ));
         }
+
         findings
     }
 }

@@ -38,6 +38,7 @@ pub(super) fn all(document: &Document) -> Markup {
 pub(super) fn figures(overview: &Overview) -> Markup {
     let hour = overview.total(overview.minutes.len());
     let is_partial = !overview.missing.is_empty();
+
     html! {
         dl.figures {
             div {
@@ -61,6 +62,7 @@ fn member(row: &MemberRow, status: Option<&NodeStatus>, now_ms: u64) -> Markup {
         Some(role) => format!("{role:?}"),
         None => if row.votes { "Voter" } else { "Learner" }.to_owned(),
     };
+
     html! {
         li.card.silent[status.is_none()] id={ "member-" (row.id) } {
             div.title {
@@ -141,6 +143,7 @@ fn validators(overview: &Overview) -> Markup {
     let (first, rest) = validators
         .idle
         .split_at(validators.idle.len().min(IDLE_SHOWN));
+
     html! {
         (state(level, &words))
         @if validators.total > 0 {

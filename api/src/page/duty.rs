@@ -44,6 +44,7 @@ fn navigation(report: &DutyReport) -> Markup {
         (report.epoch.checked_sub(1), "Previous epoch"),
         (report.epoch.checked_add(1), "Next epoch"),
     ];
+
     html! {
         nav {
             a href=(path::STATUS_PAGE) { "Status" }

@@ -25,7 +25,8 @@ use std::sync::LazyLock;
 
 const SCRIPT: &str = include_str!("live.js");
 
-/// Allows these two texts, the icon in the page itself, and asking this node again.
+/// The content security policy: allows the inline style and script, the inline icon, and requests
+/// to this node.
 static POLICY: LazyLock<String> = LazyLock::new(|| {
     let hash = |text: &str| STANDARD.encode(Sha256::digest(text));
     format!(
@@ -55,7 +56,7 @@ fn respond(page: Markup) -> Response {
     (headers, Html(page.into_string())).into_response()
 }
 
-/// Leads a browser to the page. For every other client the path does not exist.
+/// Redirects a browser to the status page. For every other client the path does not exist.
 pub(crate) async fn lead_there(method: Method, headers: HeaderMap) -> Result<Redirect, ApiError> {
     let wants_page = headers
         .get(ACCEPT)
@@ -103,6 +104,7 @@ fn page(document: &Document) -> Markup {
 fn verdict(document: &Document) -> Markup {
     let verdict = &document.overview.verdict;
     let findings = &document.overview.findings;
+
     html! {
         section #verdict class=(verdict.level.name()) aria-labelledby="headline" data-live {
             div.answer {
@@ -137,6 +139,7 @@ fn favicon(level: Level) -> String {
         Level::Warning => "#b26a00",
         Level::Critical => "#c62828",
     };
+
     let (outline, mark) = parts::shape(level);
     let svg = html! {
         svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 24 24" {

@@ -94,6 +94,7 @@ pub(super) fn sentence(clause: &str, document: &Document) -> String {
         .members
         .iter()
         .any(|member| clause.starts_with(&member.name));
+
     let mut sentence = clause.trim_end_matches('.').to_owned();
     if let Some(first) = sentence.get_mut(..1).filter(|_| !begins_with_name) {
         first.make_ascii_uppercase();
@@ -101,7 +102,7 @@ pub(super) fn sentence(clause: &str, document: &Document) -> String {
     sentence + "."
 }
 
-/// Sets what stands in backticks as code.
+/// Renders text in backticks as code.
 pub(super) fn with_code(text: &str) -> Markup {
     html! {
         @for (index, piece) in text.split('`').enumerate() {

@@ -54,18 +54,20 @@ fn chart(id: &str, title: &str, minutes: &[Minute], pick: fn(&Counts) -> u64) ->
     let top = axis_top(peak);
     let step = 100.0 / minutes.len().max(1) as f64;
     let x = |index: usize, within: f64| percent((index as f64 + within) * step);
+
     let incomplete = minutes.iter().filter(|minute| !minute.complete).count();
-    let described = format!(
+    let description = format!(
         "{title} per minute in the last hour: {} in all, at most {} in a minute, {} in the running one. {incomplete} \
          minutes are incomplete.",
         number(values.iter().sum()),
         number(peak),
         number(values.last().copied().unwrap_or(0)),
     );
+
     html! {
         div class={ "chart " (id) } {
             h3 { (title) span.muted { " per minute" @if peak == 0 { ": none" } } }
-            svg role="img" aria-label=(described) {
+            svg role="img" aria-label=(description) {
                 // A member's counts are missing up to some time, so the incomplete minutes are the
                 // first.
                 @if incomplete > 0 {

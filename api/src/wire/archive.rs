@@ -46,7 +46,6 @@ pub enum ExporterState {
 /// The exporter's status on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExporterStatus {
-    /// Its state.
     pub state: ExporterState,
     /// Why it does not export; `None` while it does.
     pub reason: Option<String>,

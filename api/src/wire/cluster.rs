@@ -21,7 +21,6 @@ pub struct InitCluster {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InitMember {
-    /// Node id.
     pub id: u64,
     /// Common name of its peer certificate.
     pub name: String,
@@ -37,7 +36,6 @@ pub struct InitMember {
 pub struct ClusterInitialised {
     /// From the configuration of the node that was asked.
     pub cluster_id: String,
-    /// Node ids.
     pub members: Vec<u64>,
 }
 
@@ -59,12 +57,13 @@ impl ClusterStatus {
                 status: Some(status),
                 error: None,
             },
-            Err(why) => MemberStatus {
+            Err(error) => MemberStatus {
                 id,
                 status: None,
-                error: Some(why),
+                error: Some(error),
             },
         };
+
         Self {
             node,
             nodes: answers.into_iter().map(member).collect(),
@@ -85,7 +84,6 @@ impl ClusterStatus {
 /// What one member reports, or why it could not be asked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
-    /// Node id.
     pub id: u64,
     /// Its report.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,7 +97,6 @@ pub struct MemberStatus {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewMember {
-    /// Node id.
     pub id: u64,
     /// `host:port` of its peer listener. A replacement may leave it out to take over the old
     /// node's.
@@ -149,7 +146,6 @@ pub enum MemberIds {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MemberId {
-    /// Node id.
     pub id: u64,
 }
 
@@ -167,7 +163,6 @@ pub struct ReplaceMember {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MoveMember {
-    /// Node id.
     pub id: u64,
     /// The new `host:port` of its peer listener.
     pub peer_addr: String,
@@ -184,7 +179,6 @@ pub struct TransferLeader {
 /// A node takes part although not enough peers vouched for its disk.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RestartAccepted {
-    /// Node id.
     pub id: u64,
     /// Always true: a refusal is an error.
     pub accepted: bool,
@@ -199,7 +193,6 @@ pub struct RestartAccepted {
 pub struct FollowedPeer {
     /// The name in its certificate.
     pub certificate: String,
-    /// Node id.
     pub id: u64,
     /// The names of the members, according to it.
     pub members: Vec<String>,
@@ -343,6 +336,7 @@ mod tests {
         let status = |nodes: Vec<serde_json::Value>| -> ClusterStatus {
             serde_json::from_value(serde_json::json!({"node": 1, "nodes": nodes})).unwrap()
         };
+
         // A deposed leader that was frozen still claims its old term.
         let two = status(vec![
             node(1, "leader", 4, 1),

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// What became of a validator's duties in one slot or epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DutyReport {
-    /// The validator.
     pub pubkey: PublicKey,
     /// The epoch, or that of the slot.
     pub epoch: Epoch,
@@ -66,6 +65,7 @@ impl DutyVerdict {
             (_, Some(slot)) => format!("Block at slot {slot}"),
             (_, None) => "Block".to_owned(),
         };
+
         let outcome = match self.outcome {
             DutyOutcome::Signed => "signed",
             DutyOutcome::Refused => "refused",

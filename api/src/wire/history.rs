@@ -19,9 +19,7 @@ pub struct File {
 pub struct Validator {
     /// Public key, in lower-case hexadecimal with prefix.
     pub pubkey: String,
-    /// Signed blocks.
     pub signed_blocks: Vec<Block>,
-    /// Signed attestations.
     pub signed_attestations: Vec<Attestation>,
 }
 
@@ -58,14 +56,12 @@ pub struct Page {
     pub upto: String,
     /// The log index after which the next page starts, decimal; `None` on the last page.
     pub next: Option<String>,
-    /// The records.
     pub interchange: File,
 }
 
 /// The result of a history import for one validator.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportedHistory {
-    /// The validator.
     pub pubkey: String,
     /// `merged`, `unchanged` or `error`.
     pub status: String,
@@ -78,7 +74,6 @@ pub struct ImportedHistory {
     /// The greatest target epoch, likewise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_epoch: Option<String>,
-    /// Details.
     pub message: String,
     /// Whether the records prove that two signers ran with this key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -108,7 +103,6 @@ pub struct HighMark {
 /// One validator and its watermarks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ValidatorWatermarks {
-    /// The validator.
     pub pubkey: String,
     /// Whether the cluster holds its key.
     pub held: bool,
@@ -143,13 +137,10 @@ pub struct Watermarks {
 /// The result of a raise for one validator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaisedValidator {
-    /// The validator.
     pub pubkey: String,
     /// `raised`, `unchanged` or `error`.
     pub status: String,
-    /// Before.
     pub before: Marks,
-    /// After.
     pub after: Marks,
     /// Details, or empty.
     pub message: String,
@@ -169,9 +160,7 @@ pub struct Raised {
 pub struct HighWatermarkChanged {
     /// Whether nothing was changed.
     pub dry_run: bool,
-    /// Before.
     pub before: Option<HighMark>,
-    /// After.
     pub after: Option<HighMark>,
 }
 

@@ -18,9 +18,9 @@ pub struct KeyholderReport {
     pub configured: bool,
     /// Why the keyholder does not answer.
     pub error: Option<String>,
-    /// Who it is, if it answers.
+    /// Its identity, if it answers.
     pub identity: Option<KeyholderIdentity>,
-    /// How it is doing, if it answers.
+    /// Its status, if it answers.
     pub status: Option<KeyholderStatus>,
 }
 
@@ -61,8 +61,8 @@ impl From<Identity> for KeyholderIdentity {
 
 impl From<&KeyholderIdentity> for Identity {
     /// A document that is not Base64 becomes an empty one, which no verifier accepts.
-    fn from(shown: &KeyholderIdentity) -> Self {
-        let document = shown
+    fn from(identity: &KeyholderIdentity) -> Self {
+        let document = identity
             .document
             .as_ref()
             .map(|text| STANDARD.decode(text).unwrap_or_default().into());
@@ -72,7 +72,8 @@ impl From<&KeyholderIdentity> for Identity {
             node_key,
             settings,
             ..
-        } = *shown;
+        } = *identity;
+
         Self {
             tls_key,
             recipient,

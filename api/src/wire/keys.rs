@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 /// A validator key of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyEntry {
-    /// The validator.
     pub pubkey: PublicKey,
     /// Id of the data key that it is sealed under.
     pub data_key: String,
@@ -66,7 +65,6 @@ pub struct EncryptedKeys {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EncryptedKey {
-    /// The validator.
     pub pubkey: PublicKey,
     /// Its secret.
     pub parcel: ParcelText,
@@ -81,7 +79,6 @@ pub struct KeyStatus {
     /// As in the key manager API: `imported`, `duplicate`, `deleted`, `not_active`, `not_found` or
     /// `error`.
     pub status: String,
-    /// Details.
     pub message: Option<String>,
 }
 
@@ -115,7 +112,6 @@ pub struct DataKeys {
 /// A sealer that is configured on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SealerEntry {
-    /// Its kind.
     pub kind: String,
     /// The name of its master key.
     pub master: String,
@@ -218,7 +214,6 @@ pub enum IdleReason {
 /// One validator without a recent attestation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdleValidator {
-    /// The validator.
     pub pubkey: PublicKey,
     /// Why it is listed.
     pub reason: IdleReason,

@@ -28,6 +28,5 @@ use serde::{Deserialize, Serialize};
 /// An answer that is a list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Data<T> {
-    /// The items.
     pub data: Vec<T>,
 }

@@ -116,9 +116,7 @@ pub struct Finding {
 /// One member; one that does not answer has no figures.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRow {
-    /// Node id.
     pub id: u64,
-    /// Its name.
     pub name: String,
     /// Whether it has a vote.
     pub votes: bool,
@@ -171,19 +169,18 @@ pub struct Section {
     pub level: Level,
     /// The state.
     pub summary: String,
-    /// The particulars.
     pub details: Vec<String>,
 }
 
-/// A certificate and its end.
+/// A certificate and its expiry.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CertificateRow {
-    /// Its end.
+    /// When it expires.
     pub not_after_ms: u64,
     /// Whose it is.
     pub owner: String,
     /// What it is for.
     pub what: String,
-    /// How near its end is.
+    /// How close it is to expiry.
     pub level: Level,
 }

@@ -20,14 +20,16 @@ pub(crate) async fn post(
     request: Request,
 ) -> Result<Json<RestartAccepted>, ApiError> {
     let MemberId { id } = read_json(request, "{\"id\": number}").await?;
-    let here = admin.app.cluster.node_id();
-    if id != here {
+    let own_id = admin.app.cluster.node_id();
+    if id != own_id {
         return Err(ApiError::BadRequest(format!(
-            "id: this is node {here}; ask node {id} itself"
+            "id: this is node {own_id}; ask node {id} itself"
         )));
     }
+
     // No barrier: this endpoint is for a node that is out of contact.
     admin.recheck_locally()?;
+
     let accepted = admin.audited(
         Operation::RestartAccept,
         format!("node {id}"),
@@ -36,7 +38,8 @@ pub(crate) async fn post(
                 .app
                 .cluster
                 .accept_restart()
-                .map_err(|why| ApiError::Conflict(one_line(&why)))?;
+                .map_err(|error| ApiError::Conflict(one_line(&error)))?;
+
             let follows = claim.map(
                 |MembershipClaim {
                      by,
@@ -53,11 +56,12 @@ pub(crate) async fn post(
                     }
                 },
             );
-            let also = follows
+
+            let suffix = follows
                 .as_ref()
                 .map(|follows| format!(" and follows {}", json!(follows)))
                 .unwrap_or_default();
-            let reason = format!("node {id} takes part without the word of {missing:?}{also}");
+            let reason = format!("node {id} takes part without the word of {missing:?}{suffix}");
             Ok(Audited::done(RestartAccepted {
                 id,
                 accepted: true,
@@ -67,5 +71,6 @@ pub(crate) async fn post(
             .reason(reason))
         },
     );
+
     accepted.await.map(Json)
 }

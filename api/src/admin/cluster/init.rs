@@ -22,9 +22,11 @@ pub(crate) async fn post(
     let body = read_body(request, BodyLimits::SMALL, None).await?;
     let members =
         parse_members(&body, admin.app.cluster.node_id()).map_err(ApiError::BadRequest)?;
+
     let cluster_id = admin.app.identity.cluster_id.to_string();
     let ids: Vec<u64> = members.keys().copied().collect();
     let intent = format!("cluster {cluster_id} with members {ids:?}");
+
     let initialised = admin.audited(Operation::ClusterInit, intent, |admin| async move {
         admin
             .app
@@ -36,17 +38,19 @@ pub(crate) async fn post(
             members: ids,
         }))
     });
+
     initialised.await.map(Json)
 }
 
 pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64, Member>, String> {
-    let init: InitCluster = serde_json::from_slice(body).map_err(|why| why.to_string())?;
+    let init: InitCluster = serde_json::from_slice(body).map_err(|reason| reason.to_string())?;
     let count = init.members.len();
     if !SIZES.contains(&count) {
         return Err(format!(
             "members: a cluster has 1, 3, 5 or 7 of them, not {count}"
         ));
     }
+
     let mut members = BTreeMap::new();
     let mut names = BTreeSet::new();
     let mut addresses = BTreeSet::new();
@@ -60,8 +64,9 @@ pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64,
         },
     ) in init.members.into_iter().enumerate()
     {
-        let refuse = |field: &str, why: &str| Err(format!("members[{index}].{field}: {why}"));
+        let refuse = |field: &str, reason: &str| Err(format!("members[{index}].{field}: {reason}"));
         let api_url = api_url.trim_end_matches('/').to_owned();
+
         if name.is_empty() || !names.insert(name.clone()) {
             return refuse(
                 "name",
@@ -77,6 +82,7 @@ pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64,
                 "must be https://host:port without a path, or empty",
             );
         }
+
         if id == 0
             || members
                 .insert(
@@ -93,11 +99,13 @@ pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64,
             return refuse("id", "must be greater than 0, each once");
         }
     }
+
     if !members.contains_key(&this_node) {
         return Err(format!(
             "members: this node, {this_node}, must be among them"
         ));
     }
+
     Ok(members)
 }
 

@@ -19,6 +19,7 @@ use std::time::Duration;
 pub(crate) async fn list(admin: Admin) -> Result<Json<Data<JoinTokenEntry>>, ApiError> {
     admin.app.barrier().await?;
     admin.recheck_locally()?;
+
     let now = now_ms();
     let data = admin.app.cluster.read(|state| {
         let tokens = state.join_tokens().map(|token| JoinTokenEntry {
@@ -30,6 +31,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Json<Data<JoinTokenEntry>>, Api
         });
         tokens.collect()
     });
+
     Ok(Json(Data { data }))
 }
 
@@ -37,6 +39,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
     let shape = "{\"node\": number, \"expires_in_s\": number or absent}";
     let CreateJoinToken { node, expires_in_s } = read_json(request, shape).await?;
     admin.recheck_authorization().await?;
+
     let intent = format!("for node {node}, ends in {expires_in_s} s");
     let created = admin.audited(
         Operation::JoinTokenCreate,
@@ -51,11 +54,13 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
             Ok(Audited::done(token).reason(reason))
         },
     );
+
     let NewJoinToken {
         id,
         text,
         expires_ms,
     } = created.await?;
+
     let body = wire::NewJoinToken {
         id: hex::encode(id),
         node,
@@ -67,12 +72,13 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
 
 pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenRevoked>, ApiError> {
     let RevokeToken { id } = read_json(request, "{\"id\": \"..\"}").await?;
-    let id: [u8; 8] = consigner_rules::primitives::decode_fixed(&id).map_err(|why| {
+    let id: [u8; 8] = consigner_rules::primitives::decode_fixed(&id).map_err(|error| {
         ApiError::BadRequest(format!(
-            "id: not the id of a join token, 16 hexadecimal digits: {why}"
+            "id: not the id of a join token, 16 hexadecimal digits: {error}"
         ))
     })?;
     admin.recheck_authorization().await?;
+
     let was_held = admin.audited(
         Operation::JoinTokenRevoke,
         hex::encode(id),
@@ -81,6 +87,7 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
             Ok(Audited::done(was_held).unchanged_if(!was_held))
         },
     );
+
     let status = if was_held.await? {
         "revoked"
     } else {

@@ -1,5 +1,5 @@
-//! `/admin/v1/cluster/members` and `transfer-leader`. Whichever node is asked, the leader makes the
-//! change.
+//! `/admin/v1/cluster/members` and `transfer-leader`. Any node accepts the request; the leader
+//! makes the change.
 
 use super::init::{is_base_url, is_host_and_port};
 use crate::admin::request::parse;
@@ -39,31 +39,36 @@ pub(crate) async fn change(
         operation,
         intent,
     } = read(&read_body(request, BodyLimits::SMALL, None).await?)?;
+
     // Members that have all moved have no quorum until they learn each other's addresses.
     if matches!(change, Change::Move { .. }) && admin.app.cluster.rejoin_waits_for().is_some() {
         admin.recheck_locally()?;
     } else {
         admin.recheck_authorization().await?;
     }
+
     let changed = admin.audited(operation, intent.clone(), |admin| async move {
         let membership = admin.app.cluster.change(change).await?;
         let reason = format!("{intent}: voters are {:?} now", membership.voters);
         Ok(Audited::done(membership).reason(reason))
     });
+
     changed.await.map(Json)
 }
 
 pub(crate) fn read_add(body: &[u8]) -> Result<ChangeRequest, ApiError> {
-    let asked: NewMember = parse(
+    let request: NewMember = parse(
         body,
         "{\"id\": number, \"peer_addr\": \"host:port\", \"api_url\": \"..\", \"promote\": bool, \"catch_up_s\": number}",
     )?;
-    if asked.peer_addr.is_none() {
+
+    if request.peer_addr.is_none() {
         return Err(ApiError::BadRequest(
             "missing field `peer_addr`: must be host:port".to_owned(),
         ));
     }
-    let new = new_member(asked, "")?;
+
+    let new = new_member(request, "")?;
     let intent = format!("node {} at {}", new.node, new.peer_addr);
     Ok(ChangeRequest {
         operation: Operation::MemberAdd,
@@ -76,6 +81,7 @@ pub(crate) fn read_promote(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let shape = "{\"id\": number or [number, ..], \"catch_up_s\": number or absent}";
     let PromoteMembers { id, catch_up_s } = parse(body, shape)?;
     let catch_up = catch_up(catch_up_s, "")?;
+
     let (change, intent) = match id {
         MemberIds::One(node) => (Change::Promote { node, catch_up }, format!("node {node}")),
         MemberIds::Many(nodes) if nodes.is_empty() => {
@@ -86,6 +92,7 @@ pub(crate) fn read_promote(body: &[u8]) -> Result<ChangeRequest, ApiError> {
             (Change::PromoteTogether { nodes, catch_up }, intent)
         }
     };
+
     Ok(ChangeRequest {
         change,
         operation: Operation::MemberPromote,
@@ -109,6 +116,7 @@ pub(crate) fn read_replace(body: &[u8]) -> Result<ChangeRequest, ApiError> {
         "{\"id\": number, \"with\": {\"id\": number, \"peer_addr\": \"..\"}}",
     )?;
     let new = new_member(with, "with.")?;
+
     let address = if new.peer_addr.is_empty() {
         "the same address"
     } else {
@@ -125,11 +133,13 @@ pub(crate) fn read_replace(body: &[u8]) -> Result<ChangeRequest, ApiError> {
 pub(crate) fn read_move(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let MoveMember { id, peer_addr } =
         parse(body, "{\"id\": number, \"peer_addr\": \"host:port\"}")?;
+
     if !is_host_and_port(&peer_addr) {
         return Err(ApiError::BadRequest(
             "peer_addr: must be host:port".to_owned(),
         ));
     }
+
     let intent = format!("node {id} at {peer_addr}");
     Ok(ChangeRequest {
         change: Change::Move {
@@ -154,17 +164,19 @@ pub(crate) fn read_transfer(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     })
 }
 
-fn new_member(asked: NewMember, prefix: &str) -> Result<AddMember, ApiError> {
+fn new_member(request: NewMember, prefix: &str) -> Result<AddMember, ApiError> {
     let NewMember {
         id,
         peer_addr,
         api_url,
         promote,
         catch_up_s,
-    } = asked;
+    } = request;
+
     let refuse =
-        |field: &str, why: &str| Err(ApiError::BadRequest(format!("{prefix}{field}: {why}")));
+        |field: &str, reason: &str| Err(ApiError::BadRequest(format!("{prefix}{field}: {reason}")));
     let api_url = api_url.trim_end_matches('/').to_owned();
+
     if id == 0 {
         return refuse("id", "must be greater than 0");
     }
@@ -177,6 +189,7 @@ fn new_member(asked: NewMember, prefix: &str) -> Result<AddMember, ApiError> {
             "must be https://host:port without a path, or empty",
         );
     }
+
     let peer_addr = peer_addr.unwrap_or_default();
     Ok(AddMember {
         node: id,

@@ -1,5 +1,5 @@
-//! `GET /admin/v1/cluster/status` and `/overview`: the members' own views, asked by this node over
-//! the peer channel.
+//! `GET /admin/v1/cluster/status` and `/overview`: each member's own view, which this node collects
+//! over the peer channel.
 
 use crate::admission::Admin;
 use crate::error::ApiError;

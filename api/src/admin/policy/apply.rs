@@ -36,14 +36,17 @@ pub(super) const BODY: BodyLimits = BodyLimits {
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyApplied>, ApiError> {
     let (parts, body) = request.into_parts();
     let body = read_body(Request::new(body), BODY, None).await?;
-    let (asked, policy) = compute(move || read(&body)).await??;
+    let (params, policy) = compute(move || read(&body)).await??;
+
     admin.app.barrier().await?;
-    let plan = plan(&admin, &parts, &policy, asked.replaces);
+    let plan = plan(&admin, &parts, &policy, params.replaces);
     let mut plan =
         plan.inspect_err(|error| record_refusal(&admin, audit::Operation::PolicyApply, error))?;
-    if asked.dry_run {
+
+    if params.dry_run {
         return Ok(Json(plan));
     }
+
     let intent = format!(
         "in place of version {}: {}",
         plan.version,
@@ -52,28 +55,31 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyAp
     let applied = admin.audited(audit::Operation::PolicyApply, intent, |admin| async move {
         let (version, log_index) = commit(&admin.app, policy, &plan).await?;
         plan.version = version;
+
         let is_unchanged = plan.changes.is_empty();
         let changes = if is_unchanged {
             String::new()
         } else {
             format!(": {}", summary(&plan.changes))
         };
+
         let enforced = Audited::of(enforce(&admin, "policy").await.map(|()| plan));
         Ok(enforced
             .unchanged_if(is_unchanged)
             .reason(format!("version {version}{changes}"))
             .log_index(log_index))
     });
+
     applied.await.map(Json)
 }
 
 /// Reads the body and the document in it.
 pub(crate) fn read(body: &[u8]) -> Result<(ApplyPolicy, Policy), ApiError> {
-    let asked: ApplyPolicy = parse(body, SHAPE)?;
-    let policy = Policy::parse(&asked.policy)
-        .map_err(|why| ApiError::BadRequest(format!("policy: {why}")))?;
-    SourceRules::of(&policy).map_err(|why| ApiError::BadRequest(format!("policy: {why}")))?;
-    Ok((asked, policy))
+    let params: ApplyPolicy = parse(body, SHAPE)?;
+    let policy = Policy::parse(&params.policy)
+        .map_err(|error| ApiError::BadRequest(format!("policy: {error}")))?;
+    SourceRules::of(&policy).map_err(|error| ApiError::BadRequest(format!("policy: {error}")))?;
+    Ok((params, policy))
 }
 
 /// What applying `policy` would change, and the version that it would replace.
@@ -88,14 +94,16 @@ fn plan(
         // itself. The proposal names the version that is read here, so check and change are one
         // step (S9).
         admin.authorizer().may(state, Operation::Admin(AdminVerb::PolicyWrite), None).map_err(ApiError::Forbidden)?;
+
         let version = state.cluster().policy_version;
         if let Some(replaces) = replaces.filter(|replaces| *replaces != version) {
             return Err(ApiError::Conflict(format!(
                 "the policy is at version {version}, not {replaces}: it changed meanwhile; review it and try again"
             )));
         }
+
         check_not_locked_out(admin, state, parts, policy)
-            .map_err(|why| ApiError::Conflict(format!("this policy would lock you out: {why}")))?;
+            .map_err(|reason| ApiError::Conflict(format!("this policy would lock you out: {reason}")))?;
         if write_access(policy, state.tokens().map(AsRef::as_ref), now_ms()) < WriteAccess::Lasting {
             return Err(ApiError::Conflict(
                 "this policy would lock everybody out: only expiring tokens could change it again; give \
@@ -103,6 +111,7 @@ fn plan(
                     .to_owned(),
             ));
         }
+
         let changes = diff(state.policy().map(AsRef::as_ref), policy);
         Ok(PolicyApplied { version, changes, warnings: warnings(&admin.app, state, policy) })
     })
@@ -119,6 +128,7 @@ fn check_not_locked_out(
     admin
         .authorizer()
         .may_under(policy, state, operation, None)?;
+
     let bounds = SourceRules::of(policy)?;
     let address = admin.caller.peer.addr.ip();
     if !bounds.addresses(operation).allows(address) {
@@ -126,31 +136,36 @@ fn check_not_locked_out(
             "addresses.admin does not include your address, {address}"
         ));
     }
+
     bounds.hosts().map_or(Ok(()), |hosts| {
-        hosts.check(parts).map_err(|why| format!("hosts: {why}"))
+        hosts
+            .check(parts)
+            .map_err(|error| format!("hosts: {error}"))
     })
 }
 
-/// The version from which the policy holds, and its log index. A policy that changes nothing is not
-/// proposed.
+/// Commits the policy, and returns the version from which it holds and its log index. A policy that
+/// changes nothing is not proposed.
 async fn commit(
     app: &App,
     policy: Policy,
     plan: &PolicyApplied,
 ) -> Result<(u64, Option<u64>), ApiError> {
-    let held = || {
+    let existing = || {
         app.cluster.read(|state| {
             state
                 .policy()
-                .filter(|held| ***held == policy)
+                .filter(|existing| ***existing == policy)
                 .and(state.policy_since())
         })
     };
+
     if plan.changes.is_empty()
-        && let Some(since) = held()
+        && let Some(since) = existing()
     {
         return Ok((since, None));
     }
+
     let committed = app
         .cluster
         .commit(
@@ -158,12 +173,13 @@ async fn commit(
             COMMIT_DEADLINE,
         )
         .await;
-    let logged = committed.map_err(|why| {
+    let logged = committed.map_err(|error| {
         commit_failed(
             "the policy may or may not have been applied; repeat the call",
-            why,
+            error,
         )
     })?;
+
     Ok((logged.answer, Some(logged.index)))
 }
 
@@ -177,6 +193,7 @@ fn summary(changes: &[String]) -> String {
         .map(String::as_str)
         .collect::<Vec<_>>()
         .join("; ");
+
     if changes.is_empty() {
         text.push_str("no change");
     } else if changes.len() > CHANGES_RECORDED_MAX {

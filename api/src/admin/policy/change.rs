@@ -18,8 +18,8 @@ pub(super) enum WriteAccess {
     Lasting,
 }
 
-/// The best write access that `policy` leaves. A client counts whether or not anybody has its
-/// credentials.
+/// The best write access that remains under `policy`. A client counts whether or not anybody holds
+/// its credentials.
 pub(super) fn write_access<'a>(
     policy: &Policy,
     tokens: impl Iterator<Item = &'a TokenRecord>,
@@ -31,6 +31,7 @@ pub(super) fn write_access<'a>(
         .iter()
         .filter(|client| writes(&client.roles))
         .map(|_| WriteAccess::Lasting);
+
     let tokens = tokens.filter(|token| !token.is_expired(now_ms) && writes(&token.roles));
     let tokens = tokens.map(|token| {
         if token.expires_ms.is_none() {
@@ -39,26 +40,28 @@ pub(super) fn write_access<'a>(
             WriteAccess::Expiring
         }
     });
+
     clients.chain(tokens).max().unwrap_or(WriteAccess::None)
 }
 
 /// Records a change that would have granted too much, or locked somebody out.
 pub(super) fn record_refusal(admin: &Admin, operation: audit::Operation, error: &ApiError) {
-    let (ApiError::Forbidden(why) | ApiError::Conflict(why)) = error else {
+    let (ApiError::Forbidden(reason) | ApiError::Conflict(reason)) = error else {
         return;
     };
+
     admin
         .app
         .audit
-        .record_refusal(AuditRateLimit::Denied, &admin.actor, operation, why);
+        .record_refusal(AuditRateLimit::Denied, &admin.actor, operation, reason);
 }
 
 /// Waits until no node acts under an older policy.
 pub(super) async fn enforce(admin: &Admin, what: &str) -> Result<(), ApiError> {
-    wait_until_enforced(&admin.app.cluster, what).await.map_err(|why| {
+    wait_until_enforced(&admin.app.cluster, what).await.map_err(|reason| {
         ApiError::Unavailable(format!(
             "the change is committed, but not every node has confirmed that it enforces it; repeat the call to be \
-             sure: {why}"
+             sure: {reason}"
         ))
     })
 }

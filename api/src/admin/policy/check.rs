@@ -43,12 +43,14 @@ struct Credentials {
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyChecked>, ApiError> {
     let body = read_body(request, BODY, None).await?;
     let query = read(&body)?;
+
     let answer = admin
         .app
         .cluster
         .read(|state| answer(&admin.app, state, &query));
+
     Ok(Json(match answer? {
-        Ok((Permission { client, role, rate }, but)) => {
+        Ok((Permission { client, role, rate }, caveat)) => {
             let rate = rate.map(|rate| ClientRate {
                 per_second: rate.per_second,
                 burst: rate.burst,
@@ -58,12 +60,12 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyCh
                 client: Some(client),
                 role: Some(role),
                 rate,
-                reason: but.map(str::to_owned),
+                reason: caveat.map(str::to_owned),
             }
         }
-        Err(why) => PolicyChecked {
+        Err(reason) => PolicyChecked {
             allowed: false,
-            reason: Some(why),
+            reason: Some(reason),
             ..PolicyChecked::default()
         },
     }))
@@ -85,14 +87,17 @@ fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError
         })?),
     };
     let caller = credentials.caller(token.map(AsRef::as_ref));
+
     let Some(policy) = state.policy() else {
         return Ok(Err(
             "there is no policy: each node's api.admins may do everything, and its api.clients may sign".to_owned()
         ));
     };
+
     let decision = policy
         .decide(&caller, *operation, key.as_ref())
         .map_err(|denial| denial.to_string());
+
     let is_for_all = key.is_some()
         || policy.rights(&caller).is_ok_and(|rights| {
             state
@@ -104,6 +109,7 @@ fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError
             "the policy grants it for some keys only, but a rewrap affects all keys".to_owned(),
         ));
     }
+
     Ok(decision.and_then(|permission| match (&app.clients, operation) {
         (ClientPolicy::Named(names), Operation::Sign(_) | Operation::ListKeys)
             if caller.certificate.is_some()
@@ -118,26 +124,29 @@ fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError
 
 /// Parses the request body.
 pub(crate) fn read(body: &[u8]) -> Result<Query, ApiError> {
-    let asked: CheckPolicy = parse(body, SHAPE)?;
-    let bad = |why: String| ApiError::BadRequest(why);
-    let operation = Operation::parse(&asked.operation).ok_or_else(|| {
-        bad(format!(
+    let params: CheckPolicy = parse(body, SHAPE)?;
+
+    let bad_request = |error: String| ApiError::BadRequest(error);
+    let operation = Operation::parse(&params.operation).ok_or_else(|| {
+        bad_request(format!(
             "operation: {:?} is unknown; see docs/concepts/access.md",
-            asked.operation
+            params.operation
         ))
     })?;
-    let key = asked
+    let key = params
         .key
         .as_deref()
         .map(str::parse)
         .transpose()
-        .map_err(|why| bad(format!("key: {why}")))?;
+        .map_err(|error| bad_request(format!("key: {error}")))?;
+
     let mut credentials = Credentials::default();
-    for identity in &asked.r#as {
+    for identity in &params.r#as {
         credentials
             .add(identity)
-            .map_err(|why| bad(format!("as: {identity:?}: {why}")))?;
+            .map_err(|error| bad_request(format!("as: {identity:?}: {error}")))?;
     }
+
     Ok(Query {
         credentials,
         key,
@@ -150,8 +159,9 @@ impl Credentials {
         let (kind, value) = identity
             .split_once(':')
             .ok_or_else(|| format!("expected one of {KINDS}"))?;
+
         match kind {
-            "cn" => once(&mut self.common_name, value.to_owned()),
+            "cn" => set_once(&mut self.common_name, value.to_owned()),
             "dns" => {
                 self.dns_names.push(value.to_owned());
                 Ok(())
@@ -160,8 +170,8 @@ impl Credentials {
                 self.uris.push(value.to_owned());
                 Ok(())
             }
-            "fingerprint" => once(&mut self.fingerprint, hexadecimal(&value.replace(':', ""))?),
-            "token" => once(
+            "fingerprint" => set_once(&mut self.fingerprint, hexadecimal(&value.replace(':', ""))?),
+            "token" => set_once(
                 &mut self.token,
                 hexadecimal(value.strip_prefix("cst_").unwrap_or(value))?,
             ),
@@ -198,6 +208,7 @@ impl Credentials {
             uris: &self.uris,
             fingerprint: self.fingerprint,
         });
+
         Caller {
             certificate,
             token,
@@ -206,14 +217,15 @@ impl Credentials {
     }
 }
 
-fn once<T>(place: &mut Option<T>, value: T) -> Result<(), String> {
-    if place.is_some() {
+fn set_once<T>(slot: &mut Option<T>, value: T) -> Result<(), String> {
+    if slot.is_some() {
         return Err("a caller has only one of these".to_owned());
     }
-    *place = Some(value);
+
+    *slot = Some(value);
     Ok(())
 }
 
 fn hexadecimal<const N: usize>(text: &str) -> Result<[u8; N], String> {
-    consigner_rules::primitives::decode_fixed(text).map_err(|why| why.to_string())
+    consigner_rules::primitives::decode_fixed(text).map_err(|error| error.to_string())
 }

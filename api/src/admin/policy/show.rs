@@ -15,6 +15,7 @@ pub(crate) async fn get(admin: Admin) -> Json<CurrentPolicy> {
             state.policy().cloned(),
         )
     });
+
     Json(CurrentPolicy {
         version,
         since,

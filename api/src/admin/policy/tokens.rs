@@ -37,8 +37,9 @@ pub(crate) async fn list(admin: Admin) -> Result<Json<Data<TokenEntry>>, ApiErro
         .cluster
         .read(|state| state.tokens().cloned().collect());
     admin.recheck_locally()?;
+
     let now = now_ms();
-    let line = |token: Arc<TokenRecord>| TokenEntry {
+    let to_entry = |token: Arc<TokenRecord>| TokenEntry {
         id: hex::encode(token.id),
         name: token.name.clone(),
         roles: token.roles.iter().cloned().collect(),
@@ -46,21 +47,24 @@ pub(crate) async fn list(admin: Admin) -> Result<Json<Data<TokenEntry>>, ApiErro
         expires_ms: token.expires_ms,
         expired: token.is_expired(now),
     };
+
     Ok(Json(Data {
-        data: tokens.into_iter().map(line).collect(),
+        data: tokens.into_iter().map(to_entry).collect(),
     }))
 }
 
 pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, ApiError> {
-    let asked = read_create(&read_body(request, BodyLimits::SMALL, None).await?)?;
+    let params = read_create(&read_body(request, BodyLimits::SMALL, None).await?)?;
+
     admin.app.barrier().await?;
     let version = admin
         .app
         .cluster
-        .read(|state| may_give(&admin.authorizer(), state, &asked.roles));
+        .read(|state| may_give(&admin.authorizer(), state, &params.roles));
     let version = version
         .inspect_err(|error| record_refusal(&admin, audit::Operation::TokenCreate, error))?;
-    let (record, text) = generate(asked)?;
+
+    let (record, text) = generate(params)?;
     let id = hex::encode(record.id);
     let expires_ms = record.expires_ms;
     let roles: Vec<&str> = record.roles.iter().map(String::as_str).collect();
@@ -69,17 +73,20 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
         record.name,
         roles.join(", ")
     );
+
     let added = admin.audited(audit::Operation::TokenCreate, intent, move |admin| async move {
         let committed = admin.app.cluster.commit(proposal::add_token(record, version), COMMIT_DEADLINE).await;
         let advice = "the token may or may not have been created; if it is listed, revoke it, then create another";
         let logged = committed.map_err(|why| commit_failed(advice, why))?;
-        // The token exists, so a late node is no reason to lose its text.
+
+        // The token already exists, so a lagging node must not cost the caller its text.
         if let Err(why) = wait_until_applied(&admin.app.cluster, "token").await {
             tracing::warn!(%why, "not every node knows a new token yet");
         }
         Ok(Audited::done(()).log_index(Some(logged.index)))
     });
     added.await?;
+
     let body = NewToken {
         id,
         token: TokenText(text.to_string()),
@@ -89,12 +96,13 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
 }
 
 pub(crate) fn read_create(body: &[u8]) -> Result<CreateToken, ApiError> {
-    let asked: CreateToken = parse(
+    let params: CreateToken = parse(
         body,
         "{\"name\": \"..\", \"roles\": [\"..\"], \"expires_in_s\": number or absent}",
     )?;
+
     let longest = TOKEN_LIFE_MAX.as_secs();
-    if asked
+    if params
         .expires_in_s
         .is_some_and(|seconds| seconds == 0 || seconds > longest)
     {
@@ -102,7 +110,8 @@ pub(crate) fn read_create(body: &[u8]) -> Result<CreateToken, ApiError> {
             "expires_in_s: must be between 1 and {longest} (ten years)"
         )));
     }
-    Ok(asked)
+
+    Ok(params)
 }
 
 /// Checks that the caller may grant these roles, and returns the policy version that says so. A
@@ -116,11 +125,13 @@ fn may_give(
     authorizer
         .may(state, Operation::Admin(AdminVerb::Tokens), None)
         .map_err(ApiError::Forbidden)?;
+
     let Some(policy) = state.policy() else {
         return Err(ApiError::Conflict(
             "tokens get their roles from the policy, and there is none; run `consigner policy apply` first".to_owned(),
         ));
     };
+
     if authorizer
         .may(state, Operation::Admin(AdminVerb::PolicyWrite), None)
         .is_err()
@@ -129,10 +140,11 @@ fn may_give(
             has_all_of(authorizer, state, policy, role)?;
         }
     }
+
     Ok(state.cluster().policy_version)
 }
 
-/// Whether the caller has every operation of a role itself, with every key of the role.
+/// Checks that the caller itself holds every operation of a role, on every key of the role.
 fn has_all_of(
     authorizer: &Authorizer<'_>,
     state: &Agreed,
@@ -140,26 +152,30 @@ fn has_all_of(
     role: &Role,
 ) -> Result<(), ApiError> {
     let keys = keys_of(policy, role);
-    for operation in
-        Operation::all().filter(|asked| role.operations.iter().any(|grant| grant.includes(*asked)))
-    {
-        let with: &[PublicKey] = match operation {
+    for operation in Operation::all().filter(|candidate| {
+        role.operations
+            .iter()
+            .any(|grant| grant.includes(*candidate))
+    }) {
+        let operation_keys: &[PublicKey] = match operation {
             Operation::Sign(_) | Operation::ListKeys => &keys,
             Operation::KeyManager(_) | Operation::Admin(_) => &[],
         };
-        let without = authorizer.may(state, operation, None);
-        let each = with
+
+        let without_key = authorizer.may(state, operation, None);
+        let per_key = operation_keys
             .iter()
             .map(|key| authorizer.may(state, operation, Some(key)));
-        std::iter::once(without)
-            .chain(each)
+        std::iter::once(without_key)
+            .chain(per_key)
             .try_for_each(|decision| decision.map(drop))
-            .map_err(|why| {
+            .map_err(|reason| {
                 ApiError::Forbidden(format!(
-                    "a token cannot have {operation}, which its creator lacks: {why}"
+                    "a token cannot have {operation}, which its creator lacks: {reason}"
                 ))
             })?;
     }
+
     Ok(())
 }
 
@@ -178,11 +194,12 @@ fn keys_of(policy: &Policy, role: &Role) -> Vec<PublicKey> {
     }
 }
 
-fn generate(asked: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), ApiError> {
+fn generate(params: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), ApiError> {
     let mut id = [0; TOKEN_ID_BYTES];
     let mut secret = Zeroizing::new([0; TOKEN_SECRET_BYTES]);
     let random = getrandom::fill(&mut id).and_then(|()| getrandom::fill(&mut *secret));
     random.map_err(|_| ApiError::Unavailable("the system has no randomness".to_owned()))?;
+
     let mut digits = Zeroizing::new([0; 2 * TOKEN_SECRET_BYTES]);
     // Neither step can fail: the buffer is twice as long, and hexadecimal is UTF-8.
     let fitted = hex::encode_to_slice(*secret, &mut *digits).is_ok();
@@ -191,35 +208,40 @@ fn generate(asked: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), ApiE
         .filter(|_| fitted)
         .ok_or(ApiError::Internal)?;
     let text = Zeroizing::new(format!("{TOKEN_PREFIX}{}_{digits}", hex::encode(id)));
+
     let created_ms = now_ms();
-    let expires_ms = asked
+    let expires_ms = params
         .expires_in_s
         .map(|seconds| created_ms.saturating_add(seconds.saturating_mul(1000)));
     let record = TokenRecord {
         id,
-        name: asked.name,
+        name: params.name,
         hash: token_hash(&text),
-        roles: asked.roles,
+        roles: params.roles,
         created_ms,
         expires_ms,
     };
+
     record
         .check()
-        .map_err(|why| ApiError::BadRequest(why.to_string()))?;
+        .map_err(|error| ApiError::BadRequest(error.to_string()))?;
     Ok((record, text))
 }
 
 pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenRevoked>, ApiError> {
     let id = read_revoke(&read_body(request, BodyLimits::SMALL, None).await?)?;
     admin.recheck_authorization().await?;
+
     let may_revoke = admin.app.cluster.read(|state| may_revoke(state, &id));
     may_revoke.inspect_err(|error| record_refusal(&admin, audit::Operation::TokenRevoke, error))?;
-    let held = admin.app.cluster.read(|state| state.token(&id).cloned());
+
+    let existing = admin.app.cluster.read(|state| state.token(&id).cloned());
     let intent = format!(
         "token {} ({})",
-        held.as_ref().map_or("not known", |token| &token.name),
+        existing.as_ref().map_or("not known", |token| &token.name),
         hex::encode(id)
     );
+
     let revoked = admin.audited(
         audit::Operation::TokenRevoke,
         intent,
@@ -236,16 +258,18 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
                 )
             })?;
             let (was_held, version) = logged.answer;
+
             // A proposal is repeated if its answer is lost, and then finds nothing to revoke. A
             // second call waits, too.
             let enforced = enforce(&admin, "token")
                 .await
-                .map(|()| (was_held || held.is_some(), version));
+                .map(|()| (was_held || existing.is_some(), version));
             Ok(Audited::of(enforced)
-                .unchanged_if(held.is_none())
+                .unchanged_if(existing.is_none())
                 .log_index(Some(logged.index)))
         },
     );
+
     let (was_held, version) = revoked.await?;
     let status = if was_held { "revoked" } else { "not_found" };
     Ok(Json(TokenRevoked {
@@ -258,9 +282,9 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
 pub(crate) fn read_revoke(body: &[u8]) -> Result<[u8; TOKEN_ID_BYTES], ApiError> {
     let RevokeToken { id } = parse(body, "{\"id\": \"..\"}")?;
     let digits = id.strip_prefix(TOKEN_PREFIX).unwrap_or(&id);
-    consigner_rules::primitives::decode_fixed(digits).map_err(|why| {
+    consigner_rules::primitives::decode_fixed(digits).map_err(|error| {
         ApiError::BadRequest(format!(
-            "id: not the id of a token, 16 hexadecimal digits: {why}"
+            "id: not the id of a token, 16 hexadecimal digits: {error}"
         ))
     })
 }
@@ -268,9 +292,10 @@ pub(crate) fn read_revoke(body: &[u8]) -> Result<[u8; TOKEN_ID_BYTES], ApiError>
 /// Refuses to revoke the last token that can change the policy, or the last such token that never
 /// expires, unless a client can change it too.
 fn may_revoke(state: &Agreed, id: &[u8; TOKEN_ID_BYTES]) -> Result<(), ApiError> {
-    let (Some(policy), Some(_held)) = (state.policy(), state.token(id)) else {
+    let (Some(policy), Some(_token)) = (state.policy(), state.token(id)) else {
         return Ok(());
     };
+
     let tokens = || state.tokens().map(AsRef::as_ref);
     let now = now_ms();
     if write_access(
@@ -285,5 +310,6 @@ fn may_revoke(state: &Agreed, id: &[u8; TOKEN_ID_BYTES]) -> Result<(), ApiError>
                 .to_owned(),
         ));
     }
+
     Ok(())
 }

@@ -8,7 +8,7 @@ use consigner_rules::policy::{KeyScope, Operation, Policy, PolicyClient};
 use consigner_rules::{Network, PublicKey, State as Agreed};
 use std::collections::BTreeSet;
 
-/// Callers that get a warning each; the others are counted.
+/// How many callers get a warning of their own; the rest are only counted.
 const CALLERS_NAMED_MAX: usize = 10;
 
 /// One sentence per warning, for the operator who applies the policy.
@@ -20,6 +20,7 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
     warnings.extend(unreached_keys(state, policy));
     warnings.extend(low_rates(&app.network, state, policy));
     warnings.extend(policy.warnings());
+
     for token in state.tokens() {
         for role in token
             .roles
@@ -31,10 +32,11 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
                 token.name
             ));
         }
-        let held = state.policy();
+
+        let current = state.policy();
         let is_added = |role: &&String| {
             policy.roles.contains_key(*role)
-                && held.is_some_and(|held| !held.roles.contains_key(*role))
+                && current.is_some_and(|current| !current.roles.contains_key(*role))
         };
         for role in token.roles.iter().filter(is_added) {
             warnings.push(format!(
@@ -43,6 +45,7 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
             ));
         }
     }
+
     if let ClientPolicy::Named(names) = &app.clients {
         let named = policy.clients.iter().filter_map(|client| {
             let name = client.certificate.as_ref()?.common_name.as_ref()?;
@@ -51,6 +54,7 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
         warnings.extend(named.map(|(client, name)| {
             format!("client {client} may not sign through api.listen of this node: api.clients does not name {name:?}")
         }));
+
         let nameless = policy.clients.iter().filter(|client| {
             let certificate = client.certificate.as_ref();
             certificate.is_some_and(|named| named.common_name.is_none())
@@ -60,6 +64,7 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
             format!("client {name} may sign through api.listen of this node only if api.clients lists its common name")
         }));
     }
+
     warnings.extend(unheld_keys(state, policy));
     warnings
 }
@@ -69,20 +74,22 @@ fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
     let Ok(bounds) = SourceRules::of(policy) else {
         return Vec::new();
     };
+
     let turned_away = app.recent_callers.list().into_iter().filter_map(|recent| {
-        let why = why_turned_away(app, policy, &bounds, &recent)?;
+        let reason = why_turned_away(app, policy, &bounds, &recent)?;
         let RecentCaller { purpose, caller, requests } = recent;
         let what = match purpose {
             Purpose::Duties => "validator client requests",
             Purpose::Health => "health checks",
         };
         Some(format!(
-            "this policy shuts out {} at {}, which sent this node {requests} {what}, the last within {} minutes: {why}",
+            "this policy shuts out {} at {}, which sent this node {requests} {what}, the last within {} minutes: {reason}",
             caller.name(),
             caller.peer.addr.ip(),
             WINDOW.as_secs() / 60
         ))
     });
+
     let mut warnings: Vec<String> = turned_away.collect();
     if warnings.len() > CALLERS_NAMED_MAX {
         let more = warnings.split_off(CALLERS_NAMED_MAX).len();
@@ -90,6 +97,7 @@ fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
             "this policy shuts out {more} more recent callers of this node"
         ));
     }
+
     warnings
 }
 
@@ -102,6 +110,7 @@ fn why_turned_away(
     let RecentCaller {
         purpose, caller, ..
     } = recent;
+
     if let Some(host) = caller
         .hosts
         .iter()
@@ -111,12 +120,14 @@ fn why_turned_away(
             "hosts does not include {host:?}, the name that it calls; add it"
         ));
     }
+
     let address = caller.peer.addr.ip();
     let is_balancer = app
         .balancers
         .as_ref()
         .is_some_and(|balancers| balancers.contains(address));
     let may_sign_from = bounds.addresses(Operation::ListKeys).allows(address);
+
     match purpose {
         Purpose::Health if is_balancer || may_sign_from => None,
         Purpose::Health => Some(format!(
@@ -152,12 +163,13 @@ fn future_slots(network: &Network, policy: &Policy) -> Option<String> {
                 .to_owned(),
         );
     }
+
     let ahead = 2 * network.slots_per_epoch();
-    let least = ahead + 2;
-    (bound < least).then(|| {
+    let minimum = ahead + 2;
+    (bound < minimum).then(|| {
         format!(
             "future-slots: {bound} may refuse duties: validator clients ask for selection proofs up to {ahead} slots \
-             ahead (Lighthouse at the start of every slot), and clocks differ; set at least {least}, preferably {}",
+             ahead (Lighthouse at the start of every slot), and clocks differ; set at least {minimum}, preferably {}",
             2 * ahead
         )
     })
@@ -166,26 +178,28 @@ fn future_slots(network: &Network, policy: &Policy) -> Option<String> {
 /// Keys of the cluster for which neither a client nor a token may have an attestation signed.
 fn unreached_keys(state: &Agreed, policy: &Policy) -> Option<String> {
     let of_clients = policy.clients.iter().flat_map(|client| &client.roles);
-    let given = of_clients.chain(state.tokens().flat_map(|token| &token.roles));
-    let reached = attesting_keys(policy, given)?;
+    let roles = of_clients.chain(state.tokens().flat_map(|token| &token.roles));
+    let attested = attesting_keys(policy, roles)?;
+
     let held = || state.keys().map(|key| &key.public_key);
-    let mut unreached = held().filter(|key| !reached.contains(key));
+    let mut unreached = held().filter(|key| !attested.contains(key));
     let first = unreached.next()?;
     let count = 1 + unreached.count();
-    let of = held().count();
+    let total = held().count();
+
     Some(format!(
-        "no client or token may attest for {count} of the cluster's {of} keys, the first is {first}: give one a role \
+        "no client or token may attest for {count} of the cluster's {total} keys, the first is {first}: give one a role \
          with `duties` and these keys"
     ))
 }
 
-/// Clients whose rate is below what their keys ask for in the long run.
+/// Warns about clients whose rate limit is below what their keys need in the long run.
 fn low_rates(network: &Network, state: &Agreed, policy: &Policy) -> Vec<String> {
     let epoch_seconds = (network.epoch_duration_ms() / 1000).max(1);
-    let held = state.keys().count();
+    let key_count = state.keys().count();
     let too_low = policy.clients.iter().filter_map(|PolicyClient { name, roles, rate, .. }| {
         let per_second = u64::from(rate.as_ref()?.per_second);
-        let keys = attesting_keys(policy, roles).map_or(held, |keys| keys.len()) as u64;
+        let keys = attesting_keys(policy, roles).map_or(key_count, |keys| keys.len()) as u64;
         // One attestation and one selection proof for each key and epoch.
         let needed = (2 * keys).div_ceil(epoch_seconds);
         (per_second < needed).then(|| {
@@ -206,17 +220,19 @@ fn attesting_keys<'p>(
     let attests = Operation::Sign(SigningType::Attestation);
     let names: BTreeSet<&String> = roles.into_iter().collect();
     let roles = names.into_iter().filter_map(|name| policy.roles.get(name));
-    let mut reached = BTreeSet::new();
+
+    let mut attested = BTreeSet::new();
     for role in roles.filter(|role| role.operations.iter().any(|grant| grant.includes(attests))) {
         match &role.keys {
             None | Some(KeyScope::All) => return None,
-            Some(KeyScope::Keys(keys)) => reached.extend(keys),
+            Some(KeyScope::Keys(keys)) => attested.extend(keys),
             Some(KeyScope::Tags(tags)) => {
-                reached.extend(tags.iter().filter_map(|tag| policy.tags.get(tag)).flatten())
+                attested.extend(tags.iter().filter_map(|tag| policy.tags.get(tag)).flatten())
             }
         }
     }
-    Some(reached)
+
+    Some(attested)
 }
 
 /// Keys that the policy names but the cluster does not hold: not imported yet, or a typo.
@@ -232,13 +248,14 @@ fn unheld_keys(state: &Agreed, policy: &Policy) -> Vec<String> {
             Some(KeyScope::Keys(keys)) => Some((format!("role {role}"), keys)),
             Some(KeyScope::All | KeyScope::Tags(_)) | None => None,
         });
+
     let unheld = tags.chain(roles).filter_map(|(place, keys)| {
         let mut unheld = keys.iter().filter(|key| !state.holds(key));
         let first = unheld.next()?;
         let count = 1 + unheld.count();
-        let of = keys.len();
+        let total = keys.len();
         Some(format!(
-            "{place}: the cluster does not hold {count} of {of} keys, the first is {first}"
+            "{place}: the cluster does not hold {count} of {total} keys, the first is {first}"
         ))
     });
     unheld.collect()

@@ -1,5 +1,5 @@
-//! The high watermark: the cluster's limit for all validators, Web3Signer's way to stop everything
-//! at a known place.
+//! The high watermark: a limit for all validators of the cluster. As in Web3Signer, it stops all
+//! signing at a known point.
 
 use super::marks::Marks;
 use crate::admin::request::{parse, read_json};
@@ -26,6 +26,7 @@ pub(crate) async fn set(
     } = read_json(request, HIGH).await?;
     let epoch = epoch.read("epoch").map_err(ApiError::BadRequest)?;
     let slot = slot.read("slot").map_err(ApiError::BadRequest)?;
+
     change(admin, Some(HighWatermark { epoch, slot }), dry_run).await
 }
 
@@ -46,6 +47,7 @@ async fn change(
 ) -> Result<Json<HighWatermarkChanged>, ApiError> {
     admin.app.barrier().await?;
     admin.key_access()?.every_key()?;
+
     let (before, refused) = admin.app.cluster.read(|state| {
         let below = |limit: &HighWatermark| {
             let reaches = |marks: Marks| {
@@ -54,7 +56,7 @@ async fn change(
             };
             state
                 .validators()
-                .find(|(_, known)| reaches(Marks::of(&known.history)))
+                .find(|(_, validator)| reaches(Marks::of(&validator.history)))
                 .map(|(key, _)| *key)
         };
         (
@@ -62,10 +64,12 @@ async fn change(
             limit.as_ref().and_then(below),
         )
     });
+
     // The state machine refuses this too; it is checked here so that a dry run reports it.
     if let Some(key) = refused {
         return Err(Rejection::HighWatermarkBelowHistory(key).into());
     }
+
     if dry_run {
         admin.recheck_locally()?;
     } else {
@@ -74,6 +78,7 @@ async fn change(
             || "clear".to_owned(),
             |limit| format!("epoch {}, slot {}", limit.epoch, limit.slot),
         );
+
         let changed = admin.audited(Operation::HighWatermark, intent, move |admin| async move {
             match admin
                 .app
@@ -81,14 +86,15 @@ async fn change(
                 .commit(proposal::set_high_watermark(limit), COMMIT_DEADLINE)
                 .await
             {
-                Err(ProposeError::Rejected(why)) => {
-                    Ok(Audited::of(Err(why.into())).outcome(Outcome::Refused))
+                Err(ProposeError::Rejected(rejection)) => {
+                    Ok(Audited::of(Err(rejection.into())).outcome(Outcome::Refused))
                 }
                 committed => Ok(Audited::done(committed?)),
             }
         });
         changed.await?;
     }
+
     Ok(Json(HighWatermarkChanged {
         dry_run,
         before: before.map(high_mark),

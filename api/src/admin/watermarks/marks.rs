@@ -3,7 +3,7 @@
 use crate::wire;
 use consigner_rules::slashing::History;
 
-/// Low watermarks of one validator; absent: it signed nothing of that kind.
+/// The low watermarks of one validator; `None` where it signed nothing of that kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Marks {
     pub(super) slot: Option<u64>,

@@ -27,24 +27,27 @@ pub(crate) async fn show(
 ) -> Result<Response, ApiError> {
     let only = history_query::only_keys(query.as_deref().unwrap_or_default())
         .map_err(ApiError::BadRequest)?;
+
     admin.take_history_permit()?;
     let cluster = &admin.app.cluster;
     admin.app.barrier().await?;
     admin.key_access()?.only(only.as_ref())?;
+
     let (high, found) = cluster.read(|state| {
         let wanted = |key: &PublicKey| only.as_ref().is_none_or(|keys| keys.contains(key));
         let marks = state.validators().filter(|(key, _)| wanted(key));
-        let marks = marks.map(|(key, known)| {
+        let marks = marks.map(|(key, validator)| {
             (
                 *key,
-                Marks::of(&known.history),
-                state.floor_of(known),
-                known.key.is_some(),
+                Marks::of(&validator.history),
+                state.floor_of(validator),
+                validator.key.is_some(),
             )
         });
         (state.cluster().high_watermark, marks.collect::<Vec<_>>())
     });
     admin.recheck_locally()?;
+
     compute(move || {
         Json(Watermarks {
             high_watermark: high.map(high_mark),
@@ -65,6 +68,7 @@ fn line(
             target: Some(marks.target),
         })
     });
+
     let floor = floor
         .filter(|_| marks != recorded)
         .map(|floor| ValidatorFloor {
@@ -72,6 +76,7 @@ fn line(
             set_at: format_ms(floor.set_at_ms),
             recorded: recorded.to_wire(),
         });
+
     ValidatorWatermarks {
         pubkey: pubkey.to_string(),
         held,

@@ -46,6 +46,7 @@ impl RaiseWatermarks {
         let slot = read(self.slot.as_ref(), "slot")?;
         let source = read(self.source_epoch.as_ref(), "source_epoch")?;
         let target = read(self.target_epoch.as_ref(), "target_epoch")?;
+
         if source.is_some() != target.is_some() {
             return Err("source_epoch and target_epoch are raised together; give both".to_owned());
         }
@@ -55,6 +56,7 @@ impl RaiseWatermarks {
         if slot.is_none() && source.is_none() {
             return Err("nothing to raise: give slot, or source_epoch and target_epoch".to_owned());
         }
+
         let only = match (self.pubkeys, self.all) {
             (Some(keys), false) if !keys.is_empty() => Some(keys),
             (None, true) => None,
@@ -62,6 +64,7 @@ impl RaiseWatermarks {
                 return Err("say which validators: pubkeys, or all: true".to_owned());
             }
         };
+
         let to = Marks {
             slot,
             source,
@@ -91,6 +94,7 @@ impl RaisePlan {
             .after
             .slot
             .filter(|_| self.after.slot > self.before.slot);
+
         let votes = (self.after.source, self.after.target);
         let rises = votes != (self.before.source, self.before.target);
         let attestation = match votes {
@@ -103,10 +107,12 @@ impl RaisePlan {
             }
             (Some(_) | None, _) => None,
         };
+
         let block = slot.map(|slot| ImportedBlock {
             slot,
             signing_root: None,
         });
+
         (block.is_some() || attestation.is_some()).then_some(HistoryImport {
             public_key: self.public_key,
             block,
@@ -118,14 +124,17 @@ impl RaisePlan {
 pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Raised>, ApiError> {
     admin.take_history_permit()?;
     let body = read_body(request, BODY, None).await?;
+
     let raise = compute(move || {
         parse::<RaiseWatermarks>(&body, RAISE)?
             .validate()
             .map_err(ApiError::BadRequest)
     })
     .await??;
+
     admin.app.barrier().await?;
     admin.key_access()?.only(raise.only.as_ref())?;
+
     let plans = plans(&admin.app, &raise).map_err(ApiError::Conflict)?;
     if !raise.allow_future {
         check_future(
@@ -141,6 +150,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
             ))
         })?;
     }
+
     if raise.dry_run {
         admin.recheck_locally()?;
         let data = plans
@@ -152,12 +162,14 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
             data,
         }));
     }
+
     admin.recheck_authorization().await?;
     let intent = format!(
         "{} validators to {}",
         plans.len(),
         json!(raise.to.to_wire())
     );
+
     let data = admin.audited(Operation::WatermarkRaise, intent, |admin| async move {
         let imports = plans.iter().filter_map(RaisePlan::import).collect();
         let mut merged = merge(&admin, imports).await?;
@@ -170,9 +182,11 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
             )
         };
         let lines: Vec<RaisedValidator> = plans.iter().map(line).collect();
+
         let (outcome, reason) = tally("raised", lines.iter().map(|line| line.status.as_str()));
         Ok(Audited::done(lines).outcome(outcome).reason(reason))
     });
+
     Ok(Json(Raised {
         dry_run: false,
         data: data.await?,
@@ -184,6 +198,7 @@ fn plans(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
         if state.identity().is_none() {
             return Err(NOT_INITIALISED.to_owned());
         }
+
         // Refused, as in Web3Signer: with the low watermark above the high one, nothing could ever
         // be signed.
         if let Some(high) = state.cluster().high_watermark
@@ -194,6 +209,7 @@ fn plans(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
                 high.slot, high.epoch
             ));
         }
+
         let plan = |public_key: PublicKey, history: &History| {
             let before = Marks::of(history);
             RaisePlan {
@@ -207,6 +223,7 @@ fn plans(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
                 .validator(key)
                 .map_or_else(History::default, |known| known.history)
         };
+
         Ok(match &raise.only {
             Some(keys) => keys.iter().map(|key| plan(*key, &known(key))).collect(),
             None => state
@@ -238,8 +255,9 @@ fn line(
         ),
         Ok(true) => ("raised", warning.unwrap_or_default()),
         Ok(false) => ("unchanged", "already there or above".to_owned()),
-        Err(why) => ("error", why),
+        Err(reason) => ("error", reason),
     };
+
     let after = if status == "raised" {
         plan.after
     } else {
@@ -267,7 +285,7 @@ mod tests {
     #[test]
     fn a_raise_names_what_and_whose() {
         let key = PublicKey([1; 48]);
-        for (body, wrong) in [
+        for (body, expected) in [
             (json!({"all": true}), "nothing to raise"),
             (json!({"slot": "1"}), "which validators"),
             (json!({"slot": "1", "pubkeys": []}), "which validators"),
@@ -282,8 +300,12 @@ mod tests {
             ),
             (json!({"slot": "-1", "all": true}), "slot"),
         ] {
-            assert!(asked(body.clone()).err().unwrap().contains(wrong), "{body}");
+            assert!(
+                asked(body.clone()).err().unwrap().contains(expected),
+                "{body}"
+            );
         }
+
         let raise = asked(json!({"slot": 5, "pubkeys": [key]})).unwrap();
         assert_eq!(
             (raise.to.slot, raise.to.source, raise.only),
@@ -303,6 +325,7 @@ mod tests {
             before,
             after: before.raised(to),
         };
+
         let before = marks(Some(10), Some(3), Some(4));
         assert_eq!(
             plan(before, marks(Some(10), Some(3), Some(4))).import(),
@@ -312,11 +335,13 @@ mod tests {
             plan(before, marks(Some(9), Some(1), Some(2))).import(),
             None
         );
+
         let slot = plan(before, marks(Some(11), None, None)).import().unwrap();
         assert_eq!(
             (slot.block.map(|block| block.slot), slot.attestation),
             (Some(11), None)
         );
+
         let source = plan(before, marks(None, Some(4), Some(4)))
             .import()
             .unwrap();
