@@ -21,8 +21,8 @@ pub struct CredentialFiles {
     pub identity: Option<(PathBuf, PathBuf)>,
     /// A bearer token.
     pub token: Option<PathBuf>,
-    /// Reads that file as a node reads its own, so that a bad token fails the start and not the
-    /// first import.
+    /// Reads the token file the way a node reads its own, so that a bad token fails at startup
+    /// rather than at the first import.
     pub read_token: fn(&Path) -> Result<Text>,
 }
 
@@ -52,12 +52,14 @@ impl CredentialFiles {
             }
             None => LoadedClient::anonymous(&ca).context(UNUSABLE)?,
         };
+
         let bearer = self
             .token
             .as_deref()
             .map(|path| bearer(&(self.read_token)(path)?))
             .transpose();
         let bearer = bearer.context("--keymanager-token-file")?;
+
         Ok((
             Credential {
                 tls: tls.config,

@@ -30,11 +30,11 @@ const BATCH_PATH: &str = "/api/v1/eth2/sign";
 const IDLE_PER_NODE_MAX: usize = 64;
 
 /// The most concurrent hedged attempts. A node that is slow under load must not get the same load
-/// twice; behind a frozen node the first ones wait for the election and the rest follow within
+/// twice. When a node is frozen, the first hedges wait for the election and the rest follow within
 /// milliseconds.
 const HEDGES_AT_ONCE_MAX: usize = 64;
 
-/// Asks the nodes.
+/// Sends requests to the nodes.
 pub(super) struct Dispatcher {
     pub(super) nodes: Nodes,
     /// Replaced as a whole when the certificates are read again.
@@ -77,6 +77,7 @@ impl Dispatcher {
             may_be_admin,
             ..
         } = *options;
+
         let tls = options.tls.clone();
         let files = vec![tls.cert.clone(), tls.key.clone(), tls.ca.clone()];
         let (handle, http) = TlsHandle::follow(files, move || client(&tls))?;
@@ -107,12 +108,14 @@ impl Dispatcher {
             .http()
             .request(Method::GET, &url, &[], Bytes::new(), deadline)
             .await;
+
         self.nodes.note(
             node,
             response.as_ref().map_or(SeenInstance::Silent, |response| {
                 SeenInstance::of(&response.headers)
             }),
         );
+
         Ok(response?.status)
     }
 
@@ -126,6 +129,7 @@ impl Dispatcher {
         if !self.nodes.pin().settled(deadline).await {
             return Err("not every endpoint has been probed yet".to_owned());
         }
+
         let mut dispatch = Dispatch {
             all: self,
             request,
@@ -142,7 +146,8 @@ impl Dispatcher {
             Instant::now(),
             deadline,
         );
-        let mut tries = FuturesUnordered::new();
+
+        let mut attempts = FuturesUnordered::new();
         loop {
             match plan.next(Instant::now()) {
                 NextStep::Try { node, hedge } => {
@@ -151,11 +156,11 @@ impl Dispatcher {
                         // The result can be ignored: a bad URL fails in the attempt itself.
                         drop(self.http().forget_idle(self.nodes.url(node)));
                     }
-                    tries.push(self.attempt(node, dispatch.base(node), request, deadline, hedge))
+                    attempts.push(self.attempt(node, dispatch.base(node), request, deadline, hedge))
                 }
                 NextStep::Wait(until) => tokio::select! {
-                    Some((node, hedge, tried)) = tries.next() => {
-                        if let Some(answer) = dispatch.take(&mut plan, node, hedge, tried) {
+                    Some((node, hedge, result)) = attempts.next() => {
+                        if let Some(answer) = dispatch.take(&mut plan, node, hedge, result) {
                             return Ok(answer);
                         }
                     }
@@ -177,39 +182,45 @@ impl Dispatcher {
         if self.nodes.pin().is_foreign(node) {
             return (node, hedge, AttemptResult::Foreign);
         }
-        let mut end = AttemptCounter("dropped");
+
+        let mut counter = AttemptCounter("dropped");
         // The semaphore is never closed.
         let _turn = if hedge {
             self.hedges.acquire().await.ok()
         } else {
             None
         };
+
         if hedge {
             telemetry::hedge("begun");
         }
+
         let url = format!("{base}{}", request.allowed.path);
-        let left = deadline.saturating_duration_since(Instant::now());
+        let remaining = deadline.saturating_duration_since(Instant::now());
         let mut headers = request.headers.clone();
         headers.extend(self.nodes.pin().header());
         if !self.may_be_admin {
             headers.push((NOT_AS_ADMIN_HEADER, HeaderValue::from_static("1")));
         }
+
         let method = request.allowed.method.clone();
-        let tried = match self
+        let result = match self
             .http()
-            .request(method, &url, &headers, request.body.clone(), left)
+            .request(method, &url, &headers, request.body.clone(), remaining)
             .await
         {
             Ok(response) => self.checked(node, response, &request.allowed.path),
             Err(error) => AttemptResult::Failed(one_line(&error)),
         };
-        end.0 = match &tried {
+
+        counter.0 = match &result {
             AttemptResult::Good(_) => "answered",
             AttemptResult::Elsewhere(_) => "redirected",
             AttemptResult::NotNow(_) => "unavailable",
             AttemptResult::Failed(_) | AttemptResult::Foreign => "failed",
         };
-        (node, hedge, tried)
+
+        (node, hedge, result)
     }
 
     /// A signature from another cluster must never be passed on, even if the node changed clusters
@@ -259,15 +270,17 @@ impl Dispatch<'_> {
         plan: &mut Plan,
         node: usize,
         hedge: bool,
-        tried: AttemptResult,
+        result: AttemptResult,
     ) -> Option<Response> {
         let now = Instant::now();
         let nodes = &self.all.nodes;
-        match tried {
+
+        match result {
             AttemptResult::Good(response) => {
                 plan.silent(now)
                     .filter(|silent| *silent != node)
                     .for_each(|silent| self.suspect(silent));
+
                 nodes.mark(node, false);
                 if nodes.prefer(node) {
                     tracing::info!(
@@ -275,6 +288,7 @@ impl Dispatch<'_> {
                         "now asked first: it answered for the cluster"
                     );
                 }
+
                 if hedge {
                     telemetry::hedge("won");
                 }
@@ -286,6 +300,7 @@ impl Dispatch<'_> {
                 if to.is_none() {
                     plan.failed(node, now);
                 }
+
                 if !followed {
                     let why = if to.is_some() {
                         "which does not answer"
@@ -320,6 +335,7 @@ impl Dispatch<'_> {
                 self.suspect(node);
             }
         }
+
         None
     }
 
@@ -341,9 +357,11 @@ impl Dispatch<'_> {
             .position(|known| known == server)
             .map(|position| count + position);
         let known = self.all.nodes.find(server).or(known);
+
         if known.is_some() || !self.all.follow_any {
             return known;
         }
+
         self.extra.push(server.clone());
         Some(count + self.extra.len() - 1)
     }
@@ -357,14 +375,16 @@ impl Dispatch<'_> {
     }
 
     fn nothing(mut self, plan: &Plan) -> Result<Response, String> {
-        let late = Instant::now() >= self.deadline;
+        let is_late = Instant::now() >= self.deadline;
+
         for node in plan.asked() {
-            if late {
+            if is_late {
                 self.suspect(node);
             }
             self.reasons
                 .insert(node, format!("{} did not answer in time", self.base(node)));
         }
+
         let reasons: Vec<String> = self.reasons.into_values().collect();
         let reasons = reasons.join("; ");
         match self.not_now {
@@ -385,14 +405,16 @@ impl Dispatch<'_> {
 /// node.
 fn classify(response: Response, path: &str) -> AttemptResult {
     let status = response.status;
-    // But a node of an earlier release only lacks this route. The others answer an unknown key
-    // inside the batch.
+    // Except for a 404 on the batch route, which only means that the node runs an earlier release.
+    // Newer nodes report an unknown key inside the batch.
     if status == StatusCode::NOT_FOUND && path.split('?').next() == Some(BATCH_PATH) {
         return AttemptResult::NotNow(response);
     }
+
     if status.is_success() || status.is_client_error() {
         return AttemptResult::Good(response);
     }
+
     if matches!(
         status,
         StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
@@ -406,6 +428,7 @@ fn classify(response: Response, path: &str) -> AttemptResult {
             AttemptResult::Elsewhere,
         );
     }
+
     if status.is_server_error() {
         AttemptResult::NotNow(response)
     } else {
@@ -422,10 +445,11 @@ fn leader_in(response: &Response, path: &str) -> Option<Server> {
         .ok()?
         .parse()
         .ok()?;
-    let same = location
+
+    let is_same_path = location
         .path_and_query()
-        .is_some_and(|asked| asked.as_str() == path);
-    Server::of(&location).filter(|_| same)
+        .is_some_and(|target| target.as_str() == path);
+    Server::of(&location).filter(|_| is_same_path)
 }
 
 fn client(files: &ClientTls) -> Result<(HttpsClient, Vec<Expiry>), Error> {

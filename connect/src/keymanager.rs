@@ -26,7 +26,7 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(660);
 /// A node that takes longer to answer a probe is not sent a change.
 const PROBE_DEADLINE: Duration = Duration::from_secs(5);
 
-/// How often every node is tried. With the pauses between, that outlasts an election.
+/// How many times every node is tried. With the pauses between rounds, this outlasts an election.
 const ROUNDS: usize = 4;
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
@@ -89,18 +89,20 @@ impl KeyManager {
                 "not every endpoint has been probed yet".to_owned(),
             ));
         }
+
         let credential = self.credential.borrow().clone();
         let mut reasons = BTreeMap::new();
+
         for round in 1..=ROUNDS {
             for node in self.nodes.order() {
                 let reason = match self.probe(node, &credential, round == ROUNDS).await {
                     Ok(channel) => {
                         match self.call(&channel, request, &credential, deadline).await {
-                            Ok(answer) => {
+                            Ok(response) => {
                                 // After a 5xx the next call, which may be the caller's retry, goes
                                 // to another node first.
-                                self.nodes.mark(node, answer.status.is_server_error());
-                                return Ok(answer);
+                                self.nodes.mark(node, response.status.is_server_error());
+                                return Ok(response);
                             }
                             Err(error)
                                 if error.is_unreachable()
@@ -116,14 +118,17 @@ impl KeyManager {
                     }
                     Err(reason) => reason,
                 };
+
                 self.nodes.mark(node, true);
                 reasons.insert(node, reason);
             }
+
             if round < ROUNDS {
                 // The nodes may be electing a leader.
                 tokio::time::sleep(ROUND_PAUSE).await;
             }
         }
+
         Err(Unanswered::NotTaken(
             reasons.into_values().collect::<Vec<_>>().join("; "),
         ))
@@ -143,14 +148,17 @@ impl KeyManager {
             .map_or("", |(host, _port)| host)
             .trim_matches(['[', ']'])
             .to_owned();
+
         let failed = |error: ChannelError| {
             let is_anonymous = matches!(error, ChannelError::Tls { .. }) && !self.has_certificate;
             let advice = " (without --keymanager-cert, --keymanager-endpoint must name a keymanager.listen that asks \
                           for no certificate)";
             one_line(&error) + if is_anonymous { advice } else { "" }
         };
+
         let channel =
             PeerChannel::new(addr.clone(), host, credential.tls.clone()).map_err(failed)?;
+
         // The key manager's own listener answers 404, which names the cluster all the same.
         let ready = channel
             .send(
@@ -163,6 +171,7 @@ impl KeyManager {
             )
             .await;
         let (ready, _server) = ready.map_err(failed)?;
+
         if !self
             .signing
             .nodes
@@ -173,9 +182,11 @@ impl KeyManager {
                 "the answers of {addr} do not name the cluster of --endpoint"
             ));
         }
+
         if ready.status().is_server_error() && !last_resort {
             return Err(format!("{addr} is not ready"));
         }
+
         Ok(channel)
     }
 
@@ -191,6 +202,7 @@ impl KeyManager {
             headers,
             body,
         } = request;
+
         let mut headers = headers.clone();
         headers.extend(
             credential
@@ -199,32 +211,35 @@ impl KeyManager {
                 .map(|bearer| (AUTHORIZATION, bearer)),
         );
         headers.extend(self.signing.nodes.pin().header());
+
         let mut waited = Duration::ZERO;
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
+            let remaining = deadline.saturating_duration_since(Instant::now());
             let method = allowed.method.clone();
             let sent = channel.send(
                 method,
                 &allowed.path,
                 &headers,
                 body.clone(),
-                left,
+                remaining,
                 ANSWER_BYTES_MAX,
             );
             let (head, body) = sent.await?.0.into_parts();
-            let answer = Response {
+            let response = Response {
                 status: head.status,
                 headers: head.headers,
                 body,
             };
+
             // A node answers 429 before it reads the call, so retrying is safe.
-            let Some(wait) = rate_wait(&answer).filter(|wait| waited + *wait <= RATE_WAIT_MAX)
+            let Some(wait) = rate_wait(&response).filter(|wait| waited + *wait <= RATE_WAIT_MAX)
             else {
                 let node = channel.addr();
-                let status = answer.status.as_u16();
+                let status = response.status.as_u16();
                 tracing::info!(method = %allowed.method, node, status, "a call of the key manager API was answered");
-                return Ok(answer);
+                return Ok(response);
             };
+
             // As long as the node asks for in Retry-After.
             tokio::time::sleep(wait).await;
             waited += wait;
@@ -233,11 +248,11 @@ impl KeyManager {
 }
 
 /// How long a 429 asks to wait; a second at least.
-fn rate_wait(answer: &Response) -> Option<Duration> {
-    let seconds = answer
+fn rate_wait(response: &Response) -> Option<Duration> {
+    let seconds = response
         .headers
         .get(RETRY_AFTER)
-        .filter(|_| answer.status == StatusCode::TOO_MANY_REQUESTS)?;
+        .filter(|_| response.status == StatusCode::TOO_MANY_REQUESTS)?;
     let seconds: u32 = seconds.to_str().ok()?.parse().ok()?;
     Some(Duration::from_secs(seconds.max(1).into()))
 }

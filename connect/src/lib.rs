@@ -80,13 +80,14 @@ impl Sidecar {
         options.check()?;
         let nodes = Nodes::new(&options.endpoints).map_err(bad_endpoint)?;
         let (dispatcher, signing_tls) = Dispatcher::new(nodes, &options)?;
+
         let ConnectOptions {
             listen,
             hosts,
             deadline,
             ..
         } = options;
-        let managed_at = options
+        let key_manager_addr = options
             .key_manager
             .as_ref()
             .map(|manager| manager.listen.clone());
@@ -95,7 +96,9 @@ impl Sidecar {
             .map(|manager| key_manager(manager, &dispatcher))
             .transpose()?;
         let (key_manager, key_manager_tls) = key_manager.unzip();
-        let is_shared = managed_at.as_ref().is_some_and(|own| own.is_same(&listen));
+        let is_shared = key_manager_addr
+            .as_ref()
+            .is_some_and(|own| own.is_same(&listen));
 
         let mut handles = vec![("connect".to_owned(), signing_tls)];
         handles.extend(key_manager_tls.map(|handle| ("keymanager".to_owned(), handle)));
@@ -106,6 +109,7 @@ impl Sidecar {
             Some(addr) => Some(bind_tcp("metrics", addr, METRICS_CONNECTIONS_MAX, deadline).await?),
             None => None,
         };
+
         let longest = deadline.max(keymanager::DEADLINE);
         let signing_side = Bound::new(
             "connect",
@@ -113,10 +117,11 @@ impl Sidecar {
             if is_shared { longest } else { deadline },
         )
         .await?;
-        let own_side = match managed_at {
+        let own_side = match key_manager_addr {
             Some(own) if !is_shared => Some(Bound::new("keymanager", own, longest).await?),
             _ => None,
         };
+
         let listen = signing_side.listen();
         let key_manager_listen = key_manager
             .as_ref()
@@ -126,6 +131,7 @@ impl Sidecar {
         if metrics.is_some() {
             prometheus::recorder();
         }
+
         let stop = CancellationToken::new();
         let mut listeners = JoinSet::new();
         let mut serve = |side: Bound, signing, key_manager| {
@@ -133,6 +139,7 @@ impl Sidecar {
             let service = service::new(dispatcher.clone(), signing, key_manager, hosts, deadline);
             listeners.spawn(side.serve(service, stop.clone()));
         };
+
         serve(
             signing_side,
             true,
@@ -141,8 +148,10 @@ impl Sidecar {
         if let Some(side) = own_side {
             serve(side, false, key_manager.clone());
         }
+
         let mut loops = JoinSet::new();
         loops.spawn(tls_watcher.clone().run(stop.clone()));
+
         if let Some(side) = metrics_side {
             telemetry::describe();
             loops.spawn(prometheus::upkeep());
@@ -155,9 +164,11 @@ impl Sidecar {
             });
             listeners.spawn(side.serve(service, stop.clone()));
         }
+
         for node in 0..dispatcher.nodes.len() {
             loops.spawn(ping::keep_warm(dispatcher.clone(), node));
         }
+
         Ok(Self {
             listen,
             key_manager_listen,
@@ -188,8 +199,8 @@ impl Sidecar {
     /// Stops listening and lets requests in flight finish within their deadline.
     pub async fn stop(mut self) {
         self.stop.cancel();
-        while let Some(ended) = self.listeners.join_next().await {
-            match ended {
+        while let Some(result) = self.listeners.join_next().await {
+            match result {
                 Ok(0) => {}
                 Ok(cut) => tracing::warn!(cut, "connections were cut"),
                 Err(error) => tracing::error!(%error, "a listener failed"),
@@ -208,8 +219,10 @@ pub async fn until_stopped(
     let mut terminate = catch(SignalKind::terminate())?;
     let mut interrupt = catch(SignalKind::interrupt())?;
     let mut hang_up = catch(SignalKind::hangup())?;
+
     let mut sidecar = Sidecar::start(options).await?;
     announce(&sidecar);
+
     loop {
         tokio::select! {
             _ = terminate.recv() => break,
@@ -219,6 +232,7 @@ pub async fn until_stopped(
             _ = sidecar.listeners.join_next() => return Err(Error::new("a listener ended unexpectedly").into()),
         }
     }
+
     tracing::info!("stopping");
     sidecar.stop().await;
     Ok(())

@@ -97,15 +97,16 @@ pub(crate) async fn bind_tcp(
     connections_max: usize,
     deadline: Duration,
 ) -> Result<HttpListener> {
-    let usual = ListenerLimits::default();
+    let defaults = ListenerLimits::default();
     let drain_timeout = deadline + DRAIN_MARGIN;
-    let stall_timeout = usual.stall_timeout.max(drain_timeout);
+    let stall_timeout = defaults.stall_timeout.max(drain_timeout);
     let limits = ListenerLimits {
         connections_max,
         drain_timeout,
         stall_timeout,
-        ..usual
+        ..defaults
     };
+
     Ok(HttpListener::bind(ListenerOptions {
         name: name.to_owned(),
         addr,

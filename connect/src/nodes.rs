@@ -35,8 +35,8 @@ impl Server {
         let authority = uri
             .authority()
             .filter(|_| uri.scheme_str() == Some("https"))?;
-        let plain = !authority.host().is_empty() && !authority.as_str().contains('@');
-        plain.then(|| {
+        let is_plain = !authority.host().is_empty() && !authority.as_str().contains('@');
+        is_plain.then(|| {
             Self(
                 authority.host().to_ascii_lowercase(),
                 authority.port_u16().unwrap_or(HTTPS_PORT),
@@ -58,6 +58,7 @@ impl Nodes {
         if urls.is_empty() {
             return Err(String::new());
         }
+
         let mut all: Vec<Node> = Vec::with_capacity(urls.len());
         for url in urls {
             let uri: Option<Uri> = url
@@ -77,6 +78,7 @@ impl Nodes {
                 });
             }
         }
+
         let pin = InstancePin::new(all.len());
         Ok(Self {
             all,
@@ -105,6 +107,7 @@ impl Nodes {
             let node = self.url(node);
             let is_alone = other.is_none();
             let other = other.map_or("none of the endpoints", |other| self.url(other));
+
             match pinned {
                 Some(pinned) => tracing::error!(
                     node, %instance, other, other_instance = %pinned,
@@ -198,10 +201,13 @@ mod tests {
     fn the_preferred_is_first_and_the_absent_last() {
         let nodes = nodes(&["https://a:1", "https://b:1", "https://c:1"]).unwrap();
         assert_eq!(nodes.order(), [0, 1, 2]);
+
         assert!(nodes.prefer(1) && !nodes.prefer(1));
         assert_eq!(nodes.order(), [1, 2, 0]);
+
         assert!(nodes.mark(1, true) && !nodes.mark(1, true));
         assert_eq!(nodes.order(), [2, 0, 1]);
+
         assert!(nodes.mark(2, true) && nodes.mark(0, true));
         assert_eq!(
             nodes.order(),

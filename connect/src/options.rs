@@ -75,11 +75,13 @@ impl ConnectOptions {
         if let Some(key_manager) = &self.key_manager {
             self.check_private(&key_manager.listen, "imports and deletes keys")?;
         }
+
         if self.try_timeout >= self.deadline {
             return Err(ConnectError::Usage(
                 "--try-timeout must be shorter than --deadline".to_owned(),
             ));
         }
+
         Ok(())
     }
 
@@ -87,6 +89,7 @@ impl ConnectOptions {
         if listen.is_private() || self.allow_non_loopback {
             return Ok(());
         }
+
         Err(ConnectError::Usage(format!(
             "{listen} can be reached from other machines, and whoever reaches it {risk}; listen on 127.0.0.1, or say \
              --allow-non-loopback if a firewall or the container's network keeps others out"

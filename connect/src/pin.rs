@@ -64,12 +64,12 @@ pub(crate) struct ForeignEndpoint {
 
 impl InstancePin {
     pub(crate) fn new(nodes: usize) -> Self {
-        let known = PinState {
+        let state = PinState {
             pinned: None,
             seen: vec![SeenInstance::Pending; nodes],
         };
         Self {
-            known: Mutex::new(known),
+            known: Mutex::new(state),
             settled: watch::Sender::new(nodes == 0),
             newly_pinned: Notify::new(),
         }
@@ -77,33 +77,36 @@ impl InstancePin {
 
     /// Records the instance that a node named. Returns the endpoints newly found to be foreign.
     pub(crate) fn note(&self, node: usize, seen: SeenInstance) -> Vec<ForeignEndpoint> {
-        let mut known = self.lock();
-        let Some(before) = known.seen.get_mut(node) else {
+        let mut state = self.lock();
+        let Some(before) = state.seen.get_mut(node) else {
             return Vec::new();
         };
+
         // A node that is down for a while keeps its instance.
         if *before == seen || (seen == SeenInstance::Silent && *before != SeenInstance::Pending) {
             return Vec::new();
         }
+
         *before = seen;
-        if known.seen.contains(&SeenInstance::Pending) {
+        if state.seen.contains(&SeenInstance::Pending) {
             return Vec::new();
         }
 
-        if known.pinned.is_none()
-            && let Some(instance) = known.most_named()
+        if state.pinned.is_none()
+            && let Some(instance) = state.most_named()
         {
-            known.pinned = Some(instance);
+            state.pinned = Some(instance);
             self.newly_pinned.notify_waiters();
         }
 
-        let first = !self.settled.send_replace(true);
-        let news = if first {
-            0..known.seen.len()
+        let is_first = !self.settled.send_replace(true);
+        let changed = if is_first {
+            0..state.seen.len()
         } else {
             node..node + 1
         };
-        news.filter_map(|node| known.foreign_endpoint(node))
+        changed
+            .filter_map(|node| state.foreign_endpoint(node))
             .collect()
     }
 
@@ -137,15 +140,16 @@ impl InstancePin {
     /// Whether a node must not be asked. One that never responded may be asked once an instance is
     /// pinned: it either refuses, or its response names its instance.
     pub(crate) fn is_foreign(&self, node: usize) -> bool {
-        let known = self.lock();
-        if known.seen.contains(&SeenInstance::Pending) {
+        let state = self.lock();
+        if state.seen.contains(&SeenInstance::Pending) {
             return false;
         }
-        match known.seen.get(node).copied() {
+
+        match state.seen.get(node).copied() {
             None | Some(SeenInstance::Pending) => false,
-            Some(SeenInstance::Silent) => known.pinned.is_none() && known.named().next().is_some(),
+            Some(SeenInstance::Silent) => state.pinned.is_none() && state.named().next().is_some(),
             Some(seen @ (SeenInstance::Unnamed | SeenInstance::Instance(_))) => {
-                !known.accepts(seen)
+                !state.accepts(seen)
             }
         }
     }
@@ -163,7 +167,8 @@ impl PinState {
         }
     }
 
-    /// A single endpoint that names an instance does not outweigh a majority without one.
+    /// Whether responses without an instance id are accepted. A single endpoint that names an
+    /// instance does not outweigh a majority without one.
     fn serves_unnamed(&self) -> bool {
         let unnamed = self
             .seen
@@ -189,11 +194,13 @@ impl PinState {
         let mut counts = BTreeMap::<InstanceId, usize>::new();
         self.named()
             .for_each(|(_, instance)| *counts.entry(instance).or_default() += 1);
+
         let most = counts
             .values()
             .copied()
             .max()
             .filter(|most| most * 2 >= self.seen.len())?;
+
         let mut first = counts
             .into_iter()
             .filter(|(_, count)| *count == most)
@@ -211,6 +218,7 @@ impl PinState {
             .named()
             .find(|(_, other)| is_other(other))
             .map(|(other, _)| other);
+
         (self.pinned != Some(instance) && !self.serves_unnamed()).then_some(ForeignEndpoint {
             node,
             instance,
@@ -232,13 +240,15 @@ mod tests {
     /// the last one.
     fn after(answers: &[(usize, SeenInstance)]) -> (Vec<usize>, Vec<usize>) {
         let pin = InstancePin::new(3);
-        let mut news = Vec::new();
+        let mut foreign = Vec::new();
         for (node, seen) in answers {
-            news = pin.note(*node, *seen);
+            foreign = pin.note(*node, *seen);
         }
+
         (
             (0..3).filter(|node| !pin.is_foreign(*node)).collect(),
-            news.iter()
+            foreign
+                .iter()
                 .map(|foreign_endpoint| foreign_endpoint.node)
                 .collect(),
         )
@@ -283,10 +293,11 @@ mod tests {
             ),
             (&[(0, A), (1, A), (2, A), (0, B), (1, B), (2, B)], &[], &[2]),
         ];
-        for (answers, asked, news) in cases {
+
+        for (answers, asked, foreign) in cases {
             assert_eq!(
                 after(answers),
-                (asked.to_vec(), news.to_vec()),
+                (asked.to_vec(), foreign.to_vec()),
                 "{answers:?}"
             );
         }
@@ -310,6 +321,7 @@ mod tests {
         assert!(pin.accepts(SeenInstance::Unnamed) && !pin.accepts(A));
         pin.note(0, A);
         assert!(pin.accepts(A) && !pin.accepts(B) && !pin.accepts(SeenInstance::Unnamed));
+
         let headers = [(
             INSTANCE_HEADER,
             "0x0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a".parse().unwrap(),

@@ -10,7 +10,8 @@ use http::StatusCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two probes of one node; a change of leader goes unnoticed for at most this long.
+/// The time between two probes of one node; a change of leader goes unnoticed for at most this
+/// long.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// A node that takes longer to answer a probe is asked last.
@@ -21,9 +22,11 @@ pub(super) async fn keep_warm(dispatcher: Arc<Dispatcher>, node: usize) {
     repeat(dispatcher.nodes.pin(), || probe(&dispatcher, node)).await;
 }
 
-/// Pinning excludes every node that last answered without an instance, although it has most likely
-/// got one since. So it is probed again at once: if it leads, requests would otherwise wait for the
-/// rest of the interval.
+/// Probes at every interval, and at once when an instance is pinned.
+///
+/// Pinning excludes every node that last answered without an instance id, although it has most
+/// likely got one since. If that node leads, requests would otherwise wait for the rest of the
+/// interval.
 async fn repeat<F: Future>(pin: &InstancePin, mut probe: impl FnMut() -> F) {
     loop {
         let newly_pinned = pin.newly_pinned();
@@ -43,6 +46,7 @@ async fn probe(dispatcher: &Dispatcher, node: usize) {
         Ok(status) => Some(format!("/upcheck answered {status}")),
         Err(error) => Some(one_line(&error)),
     };
+
     let changed = nodes.mark(node, failure.is_some());
     match failure {
         Some(reason) if changed => {
@@ -65,6 +69,7 @@ async fn learn_leader(dispatcher: &Dispatcher, node: usize) {
         dispatcher.probe(node, "/leader", DEADLINE).await,
         Ok(StatusCode::OK)
     );
+
     if leads && !nodes.pin().is_foreign(node) && nodes.prefer(node) {
         tracing::info!(node = nodes.url(node), "now asked first: it leads");
     }

@@ -20,11 +20,12 @@ use std::time::{Duration, Instant};
 /// multiply an overload.
 const TRIES_AT_ONCE_MAX: usize = 3;
 
-/// A redirect to a leader takes one hop, two during an election, and each round may start over.
+/// The most redirects followed. Reaching the leader takes one hop, two during an election, and each
+/// round may start over.
 const HOPS_MAX: usize = 8;
 
-/// After every node refused: nodes hold a request through most of an election, so the next round
-/// may well succeed.
+/// The pause after every node has refused. Nodes hold a request through most of an election, so the
+/// next round may well succeed.
 const ROUND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 
 /// What to do now.
@@ -100,9 +101,11 @@ impl Plan {
         if self.running.len() >= TRIES_AT_ONCE_MAX {
             return NextStep::Wait(self.deadline);
         }
+
         if let Some(node) = self.named.take().or_else(|| self.untried()) {
             return self.begin(node, now);
         }
+
         match (self.retry, self.running.is_empty()) {
             (RetryPolicy::OneRound, true) => NextStep::GiveUp,
             (RetryPolicy::OneRound, false) => NextStep::Wait(self.deadline),
@@ -123,6 +126,7 @@ impl Plan {
     pub(crate) fn redirected(&mut self, node: usize, to: usize, now: Instant) -> bool {
         self.failed(node, now);
         self.hops += 1;
+
         let follow = self.hops <= HOPS_MAX && !self.tried.contains(&to) && !self.is_running(to);
         if follow {
             self.named = Some(to);
@@ -180,9 +184,10 @@ impl Plan {
             &[only] if self.running.len() == 1 => Some(only),
             _ => None,
         };
-        let someone = self.order.iter().any(|node| !self.is_running(*node)) || only.is_some();
+
+        let has_candidate = self.order.iter().any(|node| !self.is_running(*node)) || only.is_some();
         match only {
-            _ if !someone => NextStep::Wait(self.deadline),
+            _ if !has_candidate => NextStep::Wait(self.deadline),
             Some(only) if !self.refused => self.begin(only, now),
             Some(_) | None => {
                 self.tried.clear();

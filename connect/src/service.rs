@@ -116,6 +116,7 @@ pub(super) fn new(
         body_bytes: Budget::new(BODIES_BYTES_MAX),
         log_throttle: LogThrottle::default(),
     });
+
     tower::service_fn(move |request| {
         let shared = shared.clone();
         async move { Ok(shared.answer(request).await) }
@@ -138,17 +139,20 @@ impl Shared {
     }
 
     async fn pass(&self, request: http::Request<Incoming>) -> Result<Response, Denied> {
-        let begun = Instant::now();
-        let deadline = begun + self.deadline;
+        let started = Instant::now();
+        let deadline = started + self.deadline;
+
         let (head, body) = request.into_parts();
         let allowed = surface::check_request(&head, self.hosts.as_ref(), self.served)?;
         if allowed.manages_keys {
             return self.manage_keys(allowed, &head.headers, body).await;
         }
+
         let _admitted = self
             .admitted
             .try_acquire()
             .map_err(|_full| Denied::Overloaded)?;
+
         let body = self
             .reader(BODY_BYTES_MAX, deadline, false)
             .read(body)
@@ -158,6 +162,7 @@ impl Shared {
             allowed,
             body: body.bytes(),
         };
+
         // Health checks do not queue behind duties: the client's health check must not fail because
         // it signs a lot.
         let _slot = match request.allowed.retry {
@@ -167,9 +172,10 @@ impl Shared {
                 Some(slot.map_err(|_elapsed| Denied::Overloaded)?)
             }
         };
-        let answer = self.dispatcher.ask(&request, deadline).await;
-        telemetry::took(begun.elapsed());
-        answer.map_err(|reasons| Denied::NoAnswer {
+
+        let result = self.dispatcher.ask(&request, deadline).await;
+        telemetry::took(started.elapsed());
+        result.map_err(|reasons| Denied::NoAnswer {
             deadline: self.deadline,
             reasons,
         })
@@ -182,12 +188,14 @@ impl Shared {
         body: Incoming,
     ) -> Result<Response, Denied> {
         let key_manager = self.key_manager.as_ref().ok_or(Refusal::NoKeyManager)?;
-        let begun = Instant::now();
-        let turn = timeout_at((begun + KEY_BODY_TIME).into(), self.key_calls.acquire()).await;
+
+        let started = Instant::now();
+        let turn = timeout_at((started + KEY_BODY_TIME).into(), self.key_calls.acquire()).await;
         let _turn = turn.map_err(|_elapsed| Denied::Overloaded)?;
+
         // The body holds passwords.
         let body = self
-            .reader(KEY_BODY_BYTES_MAX, begun + KEY_BODY_TIME, true)
+            .reader(KEY_BODY_BYTES_MAX, started + KEY_BODY_TIME, true)
             .read(body)
             .await?;
         let request = Request {
@@ -195,8 +203,9 @@ impl Shared {
             allowed,
             body: body.bytes(),
         };
+
         Ok(key_manager
-            .ask(&request, begun + keymanager::DEADLINE)
+            .ask(&request, started + keymanager::DEADLINE)
             .await?)
     }
 
@@ -220,8 +229,8 @@ impl Shared {
             tracing::debug!(reason = %denied, "not passed");
         } else if self.log_throttle.may_write() {
             let status = denied.status().as_u16();
-            let unsaid = self.log_throttle.take_suppressed();
-            tracing::warn!(reason = %denied, status, unsaid, "not answered by a node");
+            let suppressed = self.log_throttle.take_suppressed();
+            tracing::warn!(reason = %denied, status, unsaid = suppressed, "not answered by a node");
         }
     }
 }
@@ -269,7 +278,7 @@ impl Denied {
 }
 
 fn passed_on(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
-    let of = |name: HeaderName| {
+    let values_of = |name: HeaderName| {
         headers
             .get_all(&name)
             .iter()
@@ -278,30 +287,34 @@ fn passed_on(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
     };
     PASSED_ON
         .into_iter()
-        .flat_map(of)
+        .flat_map(values_of)
         .chain([(USER_AGENT, AGENT)])
         .collect()
 }
 
 /// Completes a node's error body: older releases leave some fields out.
-fn completed_error(answer: &Response) -> Option<Bytes> {
-    if answer.status.is_success() {
+fn completed_error(response: &Response) -> Option<Bytes> {
+    if response.status.is_success() {
         return None;
     }
-    let told = serde_json::from_slice(&answer.body)
+
+    let body = serde_json::from_slice(&response.body)
         .ok()
         .filter(Value::is_object)?;
-    Some(error_body(answer.status, told).to_string().into())
+    Some(error_body(response.status, body).to_string().into())
 }
 
-fn passed_back(answer: Response) -> http::Response<Full<Bytes>> {
-    let mut response =
-        http::Response::new(Full::new(completed_error(&answer).unwrap_or(answer.body)));
-    *response.status_mut() = answer.status;
+fn passed_back(upstream: Response) -> http::Response<Full<Bytes>> {
+    let mut response = http::Response::new(Full::new(
+        completed_error(&upstream).unwrap_or(upstream.body),
+    ));
+    *response.status_mut() = upstream.status;
+
     for name in PASSED_BACK {
-        for value in answer.headers.get_all(&name) {
+        for value in upstream.headers.get_all(&name) {
             response.headers_mut().append(name.clone(), value.clone());
         }
     }
+
     response
 }

@@ -103,6 +103,7 @@ pub(crate) fn check_request(
     if parts.headers.contains_key(ORIGIN) || parts.headers.contains_key(FETCHED_BY_A_PAGE) {
         return Err(Refusal::WebPage);
     }
+
     // Guards against DNS rebinding, where a foreign name resolves to loopback in a browser.
     match hosts.map_or(Ok(()), |hosts| hosts.check(parts)) {
         Ok(()) => {}
@@ -111,9 +112,11 @@ pub(crate) fn check_request(
         Err(HostProblem::Missing | HostProblem::Several) => return Err(Refusal::NoHost),
         Err(HostProblem::NotAllowed(_)) => return Err(Refusal::Host),
     }
+
     let path = normalised(parts.uri.path()).ok_or(Refusal::NoSuchPath)?;
     let (methods, retry) = route(&path, served)?;
     let manages_keys = methods == GET_POST_AND_DELETE;
+
     let method = match parts.method {
         // For HEAD, the body of the response is dropped on the way back.
         Method::GET | Method::HEAD => Method::GET,
@@ -121,6 +124,7 @@ pub(crate) fn check_request(
         Method::DELETE if manages_keys => Method::DELETE,
         _ => return Err(Refusal::Method(methods)),
     };
+
     let path = match parts.uri.query() {
         Some(query) => format!("{path}?{query}"),
         None => path,
@@ -160,14 +164,15 @@ fn route(path: &str, served: ServedApis) -> Result<(&'static str, RetryPolicy), 
 fn normalised(path: &str) -> Option<String> {
     let mut clean = String::with_capacity(path.len());
     for segment in path.split('/').filter(|segment| !segment.is_empty()) {
-        let plain =
+        let is_plain =
             |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~');
-        if matches!(segment, "." | "..") || !segment.bytes().all(plain) {
+        if matches!(segment, "." | "..") || !segment.bytes().all(is_plain) {
             return None;
         }
         clean.push('/');
         clean.push_str(segment);
     }
+
     Some(clean)
 }
 
@@ -280,6 +285,7 @@ mod tests {
             ("GET", "/api/v1/eth2/a;b", Err(Refusal::NoSuchPath)),
             ("GET", "/API/v1/eth2/publicKeys", Err(Refusal::NoSuchPath)),
         ];
+
         for (method, path, expected) in cases {
             let checked = check_request(
                 &parts(method, path, &[("host", "localhost:9900")]),
@@ -331,6 +337,7 @@ mod tests {
                 Err(Refusal::NoSuchPath),
             ),
         ];
+
         for (method, path, served, expected) in cases {
             let checked = check_request(&parts(method, path, &[]), None, served);
             assert_eq!(
@@ -369,11 +376,13 @@ mod tests {
                 Err(Refusal::WebPage),
             ),
         ];
+
         for (headers, expected) in cases {
             let checked =
                 check_request(&parts("GET", "/upcheck", headers), Some(&hosts()), SIGNING);
             assert_eq!(checked.map(|_| ()), *expected, "{headers:?}");
         }
+
         let keys = parts("GET", "/api/v1/eth2/publicKeys", &[]);
         assert_eq!(
             check_request(&keys, Some(&hosts()), SIGNING),

@@ -54,19 +54,19 @@ pub(super) fn request(outcome: &'static str) {
 }
 
 /// The duration of a forwarded request.
-pub(super) fn took(time: Duration) {
-    histogram!(DURATION).record(time.as_secs_f64());
+pub(super) fn took(elapsed: Duration) {
+    histogram!(DURATION).record(elapsed.as_secs_f64());
 }
 
 /// An attempt ended: `answered`, `redirected`, `unavailable`, `failed`, or `dropped` because
 /// another one won.
-pub(super) fn try_ended(word: &'static str) {
-    counter!(TRIES, "outcome" => word).increment(1);
+pub(super) fn try_ended(outcome: &'static str) {
+    counter!(TRIES, "outcome" => outcome).increment(1);
 }
 
 /// A hedged attempt started (`begun`) or supplied the response (`won`).
-pub(super) fn hedge(word: &'static str) {
-    counter!(HEDGES, "outcome" => word).increment(1);
+pub(super) fn hedge(outcome: &'static str) {
+    counter!(HEDGES, "outcome" => outcome).increment(1);
 }
 
 /// Certificates were read again.

@@ -1,4 +1,4 @@
-//! The plain side on a Unix socket, mode 0600: only the user of the sidecar reaches it.
+//! The plain HTTP listener on a Unix socket, mode 0600: only the sidecar's user can reach it.
 //!
 //! It needs none of a TCP listener's defences: anyone who can open this file can also read the
 //! sidecar's memory.
@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Connections at one time; more wait in the kernel.
+/// The most concurrent connections; further ones wait in the kernel.
 const CONNECTIONS_MAX: usize = 256;
 
 /// The timeout for a request head, including the wait for it: clients keep idle connections for up
@@ -29,7 +29,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(100);
 /// Bytes of a request head.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
-/// After a failed accept (no descriptors left) trying again at once would burn a core.
+/// The pause after a failed accept (no descriptors left). Retrying at once would burn a core.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A bound socket file, removed when dropped.
@@ -42,11 +42,13 @@ impl Socket {
     /// Binds the socket. A file left by a dead process is replaced; one that is in use is not.
     pub(super) fn bind(path: &Path) -> io::Result<Self> {
         remove_stale(path)?;
+
         // The file must be private from the moment it exists.
-        let before = rustix::process::umask(Mode::from_raw_mode(0o177));
+        let previous_umask = rustix::process::umask(Mode::from_raw_mode(0o177));
         let bound = UnixListener::bind(path);
-        rustix::process::umask(before);
+        rustix::process::umask(previous_umask);
         let listener = bound?;
+
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
         Ok(Self {
             listener,
@@ -63,6 +65,7 @@ impl Socket {
     ) -> usize {
         let tasks = TaskTracker::new();
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+
         loop {
             let next = async {
                 // The semaphore is never closed.
@@ -76,6 +79,7 @@ impl Socket {
                 () = stop.cancelled() => break,
                 accepted = next => accepted,
             };
+
             match accepted {
                 Ok((stream, slot)) => {
                     let service = service.clone();
@@ -91,6 +95,7 @@ impl Socket {
                 }
             }
         }
+
         tasks.close();
         let drained = tokio::time::timeout(drain, tasks.wait()).await;
         if drained.is_ok() { 0 } else { tasks.len() }
@@ -109,12 +114,14 @@ fn remove_stale(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error),
     };
+
     if !kind.is_socket() {
         return Err(io::Error::new(
             io::ErrorKind::AlreadyExists,
             "there is a file that is no socket",
         ));
     }
+
     match std::os::unix::net::UnixStream::connect(path) {
         Ok(_) => Err(io::Error::new(
             io::ErrorKind::AddrInUse,
@@ -133,16 +140,18 @@ async fn connection(stream: UnixStream, service: impl HttpService, stop: Cancell
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
         .max_buf_size(HEAD_BYTES_MAX);
+
     let mut connection =
         pin!(protocol.serve_connection(TokioIo::new(stream), TowerToHyperService::new(service)));
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
+    let result = tokio::select! {
+        result = connection.as_mut() => result,
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
     };
-    if let Err(error) = ended {
+
+    if let Err(error) = result {
         tracing::debug!(%error, "connection ended");
     }
 }
