@@ -58,6 +58,7 @@ mod tests {
         let pauses: Vec<u64> = (0..8).map(|_| backoff.next_pause().as_secs()).collect();
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);
         assert_eq!(backoff.pause_after(u32::MAX), Duration::from_secs(60));
+
         backoff.reset();
         assert_eq!(backoff.next_pause(), Duration::from_secs(1));
     }
@@ -68,6 +69,7 @@ mod tests {
         let pauses: Vec<u128> = (0..200)
             .map(|_| jitter(Duration::from_secs(1)).as_millis())
             .collect();
+
         assert!(
             pauses.iter().all(|pause| (500..=1000).contains(pause)),
             "{pauses:?}"

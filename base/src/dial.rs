@@ -22,8 +22,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// How long a lookup may run before the remembered addresses are used.
 const LOOKUP_HEAD_START: Duration = Duration::from_millis(50);
 
-/// For a name without remembered addresses. The resolver waits 5 s for each dead name server, and
-/// knows up to three.
+/// The lookup timeout for a name without remembered addresses. The resolver waits 5 s for each dead
+/// name server, and tries up to three.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long an address is tried alone before the next one joins (RFC 8305, section 5).
@@ -71,7 +71,7 @@ where
     }
 }
 
-/// For callers that connect by themselves: has [`resolve`] start with this address.
+/// Makes [`resolve`] return this address first; for callers that open their own connections.
 pub fn prefer(host_port: &str, address: SocketAddr) {
     Name::of(host_port).lock().last_worked = Some(address);
 }
@@ -85,7 +85,7 @@ pub async fn tcp_within(host_port: &str, limit: Duration) -> io::Result<TcpStrea
 }
 
 struct Name {
-    /// Blocks.
+    /// The blocking lookup.
     query: Box<dyn Fn() -> io::Result<Vec<SocketAddr>> + Send + Sync>,
     state: Mutex<State>,
 }
@@ -156,10 +156,11 @@ impl Name {
         if self.lock().addresses.is_empty() {
             let answer = deadline::uncounted(LOOKUP_TIMEOUT, timeout(LOOKUP_TIMEOUT, done)).await;
             let result = answer.unwrap_or_else(|_| Err("no name server answers".into()));
-            result.map_err(|why| lookup_error(&why))?;
+            result.map_err(|reason| lookup_error(&reason))?;
         } else {
             let _slow_or_failed = timeout_at(started + LOOKUP_HEAD_START, done).await;
         }
+
         Ok(self.addresses())
     }
 
@@ -212,7 +213,7 @@ impl Name {
 
 /// The standard library passes on only the resolver's text. These are the texts of glibc, musl and
 /// macOS.
-fn lookup_error(why: &str) -> io::Error {
+fn lookup_error(reason: &str) -> io::Error {
     let is_definite = [
         "not known",
         "No address",
@@ -220,13 +221,14 @@ fn lookup_error(why: &str) -> io::Error {
         "no usable address",
     ]
     .iter()
-    .any(|text| why.contains(text));
+    .any(|text| reason.contains(text));
+
     let kind = if is_definite {
         io::ErrorKind::NotFound
     } else {
         io::ErrorKind::Other
     };
-    io::Error::new(kind, format!("the name does not resolve: {why}"))
+    io::Error::new(kind, format!("the name does not resolve: {reason}"))
 }
 
 /// Starts the next attempt whenever one fails or is slow, and returns the first that succeeds.
@@ -248,8 +250,8 @@ where
 
         match timeout(ATTEMPT_DELAY, attempts.next()).await {
             Ok(Some(Ok(connected))) => return Ok(connected),
-            // A refusal shows that the process is gone, which says more than an unreachable
-            // network.
+            // Keep a refusal over other errors: it shows that the process is gone, which says more
+            // than an unreachable network.
             Ok(Some(Err(error))) if failure.kind() != io::ErrorKind::ConnectionRefused => {
                 failure = error
             }

@@ -15,6 +15,7 @@ pub fn one_line(error: &dyn StdError) -> String {
             text.push_str(&cause);
         }
     }
+
     text
 }
 
@@ -103,6 +104,7 @@ mod tests {
         let failed = Err::<(), _>(Outer("outer", std::io::Error::other("inner")))
             .context("first")
             .context("second");
+
         assert_eq!(
             failed.unwrap_err().to_string(),
             "second: first: outer: inner"

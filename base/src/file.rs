@@ -41,16 +41,19 @@ pub fn head(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
 fn fill(mut reader: impl Read, expected: u64, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
     let mut length = expected.min(bytes_max);
+
     loop {
         // One extra byte shows whether the source ends here.
         let room = usize::try_from(length + 1).map_err(|_| too_large(bytes_max))?;
         let mut larger = Zeroizing::new(Vec::with_capacity(room));
         larger.extend_from_slice(&bytes);
         bytes = larger;
+
         reader
             .by_ref()
             .take((room - bytes.len()) as u64)
             .read_to_end(&mut bytes)?;
+
         if bytes.len() < room {
             return Ok(bytes);
         }
@@ -67,6 +70,7 @@ fn too_large(bytes_max: u64) -> io::Error {
         .into_iter()
         .find(|(shift, _)| bytes_max.trailing_zeros() >= *shift)
         .unwrap_or((0, "bytes"));
+
     io::Error::new(
         io::ErrorKind::FileTooLarge,
         format!("larger than {} {unit}", bytes_max >> shift),
@@ -86,6 +90,7 @@ mod tests {
                 content[..length]
             );
         }
+
         assert_eq!(
             read_stream(&content[..], 99 << 10).unwrap_err().to_string(),
             "larger than 99 KiB"

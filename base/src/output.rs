@@ -22,12 +22,14 @@ pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
             *width = (*width).max(cell.chars().count());
         }
     }
+
     let format_row = |cells: &mut dyn Iterator<Item = &str>| {
         let padded = cells
             .zip(&widths)
             .map(|(cell, width)| format!("{cell:width$}"));
         padded.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
+
     let mut lines = vec![format_row(&mut head.iter().copied())];
     lines.extend(
         rows.iter()

@@ -25,16 +25,10 @@ const IS_PKCS7: &str = "this is PKCS#7: convert it (openssl pkcs7 -print_certs)"
 pub enum PemError {
     /// The file cannot be opened or read, or is too large.
     #[error("cannot read {}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The I/O error.
-        source: io::Error,
-    },
+    Read { path: PathBuf, source: io::Error },
     /// The file has no section of the wanted kind.
     #[error("no {what} in {}{}", path.display(), holds.as_ref().map(|label| format!(": it holds {label}")).unwrap_or_default())]
     Missing {
-        /// The file.
         path: PathBuf,
         /// The kind of section wanted.
         what: &'static str,
@@ -44,7 +38,6 @@ pub enum PemError {
     /// The file, or a part of it, is binary.
     #[error("{} is DER, not PEM: convert it ({how}){}", path.display(), from_line(*line))]
     Der {
-        /// The file.
         path: PathBuf,
         /// The line where the binary part starts, from 1.
         line: usize,
@@ -53,14 +46,10 @@ pub enum PemError {
     },
     /// The private key has a password.
     #[error("the private key in {} is encrypted: decrypt it first (openssl pkey)", path.display())]
-    Encrypted {
-        /// The file.
-        path: PathBuf,
-    },
+    Encrypted { path: PathBuf },
     /// A section is damaged, or is of a kind that would be silently skipped.
     #[error("{} is not valid PEM: line {line}: {reason}", path.display())]
     Malformed {
-        /// The file.
         path: PathBuf,
         /// Line number, from 1.
         line: usize,
@@ -104,6 +93,7 @@ pub fn normalize_certificates(path: &Path, bytes: &[u8]) -> Result<String, PemEr
         }
         text.push_str("-----END CERTIFICATE-----\n");
     }
+
     Ok(text)
 }
 
@@ -147,10 +137,12 @@ pub fn private_key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static
             None => missing(path, bytes, &sections, "private key"),
         });
     };
+
     // The RFC 1421 header of OpenSSL's legacy encrypted keys.
     if section.body.starts_with(b"Proc-Type:4,ENCRYPTED") {
         return Err(PemError::Encrypted { path: path.into() });
     }
+
     let der = content(section).map_err(|fault| malformed(path, fault))?;
     Ok(match section.label.as_str() {
         "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(der.into()),
@@ -175,10 +167,12 @@ fn all<T: From<Vec<u8>>>(
     if let Some(at) = der::find_signed(bytes) {
         return Err(binary(path, bytes, at));
     }
+
     let mut sections = Sections::scan(bytes, labels);
     if let Some(fault) = sections.fault.take().or_else(|| sections.stray.take()) {
         return Err(malformed(path, fault));
     }
+
     let mut items = Vec::new();
     for section in &sections.found {
         if PKCS7.contains(&section.label.as_str()) {
@@ -192,6 +186,7 @@ fn all<T: From<Vec<u8>>>(
             );
         }
     }
+
     if items.is_empty() {
         Err(missing(path, bytes, &sections, what))
     } else {
@@ -208,12 +203,15 @@ fn content(section: &Section) -> Result<Vec<u8>, Fault> {
             section.label
         ))
     };
+
     let bytes = section.decode().ok_or_else(damaged)?;
     let (item, rest) = der::sequence(&bytes).ok_or_else(damaged)?;
+
     // Windows puts PKCS#7 under the label of a certificate.
     if der::is_pkcs7(item) {
         return Err(fault(IS_PKCS7));
     }
+
     if section.label == TRUSTED {
         if der::is_restricted(rest) {
             return Err(fault(
@@ -223,6 +221,7 @@ fn content(section: &Section) -> Result<Vec<u8>, Fault> {
     } else if !rest.is_empty() && !KEYS.contains(&section.label.as_str()) {
         return Err(damaged());
     }
+
     Ok(bytes[..bytes.len() - rest.len()].to_vec())
 }
 
@@ -239,6 +238,7 @@ fn missing(path: &Path, bytes: &[u8], sections: &Sections, what: &'static str) -
     if matches!(bytes, [0x30, 0x80..=0x84, ..] | [0x30, _, 0x02, 0x01, ..]) {
         return binary(path, bytes, 0);
     }
+
     let holds = sections.found.first().map(|section| section.label.clone());
     PemError::Missing {
         path: path.into(),
@@ -253,6 +253,7 @@ fn binary(path: &Path, bytes: &[u8], at: usize) -> PemError {
         Some(([0x02, 0x01, 0x03, ..], _)) => (0, "it is PKCS#12: openssl pkcs12 -nodes"),
         _ => (at, "openssl x509, pkey or crl with -inform DER"),
     };
+
     PemError::Der {
         path: path.into(),
         line: bytes[..at].split(|byte| *byte == b'\n').count(),

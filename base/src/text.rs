@@ -84,10 +84,12 @@ fn decode_unicode(bytes: &[u8]) -> Result<Text, NotText> {
         [0xfe, 0xff, ..] | [0, 1..=0xff, 0, _, ..] => from_utf16(bytes, u16::from_be_bytes)?,
         _ => from_utf8(bytes)?,
     };
+
     // Zero bytes indicate UTF-32 or a binary file.
     if let Some(zero) = text.find('\0') {
         return Err(not_text(&text.as_bytes()[..zero]));
     }
+
     // Tools unaware of the byte-order mark keep it as text and add another.
     let marks = text.len() - text.trim_start_matches(BYTE_ORDER_MARK).len();
     text.drain(..marks);
@@ -108,6 +110,7 @@ fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Text, NotText> {
         let character = character.map_err(|_| not_text(text.as_bytes()))?;
         text.push(character);
     }
+
     if odd.is_empty() {
         Ok(text)
     } else {
@@ -144,6 +147,7 @@ mod tests {
                 assert_eq!(*decode(&bytes).unwrap(), SAMPLE, "{bytes:?}");
             }
         }
+
         assert_eq!(*decode(b"").unwrap(), "");
     }
 
@@ -172,6 +176,7 @@ mod tests {
             .flat_map(|character| u32::from(character).to_le_bytes())
             .collect();
         let half_a_pair = [0xff, 0xfe, b'\n', 0, 0x3d, 0xd8];
+
         for (bytes, line) in [
             (&b"one\nZo\xeb\n"[..], 2),
             (&cut, 3),

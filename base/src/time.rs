@@ -127,6 +127,7 @@ pub fn parse(text: &str) -> Option<u64> {
     } else {
         rest.strip_prefix(['T', 't', ' '])?
     };
+
     let (minutes, rest) = clock.split_at_checked(5)?;
     let seconds = if rest.starts_with(':') { "" } else { ":00" };
     let time = OffsetDateTime::parse(&format!("{date}T{minutes}{seconds}{rest}"), &Rfc3339).ok()?;
@@ -149,6 +150,7 @@ mod tests {
             assert_eq!(format_with_millis(millis), text);
             assert_eq!(parse(text), Some(millis));
         }
+
         assert_eq!(format_ms(1_765_362_600_999), "2025-12-10T10:30:00Z");
         assert_eq!(format_secs(-1_i64), "1970-01-01T00:00:00Z");
         assert_eq!(format_secs(u64::MAX), "9999-12-31T23:59:59Z");
@@ -187,6 +189,7 @@ mod tests {
             assert_eq!(parse(midnight), Some(1_767_225_600_000), "{midnight}");
         }
         assert_eq!(parse("2026-01-01T00:00:00.5z"), Some(1_767_225_600_500));
+
         let no_dates = [
             "",
             "2026",

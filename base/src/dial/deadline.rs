@@ -33,15 +33,16 @@ pub async fn timeout_without_lookups<T>(
         }
         timer.as_mut().poll(context).map(|()| None)
     });
+
     DEADLINE.scope(deadline, limited).await
 }
 
 /// Stops the clock of the enclosing timeout during `lookup`, but for no longer than `limit`.
 pub(super) async fn uncounted<T>(limit: Duration, lookup: impl Future<Output = T>) -> T {
-    let began = Instant::now();
+    let started = Instant::now();
     move_deadline(|end| end + limit);
     let output = lookup.await;
-    move_deadline(|end| end - limit.saturating_sub(began.elapsed()));
+    move_deadline(|end| end - limit.saturating_sub(started.elapsed()));
     output
 }
 

@@ -27,6 +27,7 @@ pub(super) fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
         }
         _ => return None,
     };
+
     let (content, rest) = rest.split_at_checked(length)?;
     Some((bytes[0], content, rest))
 }
@@ -38,8 +39,8 @@ pub(super) fn sequence(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
         .map(|(_, content, rest)| (content, rest))
 }
 
-/// Takes an item's content. Unlike PKCS#7, certificates, lists and keys never start with an object
-/// identifier.
+/// Whether an item's content is PKCS#7. Certificates, revocation lists and keys never start with an
+/// object identifier; PKCS#7 does.
 pub(super) fn is_pkcs7(item: &[u8]) -> bool {
     item.first() == Some(&OID)
 }

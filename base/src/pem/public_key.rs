@@ -19,7 +19,7 @@ pub struct PublicKey<'a> {
 }
 
 impl<'a> PublicKey<'a> {
-    /// `None` if the bytes are no certificate.
+    /// `None` if the bytes are not a certificate.
     #[must_use]
     pub fn of(certificate: &'a [u8]) -> Option<Self> {
         let (certificate, _) = der::sequence(certificate)?;
@@ -33,6 +33,7 @@ impl<'a> PublicKey<'a> {
         let (der::BIT_STRING, [0, bits @ ..], []) = der::element(key)? else {
             return None;
         };
+
         Some(Self {
             info: fields.strip_suffix(later_fields)?.into(),
             algorithm,
@@ -48,10 +49,10 @@ impl<'a> PublicKey<'a> {
         signature: &[u8],
         algorithms: &[&dyn SignatureVerificationAlgorithm],
     ) -> bool {
-        let mut fitting = algorithms
+        let mut matching = algorithms
             .iter()
             .filter(|algorithm| *algorithm.public_key_alg_id() == *self.algorithm);
-        fitting.any(|algorithm| {
+        matching.any(|algorithm| {
             algorithm
                 .verify_signature(self.bits, message, signature)
                 .is_ok()

@@ -77,6 +77,7 @@ impl Sections {
         // Buffers are allocated at full size, because reallocation leaves unwiped copies behind.
         let mut text = Zeroizing::new(Vec::with_capacity(bytes.len()));
         text.extend(bytes.iter().filter(|byte| **byte != 0));
+
         let body = Zeroizing::new(Vec::with_capacity(text.len()));
         let mut scanner = Scanner {
             wanted,
@@ -85,6 +86,7 @@ impl Sections {
             body,
             line: 0,
         };
+
         scanner.sections.fault = scanner.run(&text).err();
         scanner.sections
     }
@@ -117,6 +119,7 @@ impl Scanner<'_> {
             self.line += 1;
             self.read_line(line)?;
         }
+
         self.require_closed()
     }
 
@@ -129,6 +132,7 @@ impl Scanner<'_> {
             let Some(marker) = Marker::find(rest) else {
                 return self.read_text(rest);
             };
+
             self.read_text(marker.before)?;
             if marker.is_begin {
                 self.begin(&marker)?;
@@ -144,6 +148,7 @@ impl Scanner<'_> {
         let Some(marker) = Marker::find(comment) else {
             return;
         };
+
         let is_bare =
             !marker.before.iter().any(u8::is_ascii_alphanumeric) && trim(marker.behind).is_empty();
         self.state = if marker.is_begin && is_bare && is_known(marker.label) {
@@ -158,10 +163,10 @@ impl Scanner<'_> {
             State::Skipping => {}
             State::Reading { .. } => {
                 let mut rest = trim(text);
-                while let Some((byte, behind)) = rest.split_first() {
+                while let Some((byte, after)) = rest.split_first() {
                     self.body
                         .extend(Some(byte).filter(|byte| byte.is_ascii_graphic()));
-                    rest = without_escapes(behind);
+                    rest = without_escapes(after);
                 }
             }
             State::Outside => {
@@ -174,17 +179,20 @@ impl Scanner<'_> {
                         "the BEGIN line is cut off or damaged: copy the file again",
                     ));
                 }
+
                 if self.sections.stray.is_none() && is_encoded_item(trim(text)) {
                     let reason = "base64 outside of a section: its BEGIN line, such as -----BEGIN CERTIFICATE-----, is lost or misspelled";
                     self.sections.stray = Some(Fault::new(self.line, reason));
                 }
             }
         }
+
         Ok(())
     }
 
     fn begin(&mut self, marker: &Marker<'_>) -> Result<(), Fault> {
         self.require_closed()?;
+
         let label = marker.label.to_owned();
         let is_wanted = self.wanted.contains(&marker.label);
         if !trim(marker.before).is_empty() {
@@ -210,6 +218,7 @@ impl Scanner<'_> {
             });
             self.state = State::Skipping;
         }
+
         Ok(())
     }
 
@@ -218,6 +227,7 @@ impl Scanner<'_> {
         if !is_wanted {
             self.require_closed()?;
         }
+
         match std::mem::replace(&mut self.state, State::Outside) {
             State::Reading { label, line } => {
                 self.sections.found.push(Section {
@@ -236,6 +246,7 @@ impl Scanner<'_> {
             }
             State::Outside | State::Skipping => {}
         }
+
         Ok(())
     }
 
@@ -270,6 +281,7 @@ impl<'t> Marker<'t> {
         let rest = word
             .strip_prefix(b"BEGIN ")
             .or_else(|| word.strip_prefix(b"END "))?;
+
         let is_of_label =
             |byte: &&u8| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b' ' | b'#' | b'.');
         let (label, behind) = rest.split_at(
@@ -279,6 +291,7 @@ impl<'t> Marker<'t> {
                 .count(),
         );
         let label = std::str::from_utf8(label).ok()?.trim();
+
         let is_framed = is_dash(*before.trim_ascii_end().last()?) && is_dash(*behind.first()?);
         // Leave the dashes on both sides, because the next marker may share them.
         let before = &before[..before

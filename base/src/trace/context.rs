@@ -30,6 +30,7 @@ impl Context {
         let trace_id = next(32).filter(|id| *id != 0)?;
         let span_id = next(16).filter(|id| *id != 0)?.try_into().ok()?;
         let is_sampled = next(2)? & SAMPLED != 0;
+
         (version > 0 || fields.next().is_none()).then_some(Self {
             trace_id,
             span_id,
@@ -64,6 +65,7 @@ pub fn tracestate<'a>(headers: impl Iterator<Item = &'a str>) -> String {
     let members = headers
         .flat_map(|header| header.split(','))
         .map(|member| member.trim_matches([' ', '\t']));
+
     let mut state = String::new();
     for member in members
         .filter(|member| !member.is_empty())
@@ -72,12 +74,14 @@ pub fn tracestate<'a>(headers: impl Iterator<Item = &'a str>) -> String {
         if !is_member(member) {
             return String::new();
         }
+
         let comma = if state.is_empty() { "" } else { "," };
         if state.len() + comma.len() + member.len() > STATE_BYTES_MAX {
             break;
         }
         state.extend([comma, member]);
     }
+
     state
 }
 
@@ -85,6 +89,7 @@ fn is_member(member: &str) -> bool {
     let Some((key, value)) = member.split_once('=') else {
         return false;
     };
+
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_key =
         key.starts_with(is_plain) && key.chars().all(|c| is_plain(c) || "_-*/@".contains(c));
@@ -124,6 +129,7 @@ mod tests {
                 "{pattern}"
             );
         }
+
         assert_eq!(
             parsed("00-T-S-01").unwrap().to_string(),
             format!("00-{TRACE}-{SPAN}-01")
@@ -167,9 +173,11 @@ mod tests {
             joined(&["a=1 , ,b@c=x y", "ot=th:8"]),
             "a=1,b@c=x y,ot=th:8"
         );
+
         for invalid in ["b", "B=1", "=1", "b=", "b=1=2", "b=\u{1}"] {
             assert_eq!(joined(&["a=1", invalid]), "", "{invalid}");
         }
+
         assert_eq!(joined(&["a=1"; 40]).split(',').count(), STATE_MEMBERS_MAX);
         let long = format!("a={}", "x".repeat(200));
         assert_eq!(joined(&[&long, &long, &long]), format!("{long},{long}"));

@@ -62,6 +62,7 @@ impl Span {
         let Some(tracer) = TRACER.get() else {
             return Self::default();
         };
+
         let is_sampled = caller.map_or_else(
             || fastrand::f64() < tracer.sample_ratio,
             |caller| caller.is_sampled,
@@ -126,8 +127,8 @@ impl Span {
     /// Runs `work` with this span as the current one, and ends it with what `describe` makes of the
     /// result.
     ///
-    /// Not an `async fn`, which would hold `work` three times, at each level, in the future of
-    /// every request.
+    /// This is not an `async fn`, because that would store `work` three times, at each nesting
+    /// level, in the future of every request.
     pub fn around<T>(
         self,
         work: impl Future<Output = T>,
@@ -157,6 +158,7 @@ impl Span {
         let Some(mut record) = self.0.take() else {
             return;
         };
+
         write(&mut record);
         record.end = SystemTime::now().max(record.start);
         if let Some(tracer) = TRACER.get() {

@@ -4,7 +4,7 @@ use super::context::Context;
 use std::borrow::Cow;
 use std::time::SystemTime;
 
-/// Texts may quote a client, and spans wait in a queue.
+/// The limit on texts, which may quote a client and are held while spans wait in a queue.
 const TEXT_BYTES_MAX: usize = 256;
 
 /// The role of a span in a call between processes.
@@ -32,15 +32,12 @@ pub enum Value {
 pub struct Record {
     /// What is done.
     pub name: &'static str,
-    /// Its role.
     pub kind: Kind,
-    /// Its ids.
     pub context: Context,
     /// The span id of its parent.
     pub parent: Option<u64>,
     /// The caller's `tracestate`.
     pub tracestate: String,
-    /// When it began.
     pub start: SystemTime,
     /// When it ended; not before `start`.
     pub end: SystemTime,
@@ -66,8 +63,8 @@ impl Record {
     }
 
     /// Marks the work as failed.
-    pub fn fail(&mut self, why: &(impl ToString + ?Sized)) {
-        self.error = Some(clipped(why.to_string()));
+    pub fn fail(&mut self, reason: &(impl ToString + ?Sized)) {
+        self.error = Some(clipped(reason.to_string()));
     }
 
     fn set(&mut self, key: &'static str, value: Value) {
