@@ -7,17 +7,17 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The archive takes no records from {{ $labels.instance }}"
+          summary: "{{ $labels.instance }} cannot write records to the archive"
           description: >-
-            The leader has failed to write to Postgres for five minutes. Signing goes on, and rows wait in each node's outbox,
-            where they take disk space. `consigner archive status` names the class of the error and its reason;
-            docs/concepts/archive.md#when-the-database-fails has the cure for each class. The leader retries by itself.
+            The leader has failed to write to Postgres for five minutes. Signing goes on, and the rows wait on each node's disk, in its
+            outbox. `consigner archive status` names the class of the error and its reason, and
+            docs/concepts/archive.md#when-the-database-fails says what to do for each class. The leader retries by itself.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivepaused
       - alert: ConsignerTwoClusters
         expr: increase(consigner_archive_errors_total{class="superseded"}[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} runs beside the cluster that took its place: stop one of the two at once"
+          summary: "{{ $labels.instance }} still runs, although a restored cluster has replaced it: stop one of the two clusters at once"
           description: >-
             A cluster was restored from this one and has adopted its archive, but this one still runs. Both hold the same keys and
             share no history, so they can get validators slashed. `consigner archive status` names the newer cluster. Stop all
@@ -30,10 +30,11 @@ groups:
         annotations:
           summary: "The archive does not hold what {{ $labels.instance }} expects ({{ $labels.class }})"
           description: >-
-            The database has altered rows (`conflict`), belongs to another cluster (`foreign`), or rows are missing that only an
-            absent member may still have (`behind`, `hole`). Slashing protection does not depend on it, but the archive cannot be
-            trusted until this is explained. Run `consigner archive status`, then `consigner archive verify`. Correct the URL,
-            start the absent member or restore the database, as docs/concepts/archive.md#when-the-database-fails says for the class.
+            The database does not match the cluster. Either rows were altered (`conflict`), or it belongs to another cluster
+            (`foreign`), or it lacks rows that only an absent member may still have (`behind`, `hole`). Slashing protection does not
+            depend on the archive, but do not trust the archive until you know the cause. Run `consigner archive status`, then
+            `consigner archive verify`. Depending on the class, correct the URL, start the absent member or restore the database
+            (docs/concepts/archive.md#when-the-database-fails).
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivecontradicts
       - alert: ConsignerArchiveGap
         expr: increase(consigner_archive_gaps_total[1h]) > 0
@@ -41,51 +42,53 @@ groups:
         annotations:
           summary: "Records are lost: {{ $labels.instance }} wrote a gap into the archive"
           description: >-
-            The database lost rows, in a failover or a restore, that no member has any more. The export goes on and slashing
-            protection is not affected, but nothing proves the rows before the gap. `consigner archive status` names the range.
-            Restore a database backup that has them (docs/concepts/archive.md#lost-rows-and-gaps), and keep
-            `archive.postgres.keep-confirmed` above your backup interval.
+            The database lost rows in a failover or a restore, and no member has them any more. The export goes on and slashing
+            protection is not affected, but the rows before the gap can no longer be proved genuine. `consigner archive status` names
+            the missing range. Restore a database backup that has those rows (docs/concepts/archive.md#lost-rows-and-gaps). To prevent
+            this, keep `archive.postgres.keep-confirmed` above your backup interval.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivegap
       - alert: ConsignerArchiveBehind
         expr: consigner_archive_lag_seconds > 900
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Records wait for the archive since {{ $value }} seconds"
+          summary: "Records have been waiting for the archive for {{ $value }} seconds"
           description: >-
-            The oldest entry that Postgres lacks is over 15 minutes old. Signing goes on, but queries and exports from the
-            database miss the newest signatures. `consigner archive status` says whether the export fails or is only slow: mend
-            the error that it names, or look for locks and a slow disk in the database.
+            The oldest entry that Postgres lacks is over 15 minutes old. Signing goes on, but queries and exports from the database
+            miss the newest signatures. Run `consigner archive status`. If it names an error, fix that. If the export is only slow,
+            look for locks and a slow disk in the database.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivebehind
       - alert: ConsignerArchiveFallsBehind
         expr: consigner_archive_lag_entries > 100000 and deriv(consigner_archive_lag_entries[15m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The archive takes records more slowly than {{ $labels.instance }} makes them"
+          summary: "The archive stores records more slowly than {{ $labels.instance }} makes them"
           description: >-
-            Over 100,000 entries wait for Postgres, and their number grows. Signing goes on while the outboxes fill the nodes'
-            disks. If `consigner archive status` shows no error, the database is too slow: consigner_archive_write_seconds is the
-            time of a batch. Look for locks, a slow disk or a distant synchronous standby.
+            Over 100,000 entries are waiting for Postgres, and their number is growing. Signing goes on, but the waiting rows fill the
+            nodes' disks. If `consigner archive status` shows no error, the database is too slow. The metric
+            consigner_archive_write_seconds shows how long it takes to write a batch. Look for locks, a slow disk or a distant
+            synchronous standby.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivefallsbehind
       - alert: ConsignerOutboxFillsUp
         expr: consigner_outbox_bytes > 0.5 * consigner_outbox_limit_bytes and consigner_outbox_limit_bytes > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The outbox of {{ $labels.instance }} takes half of its share of the disk"
+          summary: "Archive rows on {{ $labels.instance }} take over half of their share of the disk"
           description: >-
-            Archive rows take half of `archive.outbox-share-percent` of this node's disk. Nothing is lost and signing goes on.
-            With Postgres, `consigner archive status` says why they do not leave: bring the database back. Without it they stay
-            for ever, unless you set `archive.retention` or `archive.retention-bytes`.
+            Archive rows take over half of the share of this node's disk that `archive.outbox-share-percent` sets. Nothing is lost, and
+            signing goes on. If you use Postgres, `consigner archive status` says why the rows are not being exported; bring the
+            database back. Without Postgres, the rows stay for ever unless you set `archive.retention` or `archive.retention-bytes`.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consigneroutboxfillsup
       - alert: ConsignerOutboxAlmostFull
         expr: consigner_outbox_bytes > 0.8 * consigner_outbox_limit_bytes and consigner_outbox_limit_bytes > 0
         labels: {severity: critical}
         annotations:
-          summary: "The outbox of {{ $labels.instance }} takes four fifths of its share of the disk"
+          summary: "Archive rows on {{ $labels.instance }} take over 80 % of their share of the disk"
           description: >-
-            Archive rows take 80 % of their share of this node's disk, and they grow beyond it. Signing goes on until the disk is
-            full, and the disks of all nodes fill at the same pace. Bring the database back (`consigner archive status`), set a
-            retention if there is none, or enlarge the disks. Never delete the archive's files by hand.
+            Archive rows take over 80 % of their share of this node's disk, and they will not stop growing at 100 %. Signing goes on
+            until the disk is full, and the disks of all nodes fill at the same pace. If you use Postgres, run `consigner archive
+            status` and bring the database back. Otherwise set `archive.retention`. You can also enlarge the disks. Never delete the
+            archive's files by hand.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consigneroutboxalmostfull

@@ -27,10 +27,10 @@ groups:
         annotations:
           summary: "No node of cluster {{ or $labels.cluster_id $labels.job }} can sign: every duty is being missed"
           description: >-
-            No node is ready, or Prometheus reaches none. Every validator misses its duties; nothing slashable is signed.
-            `consigner cluster status` says whether nodes are down, lack a quorum, wait after a start or cannot open their keys.
-            Start the missing nodes on their own disks, never from a snapshot, and never form a second cluster. Follow
-            docs/runbooks/troubleshooting.md. A cluster that was retired fires for an hour after its targets are removed.
+            No node is ready, or Prometheus can reach none. Every validator is missing its duties, but nothing slashable is signed.
+            `consigner cluster status` says whether the nodes are down, lack a quorum, are waiting after a start or cannot open their
+            keys. Start the missing nodes on their own disks, never from a snapshot, and never form a second cluster. Follow
+            docs/runbooks/troubleshooting.md. If you have retired this cluster, the alert ends an hour after you removed its targets.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignersignsnothing
       - record: consigner:cluster_voters
         # A node that is not ready may not know the current members.
@@ -49,10 +49,10 @@ groups:
         annotations:
           summary: "One more failure stops signing in cluster {{ $labels.cluster_id }}"
           description: >-
-            The ready voters are a bare quorum. The cluster signs, but the next failure or restart can stop every validator.
-            `consigner cluster status` names the voters that are away or not ready, and why. Pause upgrades and maintenance, and
-            bring them back; if a disk is lost, replace its node (docs/runbooks/members.md). A cluster of one node never fires
-            this.
+            Only just enough voters are ready to form a quorum. The cluster signs, but the next failure or restart can stop every
+            validator. Pause upgrades and maintenance. `consigner cluster status` names the voters that are away or not ready, and says
+            why. Bring them back, or replace a node whose disk is lost (docs/runbooks/members.md). This alert never fires for a cluster
+            of one node.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignernonodetospare
       - alert: ConsignerLeaderFlaps
         # Outlasts the burst of a rolling restart.
@@ -65,10 +65,10 @@ groups:
         annotations:
           summary: "The leader of cluster {{ $labels.cluster_id }} keeps changing"
           description: >-
-            For a quarter of an hour the leader has changed three times or more in every ten minutes. Each change delays requests,
-            and those that wait longer than `raft.leader-wait` get 503. `consigner cluster status` shows slow writes, long round
-            trips and, under BOOT, nodes that keep restarting. Mend the link, disk or CPU limit of that node, or move the leader
-            away from it with `consigner cluster transfer-leader`.
+            For a quarter of an hour, the leader has been changing at least three times in ten minutes. Each change delays requests,
+            and those that wait longer than `raft.leader-wait` get 503. In `consigner cluster status`, look for slow writes, long round
+            trips, and a rising count under BOOT, which means that a node keeps restarting. Fix that node's link, disk or CPU limit, or
+            move the leader away from it with `consigner cluster transfer-leader`.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerleaderflaps
       - alert: ConsignerNodeDown
         expr: up == 0 and ignoring (cluster_id) consigner:node_ready
@@ -77,10 +77,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: >-
-            Prometheus has not got this node's metrics for a minute. The others sign as long as they are a majority. If `consigner
-            cluster status` shows the node as ready, only the scrape fails: check `metrics.listen`, `metrics.host-allowlist` and
-            the firewall. Otherwise the end of its log says why it stopped. Start it; if its disk is lost, replace it
-            (docs/runbooks/members.md).
+            Prometheus has been unable to scrape this node for a minute. The other nodes sign as long as they are a majority. If
+            `consigner cluster status` shows the node as ready, only the scrape fails: check `metrics.listen`, `metrics.host-allowlist`
+            and the firewall. Otherwise the end of the node's log says why it stopped. Start it again, or replace it if its disk is
+            lost (docs/runbooks/members.md).
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignernodedown
       - alert: ConsignerNodeNotReady
         expr: consigner_ready == 0
@@ -89,9 +89,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} runs, but cannot sign"
           description: >-
-            This node has answered 503 on `/ready` for a minute. Balancers and the sidecar avoid it; a client that knows only this
-            node misses its duties. `/ready` and `consigner cluster status` give the reason: no quorum in reach, closed keys, a
-            full disk, or a wait after its start. docs/runbooks/troubleshooting.md has the cure for each.
+            This node has answered 503 on `/ready` for a minute. Load balancers and the sidecar avoid it, but a client that knows only
+            this node misses its duties. `/ready` and `consigner cluster status` give the reason: the node reaches no quorum, cannot
+            open its keys, has a full disk, or is waiting after its start. docs/runbooks/troubleshooting.md says what to do in each
+            case.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignernodenotready
       - alert: ConsignerDutiesUnanswered
         expr: sum without (type, outcome) (increase(consigner_sign_requests_total{outcome=~"unavailable|internal"}[5m])) > 0
@@ -99,10 +100,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} answered about {{ $value | printf \"%.0f\" }} sign requests with 503 or 500 in five minutes"
           description: >-
-            The node could not decide some sign requests. Unless the client or the sidecar asked again in time, these duties are
-            missed. Search the node's log for `a duty is not answered`: it gives the reason, such as no leader, a closed key or
-            overload. A few during a failover need no action; if they go on, follow docs/runbooks/troubleshooting.md. A 500 is a bug:
-            please report it.
+            The node could neither sign nor refuse some requests. Unless the client or the sidecar asked again in time, these duties
+            were missed. Search the node's log for `a duty is not answered`, which gives the reason, such as no leader, a key that is
+            not open, or overload. A few of these during a failover need no action. If they go on, follow
+            docs/runbooks/troubleshooting.md. A 500 is a bug, so please report it.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiesunanswered
       - alert: ConsignerDutiesTooSlow
         # A few are normal: `consigner connect` gives up a try when another node has answered.
@@ -112,11 +113,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the sign requests to {{ $labels.instance }} are given up before their answer"
+          summary: "{{ $value | humanizePercentage }} of the sign requests to {{ $labels.instance }} end before they are answered"
           description: >-
-            Over a tenth of this node's sign requests end before their answer, because the client hangs up or the deadline passes.
-            Those duties are late or missed. `consigner cluster status` shows each node's write time and round trips; also look at
-            the CPU. Mend the slow part, or move the leader to a better node with `consigner cluster transfer-leader`.
+            Over a tenth of this node's sign requests end before they are answered, because the client hangs up or the deadline passes.
+            Those duties are late or missed. Look at each node's write time and round trips in `consigner cluster status`, and at the
+            CPU. Fix the slow part, or move the leader to a better node with `consigner cluster transfer-leader`.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiestooslow
       - alert: ConsignerSlashingProtectionRefuses
         expr: increase(consigner_refusals_total[10m]) > 0
@@ -124,10 +125,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refused to sign ({{ $labels.reason }})"
           description: >-
-            A request got 412. That duty is missed and the validator is safe, but something asked for a signature that may be
-            slashable. Search the log for `refused to sign`: it names key and client. Stop the second validator client that uses
-            the key; for `other_chain`, correct the client's network. Refusals are expected for an epoch or two after an import or
-            a restore. Never take the key to another signer to get around one. See docs/runbooks/troubleshooting.md#refused-with-412.
+            Slashing protection refused a request with 412. That duty is missed and the validator is safe, but something asked for a
+            signature that may be slashable. Refusals are expected for an epoch or two after an import or a restore. Otherwise, search
+            the log for `refused to sign`, which names the key and the client. If a second validator client uses the key, stop it. If
+            the reason is `other_chain`, correct the client's network. Never move the key to another signer to get around a refusal.
+            See docs/runbooks/troubleshooting.md#refused-with-412.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerslashingprotectionrefuses
       - alert: ConsignerDutiesDenied
         expr: sum without (type) (increase(consigner_sign_requests_total{outcome=~"forbidden|too_many"}[10m])) > 0
@@ -135,21 +137,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} turns sign requests away ({{ $labels.outcome }})"
           description: >-
-            Sign requests got 401, 403 or 421 (`forbidden`) or 429 (`too_many`). If the caller is your validator client, its
-            duties are missed. `consigner audit show --outcome refused` on that node names who and why. Correct the policy,
-            `api.clients`, the allowlist or the rate (docs/concepts/access.md#policy). If the caller is a stranger, close its way to the
-            listener.
+            Sign requests got 401, 403 or 421 (`forbidden`), or 429 (`too_many`). If the caller is your validator client, it is missing
+            its duties. `consigner audit show --outcome refused` on that node names the caller and the reason. Correct the policy,
+            `api.clients`, the allowlist or the rate limit (docs/concepts/access.md#policy). If the caller is a stranger, block its
+            access to the listener.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiesdenied
       - alert: ConsignerDutiesNotUnderstood
         expr: sum without (type) (increase(consigner_sign_requests_total{outcome=~"unknown_key|malformed"}[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is asked for what it cannot sign ({{ $labels.outcome }})"
+          summary: "{{ $labels.instance }} gets sign requests that are malformed or name an unknown key ({{ $labels.outcome }})"
           description: >-
-            A client asks for a key that the cluster lacks (404), or sends requests that cannot be read (400). Those duties are
-            missed. Search the log for `not signed`: it names key and client. Take a key that has moved away out of the client,
-            and import one that belongs here with its history (docs/concepts/keys.md#import). If 400 began with a fork or a client upgrade,
-            upgrade the nodes.
+            A client asks for a key that the cluster lacks (404), or sends requests that cannot be read (400). Those duties are missed.
+            Search the log for `not signed`, which names the key and the client. If the key has moved to another signer, remove it from
+            the client. If it belongs here, import it with its history (docs/concepts/keys.md#import). If the 400s began with a fork or
+            an upgrade of the client, upgrade the nodes.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiesnotunderstood
       - alert: ConsignerUnknownFork
         expr: increase(consigner_unknown_fork_requests_total[1h]) > 0
@@ -157,9 +159,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses duties of a fork that it does not know"
           description: >-
-            A client names a fork version that the node's network lacks, and gets 400. After a fork, that stops all of its
-            validators. The log names network and fork version. If the client is on the right network, upgrade the nodes one by
-            one, or give them a network file that has the fork (docs/reference/configuration.md#the-network).
+            A client's requests name a fork version that the node does not know for its network, and get 400. Once that fork is active,
+            all validators of that client miss their duties. The log names the network and the fork version. If the client is on the
+            right network, upgrade the nodes one by one, or give them a network file that has the fork
+            (docs/reference/configuration.md#the-network).
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerunknownfork
       - alert: ConsignerValidatorsIdle
         # A node that is cut off sees no attestations.
@@ -169,10 +172,11 @@ groups:
         annotations:
           summary: "{{ $value }} validators of cluster {{ $labels.cluster_id }} have not signed lately"
           description: >-
-            These validators have not attested for 3 epochs, and active ones are penalised in every epoch. `consigner keys list
-            --idle` names them, with a reason (docs/concepts/keys.md#idle-validators), and `consigner history explain` says what became
-            of one's duty. If its requests do not arrive, check the validator client, its beacon node and its way to the nodes. Keys that await activation or have
-            exited count too; delete those that have exited.
+            These validators have not attested for 3 epochs, and those that are active are penalised in every epoch. `consigner keys
+            list --idle` names them, each with a reason (docs/concepts/keys.md#idle-validators), and `consigner history explain` says
+            what became of a validator's duty. If its requests do not arrive, check the validator client, its beacon node and its
+            connection to the nodes. Validators that await activation or have exited also count as idle. Delete the keys of those that
+            have exited.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignervalidatorsidle
       - alert: ConsignerSealerDown
         expr: consigner_sealer_up == 0
@@ -181,9 +185,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot open keys with {{ $labels.sealer }}: after a restart it would sign nothing"
           description: >-
-            The node's test of its KMS, Vault or key file has failed for five minutes. Open keys go on signing, but a node that
-            restarts cannot open them, so restart none. `consigner cluster status` has the error. Unseal Vault, or restore the
-            node's rights, credentials or key file (docs/concepts/keys.md#common-errors). The node retries by itself.
+            For five minutes, the node has been unable to use its sealer: the KMS key, Vault or key file that opens the validator keys.
+            Keys that are open already go on signing, but a node that restarts could not open them again, so restart no node.
+            `consigner cluster status` shows the error. Unseal Vault, or restore the node's rights, credentials or key file
+            (docs/concepts/keys.md#common-errors). The node retries by itself.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignersealerdown
       - alert: ConsignerKeysClosed
         expr: consigner_keys_closed > 0
@@ -192,9 +197,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot open {{ $value }} keys and does not sign with them"
           description: >-
-            The node answers 503 for keys that it cannot open. If other nodes have them open, the sidecar gets the signature
-            there; a balancer may not. `consigner cluster status` names the master key or sealer that the node lacks. Configure it
-            as on the others (docs/concepts/keys.md#common-errors), and restart no node that still has the keys open.
+            The node cannot decrypt some validator keys, and answers 503 for them. If other nodes have those keys open, the sidecar
+            gets the signature there, but a load balancer may not. `consigner cluster status` names the master key or sealer that the
+            node lacks. Configure it as on the other nodes (docs/concepts/keys.md#common-errors). Do not restart a node that still has
+            the keys open.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerkeysclosed
       - alert: ConsignerDiskRefused
         expr: |
@@ -202,12 +208,12 @@ groups:
           or increase(consigner_raft_lost_log_refusals_total[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refused a node whose disk was wiped, copied or put back"
+          summary: "{{ $labels.instance }} refused a node whose disk was wiped, copied or rolled back"
           description: >-
-            A node started on a disk that lacks what it once acknowledged. It is kept out, because it could help to sign twice, so
-            the cluster has one voter fewer. The log of the refusing node names it. Stop it and whatever restores its disk, and
-            replace it with an empty disk and a new id (docs/runbooks/members.md). If most disks went back, see
-            docs/concepts/backup-and-restore.md#restore.
+            A node has started on a disk that lacks records which it once acknowledged. The other nodes keep it out, because it could
+            help to sign twice, so the cluster has one voter fewer. The log of the node that raised this alert names the refused node.
+            Stop the refused node, and any tool that restores its disk. Then replace it, with an empty disk and a new id
+            (docs/runbooks/members.md). If most disks were rolled back, see docs/concepts/backup-and-restore.md#restore.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdiskrefused
       - alert: ConsignerFloorNeedsOperator
         expr: max by (job, cluster_id) (consigner_floor_needs_operator * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info) > 0
@@ -216,9 +222,11 @@ groups:
         annotations:
           summary: "A floor keeps validators of cluster {{ $labels.cluster_id }} from attesting"
           description: >-
-            Attestations are refused only because their source is below a floor, or wrong clocks have put the floor into the
-            future. `consigner cluster status` says which. If your beacon nodes are synced and the chain is not justifying, run
-            `consigner cluster resume --justified-epoch EPOCH`. See docs/runbooks/correct-a-floor.md.
+            After an outage, an import or a restore, the cluster sets a floor, up to which everything counts as signed. This floor will
+            not clear by itself. Either attestations are refused only because their source epoch is below it, or wrong clocks have put
+            it into the future. `consigner cluster status` says which. If your beacon nodes are synced and the chain is not justifying,
+            run `consigner cluster resume --justified-epoch EPOCH`. docs/runbooks/correct-a-floor.md says how to choose the epoch, and
+            what to do about wrong clocks.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerfloorneedsoperator
       - alert: ConsignerClockWrong
         # Against the clock of Prometheus, which stamps the scrape.
@@ -228,9 +236,9 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off that of Prometheus"
           description: >-
-            The clocks of this node and of Prometheus are over 2 s apart. A node whose clock is over 4 s off those of its peers
-            stops taking part, and wrong clocks on most nodes refuse good duties. If all nodes fire, suspect the clock
-            of Prometheus. `consigner doctor` compares the nodes' clocks. Mend the time synchronisation.
+            The clocks of this node and of Prometheus are over 2 s apart. A node stops taking part once its clock is over 4 s off those
+            of its peers. If most nodes have wrong clocks, the cluster refuses good duties. Compare the nodes' clocks with `consigner
+            doctor`, and repair the time synchronisation. If this alert fires for all nodes, suspect the clock of Prometheus.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerclockwrong
       - alert: ConsignerLogLinesDropped
         expr: increase(consigner_log_lines_dropped_total[15m]) > 0

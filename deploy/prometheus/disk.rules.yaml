@@ -9,21 +9,21 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is past disk.warn-percent"
           description: >-
-            The file system of the data directory is over 80 % full, by default. Nothing is affected yet; at `disk.stop-percent`
-            the node stops serving. consigner_data_bytes says which part grew, if it is this node's at all. Enlarge the disk,
-            bring the archive's database back, or set `audit.files-max` or a retention. See docs/runbooks/disk-and-memory.md
-            before you delete anything.
+            The file system of the data directory has reached `disk.warn-percent`, which is 80 % by default. Nothing is affected yet,
+            but at `disk.stop-percent` the node stops serving. The metric consigner_data_bytes shows which part of the data directory
+            grew. If none did, another program is filling the disk. Enlarge the disk, bring the archive's database back, or set
+            `audit.files-max` or `archive.retention`. Read docs/runbooks/disk-and-memory.md before you delete anything.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdiskfillsup
       - alert: ConsignerDiskTooFull
         expr: consigner_disk_level == 2
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} takes no proposals and does not lead: its disk is too full"
+          summary: "{{ $labels.instance }} has stopped serving because its disk is too full"
           description: >-
-            The disk is at `disk.stop-percent` or has under 32 MiB free. The node is not ready, but still follows and votes until
-            12 MiB are left. If all nodes get here, nothing is signed. Enlarge the disk or remove other programs' files; in the
-            data directory only `state/aside-*` may be deleted. The node resumes by itself 3 points lower, with 64 MiB free
-            (docs/runbooks/disk-and-memory.md).
+            The disk has reached `disk.stop-percent`, or has under 32 MiB free. The node is not ready and does not lead, but it still
+            votes, and stores the leader's entries until 12 MiB are left. If this happens to all nodes, nothing is signed. Enlarge the
+            disk or remove other programs' files. In the data directory, you may delete only `state/aside-*`. The node resumes by
+            itself once the usage is 3 percentage points below the threshold and 64 MiB are free (docs/runbooks/disk-and-memory.md).
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdisktoofull
       - alert: ConsignerDiskFullWithinADay
         expr: consigner_disk_level < 2 and predict_linear(consigner_disk_free_bytes[6h], 86400) < 0
@@ -32,9 +32,9 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day if it goes on like this"
           description: >-
-            At the pace of the last six hours, the disk has no room left in 24. The node stops serving before that.
-            consigner_data_bytes says what grows; if nothing does, another program writes there. Enlarge the disk, or bring the
-            archive's database back (`consigner archive status`).
+            At the pace of the last six hours, the disk will be full within 24 hours, and the node stops serving before that. The
+            metric consigner_data_bytes shows which part of the data directory is growing. If none is, another program is writing to
+            the disk. Enlarge the disk. If the archive is growing, run `consigner archive status` and bring its database back.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdiskfullwithinaday
       - alert: ConsignerLogDoesNotShrink
         # Each segment has 8 MiB; the default of raft.snapshot-bytes allows about 20 of them.
@@ -44,9 +44,10 @@ groups:
         annotations:
           summary: "The log of {{ $labels.instance }} has {{ $value }} segments: snapshots are not made or not durable"
           description: >-
-            The Raft log is purged only up to a durable snapshot, and it has twice its usual greatest size. Signing goes on, but
-            the disk fills and the next start takes longer. See whether SNAPSHOT rises in `consigner cluster status`, and mend the
-            disk errors in the node's log. If you have raised `raft.snapshot-bytes`, raise this rule's limit too.
+            The Raft log has grown to twice its usual maximum. A node shortens the log only after it has safely written a snapshot, so
+            snapshots are probably failing. Signing goes on, but the disk fills and the next start takes longer. Check whether SNAPSHOT
+            rises in `consigner cluster status`, and fix any disk errors that the node logs. If you have raised `raft.snapshot-bytes`,
+            raise this rule's limit too.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerlogdoesnotshrink
       - alert: ConsignerArchiveLags
         # Without Postgres the rows stay, and there is no state of an export.
@@ -56,7 +57,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} records that wait for the archive, and more every hour"
           description: >-
-            Over a million entries have waited for Postgres for an hour, and their number grows. Signing goes on while they fill
-            this node's disk. `consigner archive status` says why they do not leave; docs/concepts/archive.md#when-the-database-fails has
-            the cures.
+            For an hour, over a million entries have been waiting for Postgres, and their number is growing. Signing goes on, but they
+            fill this node's disk. `consigner archive status` says why they are not being exported, and
+            docs/concepts/archive.md#when-the-database-fails says what to do.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivelags

@@ -10,7 +10,8 @@ groups:
         annotations:
           summary: "The keyholder of {{ $labels.instance }} is down or keeps restarting"
           description: >-
-            The node signs nothing meanwhile; its log says why. Check the keyholder's memory and disk.
+            The keyholder is the process that holds this node's validator keys, and the node signs nothing while it is down. The node's
+            log says what happened. Check that the keyholder has enough memory, and that its disk works (docs/concepts/keyholder.md).
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerkeyholderdown
       - alert: ConsignerKeyholderStoppedSignature
         # Never expected, so it stays; increase() would also miss one before the first scrape.
@@ -19,8 +20,11 @@ groups:
         annotations:
           summary: "The keyholder of {{ $labels.instance }} refused what its node allowed ({{ $labels.reason }})"
           description: >-
-            Lost history, a bug or an intruder; other nodes may sign it. Stop the validator that the audit names, and keep the
-            watermarks. A node restart ends the alert.
+            The keyholder checks each request again before it signs, and it has refused one that the node had allowed. That should
+            never happen: the cluster has lost slashing history, or there is a bug or an intruder. The keyholders of other nodes may
+            still sign the same request, so stop the validator that the node's audit log names. Do not delete the keyholder's
+            watermarks, which are its own record of what it signed. The alert ends when the node restarts. See
+            docs/concepts/keyholder.md#refusals.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerkeyholderstoppedsignature
       - alert: ConsignerKeyholderRefusals
         # The second part sees a series that begins with a refusal, as at a node's start.
@@ -34,5 +38,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} or its keyholder refused something ({{ $labels.reason }})"
           description: >-
-            The node's log names cause and cure. If you changed nothing, find out who connects.
+            The node or its keyholder has refused a connection or a request. The node's log names the cause and what to do, and
+            docs/concepts/keyholder.md#refusals explains each reason. If you have changed nothing, find out who is connecting to the
+            keyholder.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerkeyholderrefusals

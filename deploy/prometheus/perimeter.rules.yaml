@@ -10,10 +10,10 @@ groups:
         annotations:
           summary: "{{ $labels.what }} of listener {{ $labels.door }} on {{ $labels.instance }} ends in {{ $value | humanize }} days"
           description: >-
-            A certificate or CA of this listener ends within 14 days. After that, clients or peers cannot connect; certificates
-            that were issued together end together, and stop the cluster. `consigner doctor` names each with its end. Renew it and
-            replace the file, which the node reloads by itself (docs/concepts/access.md#replace-certificates). `client` is the certificate
-            of a recent caller, which the status page names.
+            A certificate or CA of this listener expires within 14 days, and then clients or peers cannot connect. Certificates that
+            were issued together expire together, which stops the whole cluster. `consigner doctor` lists each one with its expiry
+            date. Renew it and replace the file, which the node reloads by itself (docs/concepts/access.md#replace-certificates). If
+            the alert is about `client`, the certificate is that of a recent caller, and the status page names it.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignercertificateendssoon
       - alert: ConsignerCertificateEndsNow
         expr: (consigner_tls_certificate_expiry_seconds{what!="crl"} - time()) / 86400 < 2
@@ -21,9 +21,10 @@ groups:
         annotations:
           summary: "{{ $labels.what }} of listener {{ $labels.door }} on {{ $labels.instance }} ends within two days"
           description: >-
-            A certificate or CA of this listener ends within two days, or has ended. From then on no client or peer can connect to
-            it. Renew it now and replace the file; no restart is needed (docs/concepts/access.md#replace-certificates). If you have done
-            so, look for ConsignerCertificateFilesUnusable. `client` is a caller's certificate, which the status page names.
+            A certificate or CA of this listener expires within two days, or has expired. From then on, no client or peer can connect
+            to it. Renew it now and replace the file. No restart is needed (docs/concepts/access.md#replace-certificates). If you have
+            done that already, check whether ConsignerCertificateFilesUnusable is firing. If the alert is about `client`, the
+            certificate is that of a caller, and the status page names it.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignercertificateendsnow
       - alert: ConsignerRevocationListEndsNow
         # Lists live for a day or a week, so only one that is about to run out is late.
@@ -44,19 +45,19 @@ groups:
         annotations:
           summary: "New TLS files of listener {{ $labels.door }} on {{ $labels.instance }} cannot be used; the old ones stay"
           description: >-
-            The listener's TLS files have changed and one cannot be used, such as a certificate without its key. The node serves
-            with all the old ones, so no renewal or revocation takes effect, and it would not start again. Its log names the file
-            and the reason. Mend the file before any restart; `consigner config check` tests it.
+            The listener's TLS files have changed, and one of them cannot be used, for example a certificate without its key. The node
+            goes on with all the old files, so no renewal or revocation takes effect. It would also fail to start again. Its log names
+            the file and the reason. Fix the file before any restart, and test it with `consigner config check`.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignercertificatefilesunusable
       - alert: ConsignerAuditFailing
         expr: consigner_audit_failing == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The audit of {{ $labels.instance }} cannot be written; changes are refused there"
+          summary: "The audit log of {{ $labels.instance }} cannot be written, so that node refuses changes"
           description: >-
-            The node cannot write its audit log. Signing goes on unrecorded there, and changes of keys, policy and members through
-            this node get 503. Its log has the error. Make room in `audit.dir`, or mend its disk or permissions; until then, make
+            The node cannot write its audit log. It goes on signing without audit records, but answers 503 to changes of keys, policy
+            and members. The node's log has the error. Make room in `audit.dir`, or fix its disk or permissions. Until then, make
             changes through another node. Never delete audit files by hand.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerauditfailing
       - alert: ConsignerAuditChainBroken
@@ -64,7 +65,7 @@ groups:
         expr: consigner_audit_chain_breaks_total > 0
         labels: {severity: critical}
         annotations:
-          summary: "The audit chain of {{ $labels.instance }} did not hold what it should"
+          summary: "The audit log of {{ $labels.instance }} was altered, shortened or restored"
           description: >-
             At its start the node found its audit log altered, shortened or restored from a copy, and began a new chain. Signing
             goes on, but the old lines may have been tampered with. Copy `audit.dir`, run `consigner audit verify` with the
@@ -75,9 +76,9 @@ groups:
         expr: increase(consigner_audit_left_out_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Lines were left out of the audit of {{ $labels.instance }}"
+          summary: "Lines were left out of the audit log of {{ $labels.instance }}"
           description: >-
-            The audit log's queue was full or its disk failed, so some events are only counted. Signing goes on. `consigner audit
-            verify` notes where lines were left out. Look for write errors in the node's log and for a slow disk under
-            `audit.dir`; a larger `audit.attestation-sample` writes fewer lines.
+            The audit log's queue was full or its disk failed, so some events were counted but not written. Signing goes on. `consigner
+            audit verify` shows where lines were left out. Look for write errors in the node's log, and check whether the disk of
+            `audit.dir` is slow. If you have set `audit.attestation-sample`, a larger value writes fewer lines.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerauditleftout

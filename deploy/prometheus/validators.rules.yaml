@@ -32,10 +32,11 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster_id }} has stopped signing attestations"
           description: >-
-            The cluster was signing attestations and has stopped: for 2 minutes with 200 or more active validators, for about 4
-            with 32 or more, and for 14 with fewer. The nodes may be healthy. If `consigner cluster status` names no cause, the
-            requests do not arrive: check the validator clients, their beacon nodes, the balancer and all of their certificates.
-            If every validator has exited or moved away, delete the keys to end the alert.
+            The cluster was signing attestations and has stopped, although its nodes may be healthy. The alert fires after 2 minutes of
+            silence with 200 or more active validators, after about 4 minutes with 32 or more, and after 14 minutes with fewer. If
+            `consigner cluster status` names no cause, the requests are not arriving. Check the validator clients, their beacon nodes,
+            the load balancer and all of their certificates. If every validator has exited or moved away, delete the keys to end the
+            alert.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignersigningstopped
       - alert: ConsignerExitOrDepositSigned
         expr: increase(consigner_sign_requests_total{type=~"VOLUNTARY_EXIT|DEPOSIT",outcome="signed"}[15m]) > 0
@@ -61,7 +62,7 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster_id }} has no backup from the last 26 hours"
           description: >-
-            The cluster holds keys, and no node has handed out a backup for over a day. If most disks are lost, the keys that
-            were imported since the last one must come from their keystores. Run `consigner cluster backup`, and repair the job
-            that should do so daily (docs/runbooks/backups.md).
+            The cluster holds keys, and no backup has been taken from it for over a day. If most disks were lost now, you would have to
+            import every key that was added since the last backup from its keystore again. Run `consigner cluster backup`, and repair
+            the job that should do so daily (docs/runbooks/backups.md).
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerbackupold
