@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 /// How long a value is reused. Monitors poll every second or more often, and walking 100,000
 /// validators holds up `apply` for a millisecond.
-const FRESH: Duration = Duration::from_secs(1);
+const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// The last value, and when it was computed.
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub(crate) struct Cached<T>(Mutex<Option<(Instant, T)>>);
 impl<T: Clone> Cached<T> {
     pub(crate) fn get(&self, now: Instant, compute: impl FnOnce() -> T) -> T {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        last.take_if(|(computed, _)| now.duration_since(*computed) >= FRESH);
+        last.take_if(|(computed, _)| now.duration_since(*computed) >= MAX_AGE);
         last.get_or_insert_with(|| (now, compute())).1.clone()
     }
 }
@@ -29,7 +29,7 @@ mod tests {
         let start = Instant::now();
 
         assert_eq!(count.get(start, || 1), 1);
-        assert_eq!(count.get(start + FRESH / 2, || 2), 1);
-        assert_eq!(count.get(start + FRESH, || 3), 3);
+        assert_eq!(count.get(start + MAX_AGE / 2, || 2), 1);
+        assert_eq!(count.get(start + MAX_AGE, || 3), 3);
     }
 }

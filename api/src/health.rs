@@ -167,21 +167,25 @@ fn report(
 ) -> Value {
     // Keys that are missing while others serve are reported as errors, but do not take the node out
     // of service.
-    let keys = word(held > 0 || missing == 0);
+    let keys = up_or_down(held > 0 || missing == 0);
     let mut loads = vec![loading("config-files-loading", keys, held, missing)];
-    loads.extend(
-        bulk.iter()
-            .map(|load| loading(load.id, word(load.errors == 0), load.loaded, load.errors)),
-    );
+    loads.extend(bulk.iter().map(|load| {
+        loading(
+            load.id,
+            up_or_down(load.errors == 0),
+            load.loaded,
+            load.errors,
+        )
+    }));
 
     json!({
-        "status": word(is_up),
+        "status": up_or_down(is_up),
         "checks": [
             check("default-check", node),
             check("slashing-protection-db-health-check", protection),
             {"id": "keys-check", "status": keys, "checks": loads},
         ],
-        "outcome": word(is_up),
+        "outcome": up_or_down(is_up),
     })
 }
 
@@ -191,12 +195,12 @@ fn loading(id: &str, status: &str, loaded: usize, errors: usize) -> Value {
 
 fn check(id: &str, result: &Result<(), String>) -> Value {
     match result {
-        Ok(()) => json!({"id": id, "status": word(true)}),
-        Err(reason) => json!({"id": id, "status": word(false), "data": {"reason": reason}}),
+        Ok(()) => json!({"id": id, "status": up_or_down(true)}),
+        Err(reason) => json!({"id": id, "status": up_or_down(false), "data": {"reason": reason}}),
     }
 }
 
-const fn word(is_up: bool) -> &'static str {
+const fn up_or_down(is_up: bool) -> &'static str {
     if is_up { "UP" } else { "DOWN" }
 }
 

@@ -70,7 +70,7 @@ impl From<SecretKey> for ImportSecret {
 }
 
 /// How a key without a recent history starts.
-pub(crate) struct Start {
+pub(crate) struct KeyStart {
     /// The floor to import it with.
     pub(crate) floor: Option<Floor>,
     /// A note for people on when it starts signing.
@@ -87,7 +87,7 @@ impl KeyFloor {
         cluster: &Cluster,
         held: &BTreeSet<PublicKey>,
         batch: &mut [ImportCandidate],
-    ) -> BTreeMap<PublicKey, Start> {
+    ) -> BTreeMap<PublicKey, KeyStart> {
         let keys: Vec<PublicKey> = batch.iter().map(|candidate| candidate.public_key).collect();
         // Another node may have imported it since the call began.
         let held_now = held_keys(cluster, &keys);
@@ -180,7 +180,7 @@ impl KeyFloor {
             let note = format!("{reason}: {first_duty}{hint}");
             starts.insert(
                 *public_key,
-                Start {
+                KeyStart {
                     floor: floor.filter(|_| keeps_floors_apart),
                     note,
                 },

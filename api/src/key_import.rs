@@ -3,7 +3,7 @@
 use crate::audit::{self, Actor, AuditError, Auditor, DurableWrite};
 use crate::cluster::{BARRIER_DEADLINE, COMMIT_DEADLINE, held_keys};
 use crate::data_key::{current_data_key, renewed_data_key};
-use crate::key_floor::{ImportCandidate, ImportSecret, KeyFloor, Start};
+use crate::key_floor::{ImportCandidate, ImportSecret, KeyFloor, KeyStart};
 use consigner_base::error::one_line;
 use consigner_keys::{KeyLoader, KeyLoaderError};
 use consigner_raft::{Cluster, Logged};
@@ -256,7 +256,7 @@ async fn attempt(
     data_key: [u8; 16],
     deletions: &Deletions,
     batch: &Arc<Vec<ImportCandidate>>,
-    starts: &BTreeMap<PublicKey, Start>,
+    starts: &BTreeMap<PublicKey, KeyStart>,
 ) -> Vec<KeyAttempt> {
     let sealed = seal_all(key_loader, data_key, batch).await;
 

@@ -138,12 +138,12 @@ fn assemble(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endpoint
         shared.app.audit.clone(),
         Some(Arc::clone(&shared)),
     );
-    admitted(admission, routes.with_state(shared))
+    with_admission(admission, routes.with_state(shared))
 }
 
 /// Adds the answers to unknown paths and methods, and puts the admission steps in front. They run
 /// outside the router, since the path must be normalised before a route is chosen.
-fn admitted(admission: Admission, routes: Router) -> Router {
+fn with_admission(admission: Admission, routes: Router) -> Router {
     let routes = routes
         .fallback(async || ApiError::NoSuchPath)
         .method_not_allowed_fallback(async || ApiError::MethodNotAllowed);

@@ -10,7 +10,7 @@ pub use public_key::PublicKey;
 use crate::file;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
-use scan::{CERTIFICATES, Fault, KEYS, LISTS, PKCS7, Section, Sections, TRUSTED};
+use scan::{CERTIFICATES, KEYS, LISTS, PKCS7, ScanError, Section, Sections, TRUSTED};
 use std::io;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -176,7 +176,7 @@ fn all<T: From<Vec<u8>>>(
     let mut items = Vec::new();
     for section in &sections.found {
         if PKCS7.contains(&section.label.as_str()) {
-            return Err(malformed(path, Fault::new(section.line, IS_PKCS7)));
+            return Err(malformed(path, ScanError::new(section.line, IS_PKCS7)));
         }
         if labels.contains(&section.label.as_str()) {
             items.push(
@@ -195,8 +195,8 @@ fn all<T: From<Vec<u8>>>(
 }
 
 /// Decodes the single DER item of a section.
-fn content(section: &Section) -> Result<Vec<u8>, Fault> {
-    let fault = |reason: &str| Fault::new(section.line, reason);
+fn content(section: &Section) -> Result<Vec<u8>, ScanError> {
+    let fault = |reason: &str| ScanError::new(section.line, reason);
     let damaged = || {
         fault(&format!(
             "the section of {} is damaged: copy it again from its source",
@@ -225,7 +225,7 @@ fn content(section: &Section) -> Result<Vec<u8>, Fault> {
     Ok(bytes[..bytes.len() - rest.len()].to_vec())
 }
 
-fn malformed(path: &Path, Fault { line, reason }: Fault) -> PemError {
+fn malformed(path: &Path, ScanError { line, reason }: ScanError) -> PemError {
     PemError::Malformed {
         path: path.into(),
         line,

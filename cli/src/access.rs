@@ -60,7 +60,7 @@ impl AccessArgs {
     pub fn names_cluster(&self) -> bool {
         self.dir.is_some()
             || !self
-                .completed(true)
+                .resolve_profile(true)
                 .is_ok_and(|profile| profile.endpoints.is_empty())
     }
 
@@ -88,7 +88,7 @@ impl AccessArgs {
 
     /// Endpoints and certificates. With `use_default`, the default profile counts too.
     pub(super) fn remote(&self, use_default: bool) -> CommandResult<(Vec<String>, ClientTls)> {
-        match self.completed(use_default)? {
+        match self.resolve_profile(use_default)? {
             Profile {
                 endpoints,
                 ca: Some(ca),
@@ -106,7 +106,7 @@ impl AccessArgs {
         if self.names_dev_directory() {
             return Ok(Vec::new());
         }
-        Ok(self.completed(true)?.members)
+        Ok(self.resolve_profile(true)?.members)
     }
 
     /// The file with the cluster's first policy, if a profile names the cluster and such a file.
@@ -114,7 +114,7 @@ impl AccessArgs {
         if self.names_dev_directory() {
             return Ok(None);
         }
-        Ok(self.completed(true)?.policy)
+        Ok(self.resolve_profile(true)?.policy)
     }
 
     /// The enclaves that a profile accepts, if one names the cluster.
@@ -122,10 +122,10 @@ impl AccessArgs {
         if self.names_dev_directory() {
             return Ok(Measurements::default());
         }
-        Ok(self.completed(true)?.enclave)
+        Ok(self.resolve_profile(true)?.enclave)
     }
 
-    fn completed(&self, use_default: bool) -> CommandResult<Profile> {
+    fn resolve_profile(&self, use_default: bool) -> CommandResult<Profile> {
         let Self {
             endpoint: endpoints,
             ca,

@@ -5,7 +5,7 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, usage};
 use crate::output;
 use clap::Args;
-use consigner_api::client::keyholder::Shown;
+use consigner_api::client::keyholder::KeyholderEvidence;
 use consigner_keyholder::attestation::{self, AttestationError, Document, Expected, Pcr};
 use consigner_keyholder::identity::{self, Distrust};
 use consigner_keys::keyholder::{Identity, Recipient};
@@ -121,7 +121,7 @@ impl Accepted {
 
 /// Why a node must not be sent secrets.
 #[derive(Debug, Clone)]
-pub enum Doubt {
+pub enum TrustError {
     /// Its keyholder does not answer, for this reason.
     Down(String),
     /// An enclave is expected, and it has no keyholder.
@@ -132,7 +132,7 @@ pub enum Doubt {
     Distrusted(Distrust),
 }
 
-impl std::fmt::Display for Doubt {
+impl std::fmt::Display for TrustError {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Down(reason) => formatter.write_str(reason),
@@ -183,17 +183,20 @@ impl Trust {
     }
 
     /// Decides whether a node that presents this evidence may be sent secrets, and how.
-    pub fn judge(&self, Shown { nonce, report }: &Shown) -> Result<Accepted, Doubt> {
+    pub fn judge(
+        &self,
+        KeyholderEvidence { nonce, report }: &KeyholderEvidence,
+    ) -> Result<Accepted, TrustError> {
         let Some(report) = report.as_ref().filter(|report| report.configured) else {
             return if self.wants_enclave {
-                Err(Doubt::NoKeyholder)
+                Err(TrustError::NoKeyholder)
             } else {
                 Ok(Accepted::Node)
             };
         };
 
         let down = || {
-            Doubt::Down(
+            TrustError::Down(
                 report
                     .error
                     .clone()
@@ -207,7 +210,7 @@ impl Trust {
             Ok(document) if is_measured => {
                 Ok(Accepted::Enclave(identity.recipient, Box::new(document)))
             }
-            Ok(document) => Err(Doubt::Unnamed(Box::new(document))),
+            Ok(document) => Err(TrustError::Unnamed(Box::new(document))),
             Err(Distrust::NotAttested) if !self.wants_enclave => {
                 Ok(Accepted::Process(identity.recipient))
             }
@@ -215,12 +218,12 @@ impl Trust {
             Err(Distrust::Document(AttestationError::ForeignChain)) if !self.wants_enclave => {
                 Err(unnamed(&identity))
             }
-            Err(reason) => Err(Doubt::Distrusted(reason)),
+            Err(reason) => Err(TrustError::Distrusted(reason)),
         }
     }
 }
 
-fn unnamed(identity: &Identity) -> Doubt {
+fn unnamed(identity: &Identity) -> TrustError {
     match attestation::read_unverified(
         identity
             .document
@@ -228,9 +231,9 @@ fn unnamed(identity: &Identity) -> Doubt {
             .map_or(&[], |signed| signed.as_slice()),
     ) {
         Ok(document) if document.pcr0 == [0; 48] => {
-            Doubt::Distrusted(AttestationError::DebugEnclave.into())
+            TrustError::Distrusted(AttestationError::DebugEnclave.into())
         }
-        Ok(document) => Doubt::Unnamed(Box::new(document)),
-        Err(error) => Doubt::Distrusted(error.into()),
+        Ok(document) => TrustError::Unnamed(Box::new(document)),
+        Err(error) => TrustError::Distrusted(error.into()),
     }
 }

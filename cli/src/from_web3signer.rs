@@ -81,7 +81,7 @@ struct Node {
     take_over: Option<String>,
 }
 
-fn unwritten(path: &Path) -> impl FnOnce() -> String {
+fn write_failed(path: &Path) -> impl FnOnce() -> String {
     move || format!("{} cannot be written", path.display())
 }
 
@@ -120,7 +120,7 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
     }
 
     let notes = node.notes(dir);
-    let yaml = serde_saphyr::to_string(&tree(&node.settings)).with_context(unwritten(&file))?;
+    let yaml = serde_saphyr::to_string(&tree(&node.settings)).with_context(write_failed(&file))?;
     let comments: String = notes
         .iter()
         .map(|note| format!("# {}\n", note.replace(char::is_control, " ")))
@@ -128,7 +128,7 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
     let text = format!("# Written by `consigner config from-web3signer`.\n{comments}{yaml}");
 
     if let Some(dir) = dir {
-        node.make_files(dir, &text)?;
+        node.create_files(dir, &text)?;
     }
 
     output::line(text.trim_end());
@@ -404,7 +404,7 @@ impl Node {
 
     /// Creates the missing files, each atomically. The configuration comes last, so that it never
     /// exists without the files that it names.
-    fn make_files(&self, dir: &Path, text: &str) -> CommandResult<()> {
+    fn create_files(&self, dir: &Path, text: &str) -> CommandResult<()> {
         let master_key = dir.join(MASTER_KEY);
         if !master_key.exists()
             && std::fs::read_dir(dir.join(DATA)).is_ok_and(|mut files| files.next().is_some())
@@ -416,7 +416,7 @@ impl Node {
             return Err(usage(format!("{message}: name another directory in --to")));
         }
 
-        std::fs::create_dir_all(dir).with_context(unwritten(dir))?;
+        std::fs::create_dir_all(dir).with_context(write_failed(dir))?;
         let certs = dir.join(CERTS);
         if !certs.exists() {
             let temporary = dir.join(format!("{CERTS}.{}.tmp", std::process::id()));
@@ -434,19 +434,19 @@ impl Node {
 
             let result =
                 CertificateDir::new(temporary.clone()).ensure_named(&names, [NODE].into_iter());
-            result.with_context(unwritten(&certs))?;
-            std::fs::rename(&temporary, &certs).with_context(unwritten(&certs))?;
+            result.with_context(write_failed(&certs))?;
+            std::fs::rename(&temporary, &certs).with_context(write_failed(&certs))?;
         }
 
         if !master_key.exists() {
             let temporary = dir.join(format!("{MASTER_KEY}.{}.tmp", std::process::id()));
-            LocalSealer::create_key_file(&temporary).with_context(unwritten(&master_key))?;
+            LocalSealer::create_key_file(&temporary).with_context(write_failed(&master_key))?;
             // A link never replaces a master key that has appeared meanwhile.
             let placed =
                 std::fs::hard_link(&temporary, &master_key).and(std::fs::remove_file(&temporary));
             placed
                 .and_then(|()| std::fs::File::open(dir)?.sync_all())
-                .with_context(unwritten(&master_key))?;
+                .with_context(write_failed(&master_key))?;
         }
 
         let endpoint = self.admin;
@@ -459,7 +459,7 @@ impl Node {
         ] {
             if !file.exists() {
                 files::replace(&file, content.as_bytes(), files::PUBLIC)
-                    .with_context(unwritten(&file))?;
+                    .with_context(write_failed(&file))?;
             }
         }
 

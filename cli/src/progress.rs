@@ -5,10 +5,10 @@ use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
 /// Often enough to look alive, seldom enough to cost nothing.
-const TERMINAL_EVERY: Duration = Duration::from_millis(200);
+const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A log is read later; a line every few seconds is enough.
-const LOG_EVERY: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A progress line. It goes to stderr, so that stdout holds only the command's result.
 pub struct Progress {
@@ -53,9 +53,9 @@ impl Progress {
     /// Shows the caller's text, if an update is due.
     pub fn show(&mut self, text: impl FnOnce() -> String) {
         let every = if self.terminal {
-            TERMINAL_EVERY
+            TERMINAL_INTERVAL
         } else {
-            LOG_EVERY
+            LOG_INTERVAL
         };
         if self.shown.elapsed() < every {
             return;

@@ -166,7 +166,7 @@ impl Dispatcher {
                     }
                     () = sleep_until(until.into()) => {}
                 },
-                NextStep::GiveUp => return dispatch.nothing(&plan),
+                NextStep::GiveUp => return dispatch.give_up(&plan),
             }
         }
     }
@@ -209,7 +209,7 @@ impl Dispatcher {
             .request(method, &url, &headers, request.body.clone(), remaining)
             .await
         {
-            Ok(response) => self.checked(node, response, &request.allowed.path),
+            Ok(response) => self.classify_from(node, response, &request.allowed.path),
             Err(error) => AttemptResult::Failed(one_line(&error)),
         };
 
@@ -225,7 +225,7 @@ impl Dispatcher {
 
     /// A signature from another cluster must never be passed on, even if the node changed clusters
     /// since its last probe.
-    fn checked(&self, node: usize, response: Response, path: &str) -> AttemptResult {
+    fn classify_from(&self, node: usize, response: Response, path: &str) -> AttemptResult {
         let seen = SeenInstance::of(&response.headers);
         self.nodes.note(node, seen);
         if self.nodes.pin().accepts(seen) {
@@ -374,7 +374,7 @@ impl Dispatch<'_> {
         }
     }
 
-    fn nothing(mut self, plan: &Plan) -> Result<Response, String> {
+    fn give_up(mut self, plan: &Plan) -> Result<Response, String> {
         let is_late = Instant::now() >= self.deadline;
 
         for node in plan.asked() {

@@ -48,7 +48,7 @@ pub(super) struct KeyManager {
 
 /// Why a call got no response from a node.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unanswered {
+pub(super) enum KeyManagerError {
     #[error("no node took the call, and nothing was changed: {0}; try again")]
     NotTaken(String),
     #[error(
@@ -83,9 +83,9 @@ impl KeyManager {
         &self,
         request: &Request,
         deadline: Instant,
-    ) -> Result<Response, Unanswered> {
+    ) -> Result<Response, KeyManagerError> {
         if !self.signing.nodes.pin().settled(deadline).await {
-            return Err(Unanswered::NotTaken(
+            return Err(KeyManagerError::NotTaken(
                 "not every endpoint has been probed yet".to_owned(),
             ));
         }
@@ -112,7 +112,7 @@ impl KeyManager {
                             }
                             Err(error) => {
                                 self.nodes.mark(node, true);
-                                return Err(Unanswered::Lost(one_line(&error)));
+                                return Err(KeyManagerError::Lost(one_line(&error)));
                             }
                         }
                     }
@@ -129,7 +129,7 @@ impl KeyManager {
             }
         }
 
-        Err(Unanswered::NotTaken(
+        Err(KeyManagerError::NotTaken(
             reasons.into_values().collect::<Vec<_>>().join("; "),
         ))
     }

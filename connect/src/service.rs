@@ -8,8 +8,8 @@
 //! Only method, path, body and a few headers pass in either direction.
 
 use super::dispatch::{Dispatcher, Request};
-use super::keymanager::{self, KeyManager, Unanswered};
-use super::surface::{self, AllowedRequest, Refusal, RetryPolicy, ServedApis};
+use super::keymanager::{self, KeyManager, KeyManagerError};
+use super::surface::{self, AllowedRequest, RetryPolicy, RouteError, ServedApis};
 use super::telemetry;
 use bytes::Bytes;
 use consigner_net::wire::{error_body, error_response};
@@ -51,7 +51,7 @@ const IN_FLIGHT_MAX: usize = 256;
 /// The request headers that are forwarded. Not `Authorization`: the sidecar has its own. Not
 /// `User-Agent`, by which a follower would choose to redirect: it should hold the request through
 /// an election instead.
-const PASSED_ON: [HeaderName; 4] = [
+const REQUEST_HEADERS: [HeaderName; 4] = [
     ACCEPT,
     CONTENT_TYPE,
     HeaderName::from_static("traceparent"),
@@ -59,7 +59,7 @@ const PASSED_ON: [HeaderName; 4] = [
 ];
 
 /// The response headers that are passed back.
-const PASSED_BACK: [HeaderName; 4] = [CONTENT_TYPE, RETRY_AFTER, ALLOW, CACHE_CONTROL];
+const RESPONSE_HEADERS: [HeaderName; 4] = [CONTENT_TYPE, RETRY_AFTER, ALLOW, CACHE_CONTROL];
 
 const AGENT: HeaderValue =
     HeaderValue::from_static(concat!("consigner-connect/", env!("CARGO_PKG_VERSION")));
@@ -81,7 +81,7 @@ struct Shared {
 #[derive(Debug, thiserror::Error)]
 enum Denied {
     #[error(transparent)]
-    Surface(#[from] Refusal),
+    Surface(#[from] RouteError),
     #[error(transparent)]
     Body(#[from] BodyError),
     #[error("too many requests at one time; try again")]
@@ -89,7 +89,7 @@ enum Denied {
     #[error("no node answered within {deadline:?}: {reasons}; try again")]
     NoAnswer { deadline: Duration, reasons: String },
     #[error(transparent)]
-    KeyManager(#[from] Unanswered),
+    KeyManager(#[from] KeyManagerError),
 }
 
 /// The service of one listener. `hosts` is `None` on a Unix socket. `deadline` is for each signing
@@ -174,7 +174,7 @@ impl Shared {
         };
 
         let result = self.dispatcher.ask(&request, deadline).await;
-        telemetry::took(started.elapsed());
+        telemetry::record_duration(started.elapsed());
         result.map_err(|reasons| Denied::NoAnswer {
             deadline: self.deadline,
             reasons,
@@ -187,7 +187,7 @@ impl Shared {
         headers: &HeaderMap,
         body: Incoming,
     ) -> Result<Response, Denied> {
-        let key_manager = self.key_manager.as_ref().ok_or(Refusal::NoKeyManager)?;
+        let key_manager = self.key_manager.as_ref().ok_or(RouteError::NoKeyManager)?;
 
         let started = Instant::now();
         let turn = timeout_at((started + KEY_BODY_TIME).into(), self.key_calls.acquire()).await;
@@ -224,7 +224,9 @@ impl Shared {
     fn log_denied(&self, denied: &Denied) {
         if matches!(
             denied,
-            Denied::Surface(Refusal::NoSuchPath | Refusal::NoKeyManager | Refusal::Method(_))
+            Denied::Surface(
+                RouteError::NoSuchPath | RouteError::NoKeyManager | RouteError::Method(_)
+            )
         ) {
             tracing::debug!(reason = %denied, "not passed");
         } else if self.log_throttle.may_write() {
@@ -262,7 +264,7 @@ impl Denied {
         let mut response = error_response(self.status(), &self.to_string());
         let headers = response.headers_mut();
         match self {
-            Self::Surface(Refusal::Method(allowed)) => {
+            Self::Surface(RouteError::Method(allowed)) => {
                 headers.insert(ALLOW, HeaderValue::from_static(allowed));
             }
             Self::Body(BodyError::NoRoom)
@@ -285,7 +287,7 @@ fn passed_on(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
             .cloned()
             .map(move |value| (name.clone(), value))
     };
-    PASSED_ON
+    REQUEST_HEADERS
         .into_iter()
         .flat_map(values_of)
         .chain([(USER_AGENT, AGENT)])
@@ -310,7 +312,7 @@ fn passed_back(upstream: Response) -> http::Response<Full<Bytes>> {
     ));
     *response.status_mut() = upstream.status;
 
-    for name in PASSED_BACK {
+    for name in RESPONSE_HEADERS {
         for value in upstream.headers.get_all(&name) {
             response.headers_mut().append(name.clone(), value.clone());
         }

@@ -18,7 +18,7 @@ const SIGNER: [&str; 2] = ["/api/v1/eth2/", "/signer/v1/"];
 const KEY_MANAGER: [&str; 2] = ["/eth/v1/keystores", "/eth/v1/remotekeys"];
 
 /// Sent by every recent browser and by no validator client.
-const FETCHED_BY_A_PAGE: &str = "sec-fetch-site";
+const SEC_FETCH_SITE: &str = "sec-fetch-site";
 
 /// The APIs that one listener serves, besides health checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub(crate) struct AllowedRequest {
 
 /// Why a request does not pass.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Refusal {
+pub(crate) enum RouteError {
     /// The path is not forwarded.
     #[error(
         "consigner connect passes /api/v1/eth2/*, /signer/v1/*, /upcheck, /healthcheck and /reload only; ask a node \
@@ -82,7 +82,7 @@ pub(crate) enum Refusal {
     WebPage,
 }
 
-impl Refusal {
+impl RouteError {
     /// The status of the response.
     pub(crate) const fn status(&self) -> StatusCode {
         match self {
@@ -99,9 +99,9 @@ pub(crate) fn check_request(
     parts: &Parts,
     hosts: Option<&HostAllowlist>,
     served: ServedApis,
-) -> Result<AllowedRequest, Refusal> {
-    if parts.headers.contains_key(ORIGIN) || parts.headers.contains_key(FETCHED_BY_A_PAGE) {
-        return Err(Refusal::WebPage);
+) -> Result<AllowedRequest, RouteError> {
+    if parts.headers.contains_key(ORIGIN) || parts.headers.contains_key(SEC_FETCH_SITE) {
+        return Err(RouteError::WebPage);
     }
 
     // Guards against DNS rebinding, where a foreign name resolves to loopback in a browser.
@@ -109,11 +109,11 @@ pub(crate) fn check_request(
         Ok(()) => {}
         // Balancers check health with HTTP/1.0, which has no `Host`. Browsers always send one.
         Err(HostProblem::Missing) if matches!(parts.uri.path(), "/upcheck" | "/healthcheck") => {}
-        Err(HostProblem::Missing | HostProblem::Several) => return Err(Refusal::NoHost),
-        Err(HostProblem::NotAllowed(_)) => return Err(Refusal::Host),
+        Err(HostProblem::Missing | HostProblem::Several) => return Err(RouteError::NoHost),
+        Err(HostProblem::NotAllowed(_)) => return Err(RouteError::Host),
     }
 
-    let path = normalised(parts.uri.path()).ok_or(Refusal::NoSuchPath)?;
+    let path = normalised(parts.uri.path()).ok_or(RouteError::NoSuchPath)?;
     let (methods, retry) = route(&path, served)?;
     let manages_keys = methods == GET_POST_AND_DELETE;
 
@@ -122,7 +122,7 @@ pub(crate) fn check_request(
         Method::GET | Method::HEAD => Method::GET,
         Method::POST if methods == GET_AND_POST || manages_keys => Method::POST,
         Method::DELETE if manages_keys => Method::DELETE,
-        _ => return Err(Refusal::Method(methods)),
+        _ => return Err(RouteError::Method(methods)),
     };
 
     let path = match parts.uri.query() {
@@ -141,21 +141,21 @@ const GET_ONLY: &str = "GET, HEAD";
 const GET_AND_POST: &str = "GET, HEAD, POST";
 const GET_POST_AND_DELETE: &str = "GET, HEAD, POST, DELETE";
 
-fn route(path: &str, served: ServedApis) -> Result<(&'static str, RetryPolicy), Refusal> {
+fn route(path: &str, served: ServedApis) -> Result<(&'static str, RetryPolicy), RouteError> {
     let is_key_manager = KEY_MANAGER.contains(&path);
     match path {
         "/upcheck" | "/healthcheck" => Ok((GET_ONLY, RetryPolicy::OneRound)),
         _ if is_key_manager && served.key_manager => {
             Ok((GET_POST_AND_DELETE, RetryPolicy::OneRound))
         }
-        _ if is_key_manager => Err(Refusal::NoKeyManager),
-        _ if !served.signing => Err(Refusal::OnlyKeyManager),
+        _ if is_key_manager => Err(RouteError::NoKeyManager),
+        _ if !served.signing => Err(RouteError::OnlyKeyManager),
         // `GET` reports the last reload; `POST` would start one.
         "/reload" => Ok((GET_ONLY, RetryPolicy::OneRound)),
         _ if SIGNER.iter().any(|prefix| path.starts_with(prefix)) => {
             Ok((GET_AND_POST, RetryPolicy::UntilDeadline))
         }
-        _ => Err(Refusal::NoSuchPath),
+        _ => Err(RouteError::NoSuchPath),
     }
 }
 
@@ -211,7 +211,7 @@ mod tests {
             (
                 "GET",
                 "/signer/v1/../../admin/v1/keys",
-                Err(Refusal::NoSuchPath),
+                Err(RouteError::NoSuchPath),
             ),
             ("POST", sign, Ok(("POST", sign, RetryPolicy::UntilDeadline))),
             (
@@ -258,32 +258,44 @@ mod tests {
                 "/reload",
                 Ok(("GET", "/reload", RetryPolicy::OneRound)),
             ),
-            ("POST", "/reload", Err(Refusal::Method(GET_ONLY))),
-            ("POST", "/upcheck", Err(Refusal::Method(GET_ONLY))),
-            ("DELETE", sign, Err(Refusal::Method(GET_AND_POST))),
+            ("POST", "/reload", Err(RouteError::Method(GET_ONLY))),
+            ("POST", "/upcheck", Err(RouteError::Method(GET_ONLY))),
+            ("DELETE", sign, Err(RouteError::Method(GET_AND_POST))),
             (
                 "PUT",
                 "/api/v1/eth2/publicKeys",
-                Err(Refusal::Method(GET_AND_POST)),
+                Err(RouteError::Method(GET_AND_POST)),
             ),
-            ("GET", "/", Err(Refusal::NoSuchPath)),
-            ("GET", "/api/v1/eth2", Err(Refusal::NoSuchPath)),
-            ("GET", "/admin/v1/keys", Err(Refusal::NoSuchPath)),
-            ("GET", "/eth/v1/keystores", Err(Refusal::NoKeyManager)),
-            ("POST", "/eth/v1/remotekeys", Err(Refusal::NoKeyManager)),
-            ("GET", "/leader", Err(Refusal::NoSuchPath)),
-            ("GET", "/metrics", Err(Refusal::NoSuchPath)),
+            ("GET", "/", Err(RouteError::NoSuchPath)),
+            ("GET", "/api/v1/eth2", Err(RouteError::NoSuchPath)),
+            ("GET", "/admin/v1/keys", Err(RouteError::NoSuchPath)),
+            ("GET", "/eth/v1/keystores", Err(RouteError::NoKeyManager)),
+            ("POST", "/eth/v1/remotekeys", Err(RouteError::NoKeyManager)),
+            ("GET", "/leader", Err(RouteError::NoSuchPath)),
+            ("GET", "/metrics", Err(RouteError::NoSuchPath)),
             (
                 "GET",
                 "/api/v1/eth2/../../admin/v1/keys",
-                Err(Refusal::NoSuchPath),
+                Err(RouteError::NoSuchPath),
             ),
-            ("GET", "/api/v1/eth2/./publicKeys", Err(Refusal::NoSuchPath)),
-            ("GET", "/api/v1/eth2/%2e%2e/admin", Err(Refusal::NoSuchPath)),
-            ("GET", "/api/v1/eth2/a%2Fb", Err(Refusal::NoSuchPath)),
-            ("GET", "/api/v1/eth2/a\\b", Err(Refusal::NoSuchPath)),
-            ("GET", "/api/v1/eth2/a;b", Err(Refusal::NoSuchPath)),
-            ("GET", "/API/v1/eth2/publicKeys", Err(Refusal::NoSuchPath)),
+            (
+                "GET",
+                "/api/v1/eth2/./publicKeys",
+                Err(RouteError::NoSuchPath),
+            ),
+            (
+                "GET",
+                "/api/v1/eth2/%2e%2e/admin",
+                Err(RouteError::NoSuchPath),
+            ),
+            ("GET", "/api/v1/eth2/a%2Fb", Err(RouteError::NoSuchPath)),
+            ("GET", "/api/v1/eth2/a\\b", Err(RouteError::NoSuchPath)),
+            ("GET", "/api/v1/eth2/a;b", Err(RouteError::NoSuchPath)),
+            (
+                "GET",
+                "/API/v1/eth2/publicKeys",
+                Err(RouteError::NoSuchPath),
+            ),
         ];
 
         for (method, path, expected) in cases {
@@ -318,23 +330,23 @@ mod tests {
                 "PUT",
                 "/eth/v1/keystores",
                 both,
-                Err(Refusal::Method(GET_POST_AND_DELETE)),
+                Err(RouteError::Method(GET_POST_AND_DELETE)),
             ),
             ("POST", "/api/v1/eth2/sign/0xab", both, Ok(false)),
             (
                 "POST",
                 "/api/v1/eth2/sign/0xab",
                 alone,
-                Err(Refusal::OnlyKeyManager),
+                Err(RouteError::OnlyKeyManager),
             ),
             ("GET", "/upcheck", alone, Ok(false)),
-            ("POST", "/reload", both, Err(Refusal::Method(GET_ONLY))),
-            ("GET", "/admin/v1/keys", both, Err(Refusal::NoSuchPath)),
+            ("POST", "/reload", both, Err(RouteError::Method(GET_ONLY))),
+            ("GET", "/admin/v1/keys", both, Err(RouteError::NoSuchPath)),
             (
                 "GET",
                 "/eth/v1/keystores/../../../admin/v1/keys",
                 both,
-                Err(Refusal::NoSuchPath),
+                Err(RouteError::NoSuchPath),
             ),
         ];
 
@@ -350,7 +362,7 @@ mod tests {
 
     #[test]
     fn foreign_hosts_and_web_pages_do_not_pass() {
-        type Case<'c> = (&'c [(&'c str, &'c str)], Result<(), Refusal>);
+        type Case<'c> = (&'c [(&'c str, &'c str)], Result<(), RouteError>);
         let cases: &[Case<'_>] = &[
             (&[("host", "127.0.0.1:9900")], Ok(())),
             (&[("host", "LOCALHOST")], Ok(())),
@@ -360,20 +372,20 @@ mod tests {
             (&[], Ok(())),
             (
                 &[("host", "localhost"), ("host", "localhost")],
-                Err(Refusal::NoHost),
+                Err(RouteError::NoHost),
             ),
-            (&[("host", "evil.example")], Err(Refusal::Host)),
+            (&[("host", "evil.example")], Err(RouteError::Host)),
             (
                 &[("host", "localhost"), ("origin", "https://evil.example")],
-                Err(Refusal::WebPage),
+                Err(RouteError::WebPage),
             ),
             (
                 &[("host", "localhost"), ("origin", "null")],
-                Err(Refusal::WebPage),
+                Err(RouteError::WebPage),
             ),
             (
                 &[("host", "localhost"), ("sec-fetch-site", "cross-site")],
-                Err(Refusal::WebPage),
+                Err(RouteError::WebPage),
             ),
         ];
 
@@ -386,7 +398,7 @@ mod tests {
         let keys = parts("GET", "/api/v1/eth2/publicKeys", &[]);
         assert_eq!(
             check_request(&keys, Some(&hosts()), SIGNING),
-            Err(Refusal::NoHost),
+            Err(RouteError::NoHost),
             "only health needs no host"
         );
     }
@@ -395,6 +407,9 @@ mod tests {
     fn a_unix_socket_has_no_host_but_pages_stay_out() {
         assert!(check_request(&parts("GET", "/upcheck", &[]), None, SIGNING).is_ok());
         let page = parts("GET", "/upcheck", &[("origin", "https://evil.example")]);
-        assert_eq!(check_request(&page, None, SIGNING), Err(Refusal::WebPage));
+        assert_eq!(
+            check_request(&page, None, SIGNING),
+            Err(RouteError::WebPage)
+        );
     }
 }

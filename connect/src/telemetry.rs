@@ -54,7 +54,7 @@ pub(super) fn request(outcome: &'static str) {
 }
 
 /// The duration of a forwarded request.
-pub(super) fn took(elapsed: Duration) {
+pub(super) fn record_duration(elapsed: Duration) {
     histogram!(DURATION).record(elapsed.as_secs_f64());
 }
 

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 pub(crate) const POLL: Duration = Duration::from_millis(50);
 
 /// Timeout of one probe. A slower node on loopback is still starting.
-const PROBE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout for electing a leader, or for all nodes to return.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -146,7 +146,7 @@ pub(crate) async fn not_ready(admin: &ClusterClient) -> Vec<String> {
     for endpoint in admin.endpoints() {
         match admin
             .only(endpoint)
-            .call(Method::GET, "/ready", &[], Bytes::new(), PROBE)
+            .call(Method::GET, "/ready", &[], Bytes::new(), PROBE_TIMEOUT)
             .await
         {
             Ok(answer) if answer.response.status == StatusCode::OK => {}
@@ -159,7 +159,7 @@ pub(crate) async fn not_ready(admin: &ClusterClient) -> Vec<String> {
 
 /// Waits until the node at `url` answers at all.
 pub(crate) async fn until_up(admin: &ClusterClient, url: &str) {
-    while admin.only(url).probe("/upcheck", PROBE).await != Some(StatusCode::OK) {
+    while admin.only(url).probe("/upcheck", PROBE_TIMEOUT).await != Some(StatusCode::OK) {
         tokio::time::sleep(POLL).await;
     }
 }

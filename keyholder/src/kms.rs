@@ -150,9 +150,9 @@ impl Kms {
 
     fn connect(&self, server_name: String, now_ms: u64) -> Option<ClientConnection> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let clock = Arc::new(Attested(UnixTime::since_unix_epoch(Duration::from_millis(
-            now_ms,
-        ))));
+        let clock = Arc::new(AttestedClock(UnixTime::since_unix_epoch(
+            Duration::from_millis(now_ms),
+        )));
 
         let builder = ClientConfig::builder_with_details(provider, clock)
             .with_safe_default_protocol_versions()
@@ -190,9 +190,9 @@ impl Kms {
 }
 
 #[derive(Debug)]
-struct Attested(UnixTime);
+struct AttestedClock(UnixTime);
 
-impl TimeProvider for Attested {
+impl TimeProvider for AttestedClock {
     fn current_time(&self) -> Option<UnixTime> {
         Some(self.0)
     }
@@ -364,12 +364,12 @@ fn parse_head(head: &[u8]) -> Option<(u16, Option<usize>)> {
 /// Code and message of KMS's error, so that nothing else in a response reaches the node.
 fn error_document(body: &[u8]) -> Option<String> {
     #[derive(Deserialize, Serialize)]
-    struct Refusal {
+    struct KmsErrorBody {
         #[serde(rename = "__type")]
         code: String,
         #[serde(alias = "Message")]
         message: Option<String>,
     }
 
-    serde_json::to_string(&serde_json::from_slice::<Refusal>(body).ok()?).ok()
+    serde_json::to_string(&serde_json::from_slice::<KmsErrorBody>(body).ok()?).ok()
 }

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 pub(crate) const HASHED_ROOTS_DEFAULT: usize = 64;
 
 /// A root gets its table at this many signatures, which is about where the table pays for itself.
-const TABLE_FROM: usize = 3;
+const TABLE_THRESHOLD: usize = 3;
 
 pub(crate) struct RootCache {
     recent: Mutex<Recent>,
@@ -30,13 +30,13 @@ struct Recent {
 }
 
 struct Entry {
-    known: Arc<Known>,
+    known: Arc<CachedRoot>,
     last_use: u64,
 }
 
 /// Computed outside the cache's mutex, so that other roots do not wait.
 #[derive(Default)]
-struct Known {
+struct CachedRoot {
     point: OnceLock<HashedRoot>,
     signatures: AtomicUsize,
     table: OnceLock<Table>,
@@ -59,7 +59,7 @@ impl RootCache {
             .signatures
             .fetch_add(secrets.len(), Ordering::Relaxed)
             + secrets.len()
-            < TABLE_FROM
+            < TABLE_THRESHOLD
         {
             return secrets
                 .iter()
@@ -85,7 +85,7 @@ impl RootCache {
             .contains_key(root)
     }
 
-    fn known(&self, root: &Root) -> Arc<Known> {
+    fn known(&self, root: &Root) -> Arc<CachedRoot> {
         self.recent
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -94,7 +94,7 @@ impl RootCache {
 }
 
 impl Recent {
-    fn known(&mut self, root: &Root, limit: usize) -> Arc<Known> {
+    fn known(&mut self, root: &Root, limit: usize) -> Arc<CachedRoot> {
         self.uses += 1;
         if let Some(entry) = self.entries.get_mut(root) {
             entry.last_use = self.uses;
@@ -165,13 +165,13 @@ mod tests {
     #[test]
     fn a_root_gets_a_table_once_that_pays() {
         let cache = RootCache::new(4);
-        let secrets: Vec<SecretKey> = (0..).map(interop_secret).take(TABLE_FROM).collect();
+        let secrets: Vec<SecretKey> = (0..).map(interop_secret).take(TABLE_THRESHOLD).collect();
 
-        for signatures in 1..=TABLE_FROM {
+        for signatures in 1..=TABLE_THRESHOLD {
             cache.sign(&root(1), &secrets[..1]);
             assert_eq!(
                 cache.known(&root(1)).table.get().is_some(),
-                signatures == TABLE_FROM
+                signatures == TABLE_THRESHOLD
             );
         }
 

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// No caller may hold more than is free. So one gets half of the capacity, the next half of the
 /// rest, and so on.
 #[derive(Debug, Clone)]
-pub struct Budget(Arc<Mutex<Holdings>>);
+pub struct Budget(Arc<Mutex<BudgetState>>);
 
 #[derive(Debug)]
-struct Holdings {
+struct BudgetState {
     free: usize,
     by_caller: HashMap<Arc<str>, usize>,
 }
@@ -26,7 +26,7 @@ pub struct Share {
 impl Budget {
     /// An unused budget.
     pub fn new(capacity: usize) -> Self {
-        Self(Arc::new(Mutex::new(Holdings {
+        Self(Arc::new(Mutex::new(BudgetState {
             free: capacity,
             by_caller: HashMap::new(),
         })))
@@ -54,7 +54,7 @@ impl Budget {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Holdings> {
+    fn lock(&self) -> MutexGuard<'_, BudgetState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

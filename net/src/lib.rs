@@ -42,7 +42,7 @@ pub use host::{HostAllowlist, HostProblem};
 pub use listener::{
     AddressRules, Balancers, BindError, Counter, HANDSHAKE_GRACE, HealthOnly, HttpListener,
     HttpService, IpAllowlist, ListenerCounters, ListenerLimits, ListenerOptions, OnRefusal,
-    Refusal, RefusalKind, TunnelAcceptor,
+    RefusalKind, RefusedConnection, TunnelAcceptor,
 };
 pub use peer::{Peer, PeerCertificate};
 pub use throttle::LogThrottle;

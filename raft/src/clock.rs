@@ -44,7 +44,7 @@ impl Instant {
     /// This reading as seen by a machine that was rolled back by `by`: only the wall clock has
     /// advanced.
     #[cfg(test)]
-    pub fn put_back(self, by: Duration) -> Self {
+    pub fn rolled_back(self, by: Duration) -> Self {
         Self(Moment {
             wall: self.0.wall.saturating_sub(by),
             ..self.0

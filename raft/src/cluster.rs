@@ -12,7 +12,7 @@ use crate::local::LocalNode;
 use crate::peer::Peers;
 use crate::proposals::Proposals;
 use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, Routing};
-use crate::proposals::authorize::Asked;
+use crate::proposals::authorize::RequestGroup;
 use crate::rejoin::Rejoin;
 use crate::same_network::SameNetwork;
 use crate::status::activity::ActivityLog;
@@ -86,7 +86,7 @@ impl Cluster {
         };
 
         let authorizations = self
-            .obtain_authorizations(Asked {
+            .obtain_authorizations(RequestGroup {
                 requests,
                 peer,
                 routing,

@@ -25,7 +25,7 @@ pub use command::{
 };
 pub use consigner_safety::{primitives, slashing, timeline};
 pub use message::{
-    Moment, ParseError, Particulars, SignBatch, SignRequest, Signable, SignedObject, SigningType,
+    Moment, ParseError, RequestDetails, SignBatch, SignRequest, Signable, SignedObject, SigningType,
 };
 pub use network::Network;
 pub use permit::{SignPermit, Unslashable};

@@ -51,7 +51,9 @@ fn main() {
 
     let home = tempfile::tempdir().expect("a directory");
     let (store, _) = StateStore::open(&home.path().join("state")).expect("the store opens");
-    store.outbox_begins(0).expect("the store is written");
+    store
+        .begin_outbox_coverage(0)
+        .expect("the store is written");
     let store = Arc::new(store);
     let cluster_id = ClusterId([1; 16]);
     let outbox = Outbox::open(store.clone(), &home.path().join("archive"), cluster_id)

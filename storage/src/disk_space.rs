@@ -57,7 +57,9 @@ impl DiskSpace {
     pub fn used_percent(&self) -> u8 {
         let all = u128::from(self.used) + u128::from(self.free);
         let percent = (u128::from(self.used) * 100).div_ceil(all.max(1));
-        u8::try_from(percent).unwrap_or(FULL).min(FULL)
+        u8::try_from(percent)
+            .unwrap_or(PERCENT_FULL)
+            .min(PERCENT_FULL)
     }
 }
 
@@ -114,7 +116,7 @@ impl DataUse {
     }
 }
 
-const FULL: u8 = 100;
+const PERCENT_FULL: u8 = 100;
 /// Unit of `st_blocks`, regardless of the file system's block size.
 const BLOCK: u64 = 512;
 

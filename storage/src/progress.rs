@@ -6,7 +6,7 @@
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-static NOW: Mutex<Progress> = Mutex::new(Progress {
+static CURRENT: Mutex<Progress> = Mutex::new(Progress {
     phase: Phase::Files,
     done: 0,
     total: None,
@@ -95,5 +95,5 @@ impl fmt::Display for Progress {
 }
 
 fn lock() -> MutexGuard<'static, Progress> {
-    NOW.lock().unwrap_or_else(PoisonError::into_inner)
+    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -62,14 +62,18 @@ pub fn check_start(facts: &StartFacts) -> Result<(), Error> {
         bail!("the log lost its end: index {committed} was committed ({summary})");
     }
 
-    agree("the state", facts.state, facts)?;
-    agree("the snapshot", facts.snapshot, facts)?;
-    agree("the committed position", facts.committed, facts)
+    check_agreement("the state", facts.state, facts)?;
+    check_agreement("the snapshot", facts.snapshot, facts)?;
+    check_agreement("the committed position", facts.committed, facts)
 }
 
 /// Committed positions with the same index must be equal. The end of the log is exempt: after a
 /// snapshot is installed, the log may hold a superseded entry until the purge.
-fn agree(what: &'static str, part: Option<LogPosition>, facts: &StartFacts) -> Result<(), Error> {
+fn check_agreement(
+    what: &'static str,
+    part: Option<LogPosition>,
+    facts: &StartFacts,
+) -> Result<(), Error> {
     let Some(part) = part else { return Ok(()) };
 
     let known = [facts.purged, facts.snapshot, facts.state, facts.committed];

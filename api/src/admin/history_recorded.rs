@@ -39,7 +39,8 @@ const ROWS_AT_ONCE: usize = 128;
 const PAGE_ROWS: usize = 20_000;
 
 pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
-    let params = Asked::read(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
+    let params =
+        PageQuery::read(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
 
     admin.take_history_permit()?;
     let cluster = &admin.app.cluster;
@@ -90,13 +91,13 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
 
 /// The parsed query.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Asked {
+struct PageQuery {
     after: u64,
     upto: Option<u64>,
     only: Option<BTreeSet<PublicKey>>,
 }
 
-impl Asked {
+impl PageQuery {
     fn read(query: &str) -> Result<Self, String> {
         let mut params = Self::default();
         for (name, value) in history_query::pairs(query) {
@@ -117,7 +118,7 @@ impl Asked {
 
 /// One part of a complete export.
 struct Page {
-    asked: Asked,
+    asked: PageQuery,
     upto: u64,
     file: Interchange,
     records: usize,
@@ -131,7 +132,7 @@ struct Page {
 }
 
 impl Page {
-    async fn read(app: &App, root: Root, query: Asked, upto: u64) -> Result<Self, ApiError> {
+    async fn read(app: &App, root: Root, query: PageQuery, upto: u64) -> Result<Self, ApiError> {
         let mut after = query.after;
         let file = Interchange::new(root);
         let mut page = Self {
@@ -168,7 +169,7 @@ impl Page {
                     (rows, reached)
                 }
                 None => {
-                    let Some(rows) = kept(app, after).await? else {
+                    let Some(rows) = outbox_rows(app, after).await? else {
                         continue;
                     };
                     if since > after {
@@ -246,7 +247,7 @@ fn archived(app: &App, after: u64, since: u64) -> Option<(&dyn ArchiveAccess, u6
 
 /// The rows in this node's outbox; `None` if they were purged meanwhile and are now in the
 /// database.
-async fn kept(app: &App, after: u64) -> Result<Option<Vec<Recorded>>, ApiError> {
+async fn outbox_rows(app: &App, after: u64) -> Result<Option<Vec<Recorded>>, ApiError> {
     let reader = app.cluster.clone();
     let rows = compute(move || reader.recorded_after(after, ROWS_AT_ONCE))
         .await?
@@ -263,7 +264,7 @@ async fn since(cluster: &Cluster) -> Result<u64, ApiError> {
         .map_err(failed)
 }
 
-impl Asked {
+impl PageQuery {
     fn wants(&self, change: &Change) -> bool {
         let Some(only) = &self.only else { return true };
         let of_signed = change

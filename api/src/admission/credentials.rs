@@ -31,7 +31,7 @@ pub(crate) enum Credential {
 
 /// Why the header does not parse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum CredentialProblem {
+pub(crate) enum CredentialError {
     /// Refused because one header could hide behind the other.
     #[error("the request has more than one Authorization header")]
     Several,
@@ -49,13 +49,13 @@ pub(crate) enum CredentialProblem {
 }
 
 /// Parses the header. White space around a token, as a script may leave it, is ignored.
-pub(crate) fn read(headers: &HeaderMap) -> Result<Credential, CredentialProblem> {
+pub(crate) fn read(headers: &HeaderMap) -> Result<Credential, CredentialError> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let Some(value) = values.next() else {
         return Ok(Credential::Nothing);
     };
     if values.next().is_some() {
-        return Err(CredentialProblem::Several);
+        return Err(CredentialError::Several);
     }
 
     let text = ascii(value)?;
@@ -64,7 +64,7 @@ pub(crate) fn read(headers: &HeaderMap) -> Result<Credential, CredentialProblem>
 
     if scheme.eq_ignore_ascii_case("bearer") {
         if credential.contains(' ') {
-            return Err(CredentialProblem::Scheme);
+            return Err(CredentialError::Scheme);
         }
         return Ok(Credential::Bearer(Zeroizing::new(credential.to_owned())));
     }
@@ -72,36 +72,32 @@ pub(crate) fn read(headers: &HeaderMap) -> Result<Credential, CredentialProblem>
         return password(credential).map(Credential::Basic);
     }
 
-    Err(CredentialProblem::Scheme)
+    Err(CredentialError::Scheme)
 }
 
-fn ascii(value: &HeaderValue) -> Result<&str, CredentialProblem> {
+fn ascii(value: &HeaderValue) -> Result<&str, CredentialError> {
     if value.len() > HEADER_BYTES_MAX {
-        return Err(CredentialProblem::TooLong);
+        return Err(CredentialError::TooLong);
     }
 
-    let text = value.to_str().map_err(|_| CredentialProblem::Characters)?;
+    let text = value.to_str().map_err(|_| CredentialError::Characters)?;
     if text.contains('\t') {
-        Err(CredentialProblem::Characters)
+        Err(CredentialError::Characters)
     } else {
         Ok(text)
     }
 }
 
-fn password(pair: &str) -> Result<Zeroizing<String>, CredentialProblem> {
-    let decoded = Zeroizing::new(
-        STANDARD
-            .decode(pair)
-            .map_err(|_| CredentialProblem::Basic)?,
-    );
+fn password(pair: &str) -> Result<Zeroizing<String>, CredentialError> {
+    let decoded = Zeroizing::new(STANDARD.decode(pair).map_err(|_| CredentialError::Basic)?);
 
-    let text = std::str::from_utf8(&decoded).map_err(|_| CredentialProblem::Basic)?;
-    let (_name, password) = text.split_once(':').ok_or(CredentialProblem::Basic)?;
+    let text = std::str::from_utf8(&decoded).map_err(|_| CredentialError::Basic)?;
+    let (_name, password) = text.split_once(':').ok_or(CredentialError::Basic)?;
     if !password
         .chars()
         .all(|character| character.is_ascii_graphic())
     {
-        return Err(CredentialProblem::Basic);
+        return Err(CredentialError::Basic);
     }
 
     Ok(Zeroizing::new(password.to_owned()))

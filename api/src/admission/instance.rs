@@ -19,7 +19,7 @@ pub const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-consigner-clus
 pub const STALE_HEADER: HeaderName = HeaderName::from_static("x-consigner-stale");
 
 /// The query parameter with which a health check names the cluster it expects.
-const ASKED_FOR: &str = "cluster=";
+const CLUSTER_PARAMETER: &str = "cluster=";
 
 /// Adds the cluster and instance headers to an answer.
 pub(super) fn name(app: &App, headers: &mut HeaderMap) {
@@ -75,7 +75,7 @@ pub(crate) fn check_cluster_query(app: &App, query: Option<&str>) -> Result<(), 
     let mut requested = query
         .unwrap_or_default()
         .split('&')
-        .filter_map(|pair| pair.strip_prefix(ASKED_FOR));
+        .filter_map(|pair| pair.strip_prefix(CLUSTER_PARAMETER));
     if requested.all(is_own) {
         Ok(())
     } else {

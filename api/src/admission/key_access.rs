@@ -34,7 +34,7 @@ impl<'a> KeyAccess<'a> {
     /// Those of `keys` that the caller may use, in order.
     pub(crate) fn among(&self, keys: Vec<PublicKey>) -> Vec<PublicKey> {
         match &self.policy {
-            Some(policy) => self.authorizer.reached(policy, self.operation, keys),
+            Some(policy) => self.authorizer.allowed_keys(policy, self.operation, keys),
             None => keys,
         }
     }

@@ -109,7 +109,7 @@ impl Authorizer<'_> {
     }
 
     /// Filters `keys` to those on which the caller may perform `operation`. Slow for 100,000 keys.
-    pub(crate) fn reached(
+    pub(crate) fn allowed_keys(
         &self,
         policy: &Arc<Policy>,
         operation: Operation,

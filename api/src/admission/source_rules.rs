@@ -137,11 +137,11 @@ fn entries_of(policy: &Policy, group: AddressGroup) -> Option<&[String]> {
 /// The parsed rules of the most recently used policy.
 pub(crate) struct SourceRulesCache {
     cluster: Cluster,
-    known: Mutex<Known>,
+    known: Mutex<CachedRules>,
 }
 
 #[derive(Default)]
-struct Known {
+struct CachedRules {
     policy: Option<Arc<Policy>>,
     bounds: Arc<SourceRules>,
 }
@@ -178,7 +178,7 @@ impl SourceRulesCache {
                 );
                 SourceRules::closed()
             });
-            *cached = Known {
+            *cached = CachedRules {
                 policy: current,
                 bounds: Arc::new(bounds),
             };

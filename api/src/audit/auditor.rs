@@ -17,10 +17,10 @@ const DURABLE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The most records of one call that are in flight to the disk. Even with a full queue, the sink
 /// reserves room for two such calls, which is how many key-changing calls may run at once.
-const TOGETHER_MAX: usize = 500;
+const WRITE_BATCH_MAX: usize = 500;
 
 /// The delay between the first dropped record and the record that counts the dropped ones.
-const REPORT_AFTER: Duration = Duration::from_secs(5);
+const REPORT_DELAY: Duration = Duration::from_secs(5);
 
 /// Records events. Cheap to clone.
 #[derive(Clone)]
@@ -188,7 +188,7 @@ impl Auditor {
     }
 
     async fn report_left_out(self, limit: AuditRateLimit) {
-        tokio::time::sleep(REPORT_AFTER).await;
+        tokio::time::sleep(REPORT_DELAY).await;
 
         let reason = format!(
             "{} further lines: {}",
@@ -204,7 +204,7 @@ impl Auditor {
     }
 
     async fn write_durably(self, lines: Vec<AuditEntry>) -> Result<(), String> {
-        for chunk in lines.chunks(TOGETHER_MAX) {
+        for chunk in lines.chunks(WRITE_BATCH_MAX) {
             let writes = try_join_all(chunk.iter().map(|line| self.0.sink.keep(line.clone())));
             let timed_out = |_| Err(format!("no disk within {} s", DURABLE_DEADLINE.as_secs()));
             if let Err(reason) = tokio::time::timeout(DURABLE_DEADLINE, writes)

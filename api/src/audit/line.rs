@@ -89,21 +89,21 @@ pub(super) fn entry(event: &Event<'_>) -> AuditEntry {
     AuditEntry {
         time_ms: consigner_base::time::now_ms(),
         door: actor.door,
-        identity: cut(&actor.identity, IDENTITY_BYTES_MAX).to_owned(),
+        identity: truncate(&actor.identity, IDENTITY_BYTES_MAX).to_owned(),
         proof: actor.proof.name(),
         address: actor.address,
         operation: operation.name(),
         key: key.copied(),
         log_index,
         outcome: outcome.name(),
-        reason: cut(reason, REASON_BYTES_MAX).to_owned(),
+        reason: truncate(reason, REASON_BYTES_MAX).to_owned(),
         slot,
         epoch,
     }
 }
 
 /// Truncates a text at a character boundary.
-fn cut(text: &str, bytes_max: usize) -> &str {
+fn truncate(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }
 

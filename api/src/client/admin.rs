@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// An endpoint that takes longer than this to name its cluster is left out.
-const IDENTIFY: Duration = Duration::from_secs(2);
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cluster that answers at an endpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -90,7 +90,7 @@ pub async fn endpoints(client: &ClusterClient) -> Vec<Endpoint> {
     let requests = client.endpoints().iter().map(async |url| {
         let answer = client
             .only(url)
-            .call(Method::GET, "/upcheck", &[], Bytes::new(), IDENTIFY)
+            .call(Method::GET, "/upcheck", &[], Bytes::new(), IDENTIFY_TIMEOUT)
             .await
             .ok()?;
         let header = |name| Some(answer.response.headers.get(name)?.to_str().ok()?.to_owned());

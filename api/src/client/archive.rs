@@ -5,22 +5,22 @@ use crate::wire::{ArchiveView, BackfillReport, BackfillRequest, CursorView, path
 use std::time::Duration;
 
 /// How long a backfill is retried during an election.
-const ELECTION: Duration = Duration::from_secs(30);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The answer of one endpoint.
 #[derive(Debug)]
-pub struct Look {
+pub struct NodeReply {
     pub endpoint: String,
     /// Its view, or why there is none.
     pub view: Result<ArchiveView, CallError>,
 }
 
 /// Asks every endpoint; the answers are in the order of the endpoints.
-pub async fn looks(client: &ClusterClient) -> Vec<Look> {
+pub async fn looks(client: &ClusterClient) -> Vec<NodeReply> {
     let views = client.ask_each(look).await;
     views
         .into_iter()
-        .map(|(endpoint, view)| Look {
+        .map(|(endpoint, view)| NodeReply {
             endpoint: endpoint.clone(),
             view,
         })
@@ -56,7 +56,7 @@ pub async fn backfill(
     accept_gap: bool,
 ) -> Result<BackfillReport, CallError> {
     let request = BackfillRequest { accept_gap };
-    retry(ELECTION, CallError::may_pass, || {
+    retry(ELECTION_TIMEOUT, CallError::may_pass, || {
         client.post(path::ARCHIVE_BACKFILL, &request)
     })
     .await

@@ -16,7 +16,7 @@ pub const BALANCER_TRIES: usize = 8;
 
 /// A node's report on its keyholder.
 #[derive(Debug, Clone)]
-pub struct Shown {
+pub struct KeyholderEvidence {
     /// What an attestation document must contain.
     pub nonce: Root,
     /// `None` from a release that knows no keyholder.
@@ -24,7 +24,7 @@ pub struct Shown {
 }
 
 /// Asks a node for its keyholder, with a new nonce.
-pub async fn show(node: &ClusterClient) -> Result<Shown, CallError> {
+pub async fn show(node: &ClusterClient) -> Result<KeyholderEvidence, CallError> {
     let mut nonce = Root([0; Root::LENGTH]);
     getrandom::fill(&mut nonce.0)
         .map_err(|error| CallError::Crypto(format!("no random bytes: {error}")))?;
@@ -33,11 +33,11 @@ pub async fn show(node: &ClusterClient) -> Result<Shown, CallError> {
         .get(&format!("{}?nonce={nonce}", path::KEYHOLDER))
         .await
     {
-        Ok(report) => Ok(Shown {
+        Ok(report) => Ok(KeyholderEvidence {
             nonce,
             report: Some(report),
         }),
-        Err(error) if error.is_unknown_path() => Ok(Shown {
+        Err(error) if error.is_unknown_path() => Ok(KeyholderEvidence {
             nonce,
             report: None,
         }),
@@ -99,7 +99,7 @@ pub struct Visit<T> {
 /// they advertise or behind the same load balancer. Sorted by node.
 pub async fn visit_all<T>(
     client: &ClusterClient,
-    visit: impl AsyncFn(&ClusterClient, Shown) -> T,
+    visit: impl AsyncFn(&ClusterClient, KeyholderEvidence) -> T,
 ) -> Vec<Visit<T>> {
     // Without permission to list the members, only the endpoints are visited.
     let members = admin::status(client)

@@ -40,7 +40,7 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(300);
 const FALLBACK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How much of an unexpected answer an error quotes.
-const SHOWN_BYTES_MAX: usize = 400;
+const QUOTED_BYTES_MAX: usize = 400;
 
 /// Endpoints of one cluster, with an identity. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -351,7 +351,7 @@ impl Answer {
             .and_then(|error| error.as_str());
         error.map_or_else(
             || {
-                String::from_utf8_lossy(&body[..body.len().min(SHOWN_BYTES_MAX)])
+                String::from_utf8_lossy(&body[..body.len().min(QUOTED_BYTES_MAX)])
                     .trim()
                     .to_owned()
             },

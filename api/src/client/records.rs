@@ -10,11 +10,11 @@ use std::time::Duration;
 
 /// The most keys named in a URL, which has room for about 600. For more, the client fetches all and
 /// filters them.
-const NAMED_MAX: usize = 200;
+const QUERY_KEYS_MAX: usize = 200;
 
 /// How long a request is retried while the node is busy with another history, or during an
 /// election.
-const BUSY: Duration = Duration::from_secs(30);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A selection of validators.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl KeySelection {
     /// The query parameter; empty if the client filters.
     fn query(&self) -> String {
         match self {
-            Self::These(keys) if keys.len() <= NAMED_MAX => {
+            Self::These(keys) if keys.len() <= QUERY_KEYS_MAX => {
                 format!(
                     "pubkeys={}",
                     keys.iter()
@@ -100,9 +100,11 @@ async fn get_when_free<T: serde::de::DeserializeOwned>(
     path: &str,
 ) -> Result<T, CallError> {
     let is_busy = |error: &CallError| matches!(error, CallError::Status { .. }) && error.may_pass();
-    retry(BUSY, is_busy, || client.get_json(path, LONG_TIMEOUT))
-        .await?
-        .json()
+    retry(BUSY_TIMEOUT, is_busy, || {
+        client.get_json(path, LONG_TIMEOUT)
+    })
+    .await?
+    .json()
 }
 
 /// All watermarks, or those of some validators.

@@ -20,7 +20,7 @@ const OPENING_DEADLINE: Duration = Duration::from_secs(10);
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(3);
 
 /// The polling interval while members are opening one.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A node's report to its peers about its sealers and keys.
 #[must_use]
@@ -194,7 +194,7 @@ async fn survey(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
             return views;
         }
 
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -11,7 +11,7 @@ use crate::app::ListenerState;
 use crate::audit::{AuditRateLimit, Event, Operation, Outcome};
 use crate::error::ApiError;
 use crate::metrics;
-use crate::overview::record::{self, Asked};
+use crate::overview::record::{self, RequestSummary};
 use consigner_base::trace::annotate;
 use consigner_rules::message::SignedObject;
 use consigner_rules::{Moment, PublicKey, Root, SignPermit, SignRequest, SigningType};
@@ -79,7 +79,7 @@ impl<'a> SignAttempt<'a> {
     }
 
     /// Splits the attempt of a parsed batch into one attempt per key.
-    pub(super) fn one_for_each(mut self, requests: &[SignRequest]) -> Vec<Self> {
+    pub(super) fn split_per_key(mut self, requests: &[SignRequest]) -> Vec<Self> {
         if let Some(first) = requests.first() {
             self.parsed(first);
         }
@@ -97,7 +97,7 @@ impl<'a> SignAttempt<'a> {
     }
 
     /// Starts timing the wait for the cluster's verdict.
-    pub(super) const fn asks(&mut self, now: Instant) {
+    pub(super) const fn start_agreement(&mut self, now: Instant) {
         self.asked = Some(now);
     }
 
@@ -138,12 +138,12 @@ impl<'a> SignAttempt<'a> {
         self.audit(error);
     }
 
-    fn request(&self) -> Asked<'_> {
+    fn request(&self) -> RequestSummary<'_> {
         let epoch = self
             .moment
             .map(|moment| self.client.shared.app.network.epoch_at_slot(moment.slot()));
 
-        Asked {
+        RequestSummary {
             client: &self.client.name,
             key: self.key,
             signing_type: self.signing_type,

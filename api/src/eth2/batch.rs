@@ -71,7 +71,7 @@ pub(crate) async fn post(
         },
     ) = counted.inspect_err(|error| attempt.answered(Some(error)))?;
 
-    let mut attempts = attempt.one_for_each(&requests);
+    let mut attempts = attempt.split_per_key(&requests);
     let (within_rate, _) = requests.split_at(requests.len() - too_many.len());
     let mut results = steps::sign(within_rate, &client, routing, &mut attempts).await;
     results.extend(too_many.into_iter().map(Err));

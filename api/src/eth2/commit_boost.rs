@@ -47,7 +47,7 @@ pub(crate) async fn get_pubkeys(client: Client) -> Result<Response, ApiError> {
 
     compute(move || {
         let granted = policy.map_or_else(Vec::new, |policy| {
-            client.authorizer().reached(&policy, OPERATION, keys)
+            client.authorizer().allowed_keys(&policy, OPERATION, keys)
         });
         let keys = granted.into_iter().map(|consensus| KeyWithProxies {
             consensus,

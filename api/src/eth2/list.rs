@@ -37,7 +37,7 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Re
         Some(policy) => Json(
             client
                 .authorizer()
-                .reached(&policy, Operation::ListKeys, keys),
+                .allowed_keys(&policy, Operation::ListKeys, keys),
         )
         .into_response(),
         None => Json(keys).into_response(),

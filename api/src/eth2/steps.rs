@@ -122,7 +122,7 @@ pub(super) async fn sign(
     attempts
         .iter_mut()
         .take(served.len())
-        .for_each(|attempt| attempt.asks(now));
+        .for_each(|attempt| attempt.start_agreement(now));
 
     let mut results = Vec::new();
     if !served.is_empty() {

@@ -53,7 +53,7 @@ struct ImportKeystores {
 }
 
 #[derive(Serialize)]
-struct Listed {
+struct KeystoreEntry {
     readonly: bool,
     validating_pubkey: PublicKey,
 }
@@ -71,11 +71,11 @@ pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> 
     // 100,000 keys are 15 MB of text.
     compute(move || {
         // Every key can be deleted. A sealed key does not keep its derivation path.
-        let entry = |validating_pubkey| Listed {
+        let entry = |validating_pubkey| KeystoreEntry {
             readonly: false,
             validating_pubkey,
         };
-        let data: Vec<Listed> = admin
+        let data: Vec<KeystoreEntry> = admin
             .key_access()?
             .among(keys)
             .into_iter()
@@ -131,12 +131,12 @@ pub(crate) async fn import(
 }
 
 /// The text of a keystore, and its password.
-type Locked = (String, SecretText);
+type KeystoreWithPassword = (String, SecretText);
 
 pub(crate) fn parse_import(
     body: &[u8],
     root: &Root,
-) -> Result<(Vec<Locked>, Protection), ApiError> {
+) -> Result<(Vec<KeystoreWithPassword>, Protection), ApiError> {
     let ImportKeystores {
         keystores,
         passwords,
@@ -185,7 +185,7 @@ fn refuse_misspelt_history(body: &[u8]) -> Result<(), ApiError> {
     )))
 }
 
-async fn decrypt(app: &App, (text, password): Locked) -> Item {
+async fn decrypt(app: &App, (text, password): KeystoreWithPassword) -> Item {
     let parse = move || {
         parse_keystore(&text, &password)
             .map_err(|reason| (Keystore::named_in(text.as_bytes()), reason))

@@ -17,7 +17,7 @@ use crate::offload::compute;
 use crate::wire::{ClusterStatus, Overview, Refusal};
 use consigner_base::time::now_ms;
 use serde::Serialize;
-use sight::Sight;
+use sight::Visibility;
 use tokio::sync::Semaphore;
 
 /// An overview looks at every validator; many at once would take the CPU from signatures.
@@ -68,7 +68,7 @@ pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
 
 fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
     let app = &admin.app;
-    let visibility = Sight::of(admin);
+    let visibility = Visibility::of(admin);
     let mut hides_idle = false;
     let validators = idle::summary(app, |idle| {
         let count = idle.len();
@@ -97,7 +97,8 @@ fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
             now_ms,
         ),
         elections: merge::elections(status),
-        withheld: (hides_idle || refusals != unredacted).then(|| visibility.why_not().to_owned()),
+        withheld: (hides_idle || refusals != unredacted)
+            .then(|| visibility.withheld_reason().to_owned()),
         refusals,
         ..Overview::default()
     };
@@ -111,7 +112,7 @@ fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
 /// expiry.
 fn client_certificates(
     admin: &Admin,
-    visibility: &Sight<'_>,
+    visibility: &Visibility<'_>,
 ) -> impl Iterator<Item = (String, String, i64)> {
     let recent = if visibility.sees_clients() {
         admin.app.recent_callers.list()

@@ -8,7 +8,7 @@ use consigner_rules::{Epoch, PublicKey, SigningType, Violation};
 
 /// What is known of a sign request whose caller was admitted.
 #[derive(Clone, Copy)]
-pub(crate) struct Asked<'a> {
+pub(crate) struct RequestSummary<'a> {
     pub(crate) client: &'a str,
     /// `None` for a batch that was not parsed.
     pub(crate) key: Option<PublicKey>,
@@ -17,7 +17,11 @@ pub(crate) struct Asked<'a> {
 }
 
 /// A request was answered.
-pub(crate) fn answered(cluster: &Cluster, request: Option<Asked<'_>>, error: Option<&ApiError>) {
+pub(crate) fn answered(
+    cluster: &Cluster,
+    request: Option<RequestSummary<'_>>,
+    error: Option<&ApiError>,
+) {
     match error {
         None => cluster.activity().signed(now_ms()),
         // The leader counts it.
@@ -36,7 +40,7 @@ pub(crate) fn answered(cluster: &Cluster, request: Option<Asked<'_>>, error: Opt
 }
 
 /// The client went away, or the deadline passed.
-pub(crate) fn abandoned(cluster: &Cluster, request: Asked<'_>) {
+pub(crate) fn abandoned(cluster: &Cluster, request: RequestSummary<'_>) {
     let cause = "No answer in time".to_owned();
     cluster.activity().not_signed(Refusal {
         cause,
@@ -45,7 +49,7 @@ pub(crate) fn abandoned(cluster: &Cluster, request: Asked<'_>) {
     });
 }
 
-fn refusal(cluster: &Cluster, request: Option<Asked<'_>>) -> Refusal {
+fn refusal(cluster: &Cluster, request: Option<RequestSummary<'_>>) -> Refusal {
     Refusal {
         time_ms: now_ms(),
         node: cluster.node_id(),

@@ -14,14 +14,14 @@ const NOT_CURRENT: &str =
     "Keys and clients are not named: without a quorum this node may not know the newest policy.";
 
 /// What one caller may see, which is what it could read on other routes.
-pub(super) struct Sight<'a> {
+pub(super) struct Visibility<'a> {
     admin: &'a Admin,
     /// Those routes pass a barrier first; an overview cannot wait for one.
     is_current: bool,
     sees_every_key: OnceLock<bool>,
 }
 
-impl<'a> Sight<'a> {
+impl<'a> Visibility<'a> {
     pub(super) fn of(admin: &'a Admin) -> Self {
         Self {
             admin,
@@ -31,7 +31,7 @@ impl<'a> Sight<'a> {
     }
 
     /// Why something is left out.
-    pub(super) const fn why_not(&self) -> &'static str {
+    pub(super) const fn withheld_reason(&self) -> &'static str {
         if self.is_current {
             NOT_GRANTED
         } else {

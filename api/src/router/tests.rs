@@ -36,7 +36,7 @@ fn routes() -> Router {
         .route("/ready", get(async || "ready"))
         .merge(never);
     let hosts = HostAllowlist::parse(&["localhost"]).unwrap();
-    admitted(
+    with_admission(
         Admission::new(ListenerKind::Api, hosts, Auditor::to_log_only(), None),
         routes,
     )

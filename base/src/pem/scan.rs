@@ -28,12 +28,12 @@ const LABEL_BYTES_MAX: usize = 40;
 const STRAY_BYTES_MIN: usize = 60;
 
 /// An error and its line.
-pub(super) struct Fault {
+pub(super) struct ScanError {
     pub(super) line: usize,
     pub(super) reason: String,
 }
 
-impl Fault {
+impl ScanError {
     pub(super) fn new(line: usize, reason: impl Into<String>) -> Self {
         Self {
             line,
@@ -65,9 +65,9 @@ impl Section {
 pub(super) struct Sections {
     pub(super) found: Vec<Section>,
     /// A wanted section that is incomplete.
-    pub(super) fault: Option<Fault>,
+    pub(super) fault: Option<ScanError>,
     /// The first fragment of a section of unknown kind.
-    pub(super) stray: Option<Fault>,
+    pub(super) stray: Option<ScanError>,
 }
 
 impl Sections {
@@ -111,7 +111,7 @@ struct Scanner<'w> {
 }
 
 impl Scanner<'_> {
-    fn run(&mut self, text: &[u8]) -> Result<(), Fault> {
+    fn run(&mut self, text: &[u8]) -> Result<(), ScanError> {
         let lines = text
             .split(|byte| *byte == b'\n')
             .map(<[u8]>::trim_ascii_end);
@@ -123,7 +123,7 @@ impl Scanner<'_> {
         self.require_closed()
     }
 
-    fn read_line(&mut self, mut rest: &[u8]) -> Result<(), Fault> {
+    fn read_line(&mut self, mut rest: &[u8]) -> Result<(), ScanError> {
         loop {
             if is_comment(rest) && !matches!(self.state, State::Reading { .. }) {
                 self.read_comment(rest);
@@ -158,7 +158,7 @@ impl Scanner<'_> {
         };
     }
 
-    fn read_text(&mut self, text: &[u8]) -> Result<(), Fault> {
+    fn read_text(&mut self, text: &[u8]) -> Result<(), ScanError> {
         match self.state {
             State::Skipping => {}
             State::Reading { .. } => {
@@ -174,7 +174,7 @@ impl Scanner<'_> {
                 if text.starts_with(b"-----B")
                     && (b"-----BEGIN".starts_with(text) || text.starts_with(b"-----BEGIN "))
                 {
-                    return Err(Fault::new(
+                    return Err(ScanError::new(
                         self.line,
                         "the BEGIN line is cut off or damaged: copy the file again",
                     ));
@@ -182,7 +182,7 @@ impl Scanner<'_> {
 
                 if self.sections.stray.is_none() && is_encoded_item(trim(text)) {
                     let reason = "base64 outside of a section: its BEGIN line, such as -----BEGIN CERTIFICATE-----, is lost or misspelled";
-                    self.sections.stray = Some(Fault::new(self.line, reason));
+                    self.sections.stray = Some(ScanError::new(self.line, reason));
                 }
             }
         }
@@ -190,7 +190,7 @@ impl Scanner<'_> {
         Ok(())
     }
 
-    fn begin(&mut self, marker: &Marker<'_>) -> Result<(), Fault> {
+    fn begin(&mut self, marker: &Marker<'_>) -> Result<(), ScanError> {
         self.require_closed()?;
 
         let label = marker.label.to_owned();
@@ -203,7 +203,7 @@ impl Scanner<'_> {
                 let reason = format!(
                     "text stands before BEGIN {label}: remove it, or comment the section out with #"
                 );
-                return Err(Fault::new(self.line, reason));
+                return Err(ScanError::new(self.line, reason));
             }
         } else if is_wanted {
             self.state = State::Reading {
@@ -222,7 +222,7 @@ impl Scanner<'_> {
         Ok(())
     }
 
-    fn end(&mut self, marker: &Marker<'_>) -> Result<(), Fault> {
+    fn end(&mut self, marker: &Marker<'_>) -> Result<(), ScanError> {
         let is_wanted = self.wanted.contains(&marker.label);
         if !is_wanted {
             self.require_closed()?;
@@ -242,7 +242,7 @@ impl Scanner<'_> {
                     "END {0} has no -----BEGIN {0}----- before it: copy the section again",
                     marker.label
                 );
-                return Err(Fault::new(self.line, reason));
+                return Err(ScanError::new(self.line, reason));
             }
             State::Outside | State::Skipping => {}
         }
@@ -250,11 +250,11 @@ impl Scanner<'_> {
         Ok(())
     }
 
-    fn require_closed(&self) -> Result<(), Fault> {
+    fn require_closed(&self) -> Result<(), ScanError> {
         let State::Reading { label, line } = &self.state else {
             return Ok(());
         };
-        Err(Fault::new(
+        Err(ScanError::new(
             *line,
             format!("the section of {label} does not end: it is cut off, copy it again"),
         ))

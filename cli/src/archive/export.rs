@@ -27,7 +27,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 /// Records gathered before they are written: some 60 MB in memory.
-const GATHERED_MAX: usize = 250_000;
+const BUFFERED_RECORDS_MAX: usize = 250_000;
 
 #[derive(Debug, Args)]
 pub(super) struct ExportArgs {
@@ -84,7 +84,7 @@ struct Export {
 
 pub(super) async fn main(args: &ExportArgs) -> CommandResult {
     let source = args.source.find()?;
-    let only = match args.keys.which().map_err(usage)? {
+    let only = match args.keys.selection().map_err(usage)? {
         KeySelection::All => None,
         KeySelection::These(keys) => Some(keys.into_iter().collect()),
     };
@@ -168,7 +168,7 @@ impl Export {
         self.floors.add(change);
         self.count += add_change(&mut self.waiting, change);
 
-        if self.count > GATHERED_MAX {
+        if self.count > BUFFERED_RECORDS_MAX {
             self.write()
         } else {
             Ok(())
@@ -196,7 +196,7 @@ impl Export {
         self.known.add_history(&missing);
         self.count += add_history(&mut self.waiting, &for_other_signers(missing));
 
-        if self.count > GATHERED_MAX {
+        if self.count > BUFFERED_RECORDS_MAX {
             self.write()
         } else {
             Ok(())
@@ -243,7 +243,7 @@ impl Export {
 
     /// Writes the floor that rules 2 to 4 merged into every history, which has no rows of its own.
     /// Call it before [`Self::cover`], or the unwritten floor would hide what that has to add.
-    fn merged_floor(&mut self) -> Result<()> {
+    fn write_merged_floor(&mut self) -> Result<()> {
         let histories: Vec<HistoryImport> = self
             .known
             .iter()
@@ -323,7 +323,7 @@ async fn export_database(
         }));
     }
 
-    export.merged_floor()?;
+    export.write_merged_floor()?;
     let only_cluster = clusters.first().filter(|_| args.source.lineage.is_some());
     for history in archive.maxima(only_cluster).await? {
         export.cover(&history)?;
@@ -363,7 +363,7 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
         write_result.clone()
     });
     write_result?;
-    export.merged_floor()?;
+    export.write_merged_floor()?;
 
     match read {
         Ok(read) => {
@@ -378,7 +378,7 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
     match &disk {
         Ok(disk) => {
             disk.state.histories().try_for_each(|history| export.cover(&history))?;
-            export.missing.extend(doubts(disk));
+            export.missing.extend(disk_caveats(disk));
             export.notes.push(format!(
                 "{} was last written at {}, if no copy changed the times of its files: what was signed later is not \
                  here; the disks of other nodes may know more",
@@ -397,7 +397,7 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
 }
 
 /// Reasons why a disk's state may lack signatures from before its last write.
-fn doubts(disk: &restore::Source) -> Vec<String> {
+fn disk_caveats(disk: &restore::Source) -> Vec<String> {
     let diverged = disk
         .diverged
         .map(|diverged| format!("{}: {diverged}: its snapshot or log was altered", disk.name));

@@ -13,7 +13,7 @@ use consigner_rules::archive::ArchiveCursor;
 use serde::Serialize;
 
 /// At most this many differences are listed.
-const NAMED_MAX: usize = 100;
+const LISTED_MAX: usize = 100;
 
 const UNREACHABLE: &str = "the cluster cannot be asked what it knows";
 
@@ -31,7 +31,7 @@ pub(super) struct Live {
 
 /// The result of the comparison.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub(super) struct Compared {
+pub(super) struct Comparison {
     /// Validators that were compared.
     pub(super) validators: usize,
     /// Log index of the replicated archive cursor.
@@ -44,7 +44,7 @@ pub(super) struct Compared {
     pub(super) notes: Vec<String>,
 }
 
-impl Compared {
+impl Comparison {
     /// Whether archive and cluster agree.
     pub(super) fn agrees(&self) -> bool {
         self.missing.is_empty() && self.invented.is_empty()
@@ -83,10 +83,10 @@ impl Live {
         mut archived: Maxima,
         after: u64,
         is_whole: bool,
-    ) -> Result<Compared> {
-        let mut compared = Compared {
+    ) -> Result<Comparison> {
+        let mut compared = Comparison {
             mark: self.mark.map(|mark| mark.index),
-            ..Compared::default()
+            ..Comparison::default()
         };
 
         let since = self.add_newer_rows(after, &mut archived).await?;
@@ -94,7 +94,7 @@ impl Live {
         compared.validators = now.len();
         compared.invented = archived
             .beyond(&now, "in the archive, in the cluster")
-            .take(NAMED_MAX)
+            .take(LISTED_MAX)
             .collect();
 
         if !is_whole {
@@ -111,7 +111,7 @@ impl Live {
             compared.missing = self
                 .before
                 .beyond(&archived, "in the cluster, in the archive")
-                .take(NAMED_MAX)
+                .take(LISTED_MAX)
                 .collect();
         }
 
@@ -175,7 +175,7 @@ async fn recorded_after(
 }
 
 async fn watermarks(client: &ClusterClient) -> Result<Maxima> {
-    Maxima::of_lines(
+    Maxima::from_watermarks(
         &records::watermarks(client, &KeySelection::All)
             .await
             .context(UNREACHABLE)?

@@ -325,11 +325,11 @@ mod tests {
 
         // A snapshot replaces the entries 3 to 6, of which the last has no row.
         let store = Arc::new(StateStore::open(&dir.path().join(STATE)).unwrap().0);
-        store.outbox_begins(0).unwrap();
+        store.begin_outbox_coverage(0).unwrap();
         for (index, bytes) in [1, 2].map(row) {
             store.outbox_put(index, &bytes).unwrap();
         }
-        store.outbox_misses(2, 6).unwrap();
+        store.record_outbox_gap(2, 6).unwrap();
         store.outbox_put(7, &row(7).1).unwrap();
         let outbox = Outbox::open(Arc::clone(&store), &archive.dir, archive.cluster_id).unwrap();
         outbox.fill(2, 5, [3, 4].map(row).into()).unwrap();

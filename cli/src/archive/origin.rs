@@ -77,7 +77,7 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId([7; 16]);
 
-    fn born() -> Change {
+    fn initialised() -> Change {
         Change::ClusterInitialised(ClusterIdentity {
             cluster_id: CLUSTER,
             network: "mainnet".to_owned(),
@@ -107,10 +107,20 @@ mod tests {
 
     #[test]
     fn rows_that_begin_with_a_cluster_lack_nothing() {
-        assert_eq!(missing(&[born(), added(1), signed(1), added(2)]), None);
+        assert_eq!(
+            missing(&[initialised(), added(1), signed(1), added(2)]),
+            None
+        );
         // The second cluster continues with the keys of the first, and adds one.
         assert_eq!(
-            missing(&[born(), added(1), signed(1), signed(1), added(4), signed(4)]),
+            missing(&[
+                initialised(),
+                added(1),
+                signed(1),
+                signed(1),
+                added(4),
+                signed(4)
+            ]),
             None
         );
     }
@@ -142,7 +152,7 @@ mod tests {
         assert!(missing(&[]).unwrap().contains("without a row; export"));
 
         // The preceding rows belong to an unrelated cluster.
-        let unrelated = missing(&[born(), added(1), signed(1), signed(5)]).unwrap();
+        let unrelated = missing(&[initialised(), added(1), signed(1), signed(5)]).unwrap();
         assert!(unrelated.contains("with rows: 1 (0x0505"), "{unrelated}");
     }
 }

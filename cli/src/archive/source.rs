@@ -23,7 +23,7 @@ const SEGMENTS: &str = "archive";
 
 /// Whether the password exchange must be bound to the TLS channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Binding {
+pub(super) enum ChannelBindingArg {
     /// Fail without channel binding.
     Require,
     /// Bind if the server supports it; `PgBouncer` does not.
@@ -67,7 +67,7 @@ pub(super) struct DbArgs {
     /// Bind the password exchange to the TLS channel; `require` with a password, `prefer` for
     /// PgBouncer
     #[arg(long, value_name = "HOW", requires = "url")]
-    db_channel_binding: Option<Binding>,
+    db_channel_binding: Option<ChannelBindingArg>,
     /// Connect without TLS: anyone on the network path can read and change everything
     #[arg(long, requires = "url", conflicts_with = "db_ca")]
     db_insecure_no_tls: bool,
@@ -151,8 +151,8 @@ impl DbArgs {
         };
 
         let channel_binding = match self.db_channel_binding {
-            Some(Binding::Require) => ChannelBinding::Require,
-            Some(Binding::Prefer) => ChannelBinding::Prefer,
+            Some(ChannelBindingArg::Require) => ChannelBinding::Require,
+            Some(ChannelBindingArg::Prefer) => ChannelBinding::Prefer,
             None => ChannelBinding::strictest(&server, &password),
         };
 

@@ -6,7 +6,7 @@ use crate::progress::human;
 use crate::records::{print_line, printed_json};
 use crate::{Exit, output};
 use clap::Args;
-use consigner_api::client::archive::{self, Look};
+use consigner_api::client::archive::{self, NodeReply};
 use consigner_api::wire::{ArchiveView, ExportFailure, ExporterState};
 use consigner_base::error::one_line;
 use consigner_raft::OutboxLevel;
@@ -39,9 +39,9 @@ struct NodeStatus {
 pub(super) async fn main(args: &StatusArgs) -> CommandResult {
     let client = args.access.admin()?;
     let replies = archive::looks(&client).await;
-    let exit = judge(&replies);
+    let exit = exit_code(&replies);
 
-    let to_json = |reply: &Look| match &reply.view {
+    let to_json = |reply: &NodeReply| match &reply.view {
         Ok(view) => json!({"endpoint": reply.endpoint, "archive": view}),
         Err(error) => json!({"endpoint": reply.endpoint, "error": one_line(error)}),
     };
@@ -56,8 +56,8 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
     Ok(exit)
 }
 
-fn judge(replies: &[Look]) -> Exit {
-    let is_healthy = |reply: &Look| reply.view.as_ref().is_ok_and(|view| row(view).is_fine);
+fn exit_code(replies: &[NodeReply]) -> Exit {
+    let is_healthy = |reply: &NodeReply| reply.view.as_ref().is_ok_and(|view| row(view).is_fine);
     if replies.iter().all(|reply| reply.view.is_err()) {
         Exit::Failed
     } else if replies.iter().all(is_healthy) {
@@ -67,7 +67,7 @@ fn judge(replies: &[Look]) -> Exit {
     }
 }
 
-fn print(replies: &[Look]) {
+fn print(replies: &[NodeReply]) {
     let mut rows = Vec::new();
     let mut notes = Vec::new();
 
@@ -125,13 +125,13 @@ fn row(view: &ArchiveView) -> NodeStatus {
             exporter
                 .trouble
                 .as_ref()
-                .map(|trouble| trouble_text("now", trouble)),
+                .map(|trouble| describe_failure("now", trouble)),
         );
         notes.extend(
             exporter
                 .last_trouble
                 .as_ref()
-                .map(|trouble| trouble_text("over", trouble)),
+                .map(|trouble| describe_failure("over", trouble)),
         );
 
         let gap = |(after, upto): &(u64, u64)| {
@@ -201,7 +201,7 @@ const fn state_text(state: ExporterState) -> &'static str {
     }
 }
 
-fn trouble_text(when: &str, trouble: &ExportFailure) -> String {
+fn describe_failure(when: &str, trouble: &ExportFailure) -> String {
     let ExportFailure {
         class,
         reason,
@@ -269,8 +269,8 @@ mod tests {
         }
     }
 
-    fn look(view: Option<ArchiveView>) -> Look {
-        Look {
+    fn look(view: Option<ArchiveView>) -> NodeReply {
+        NodeReply {
             endpoint: "https://a".to_owned(),
             view: view.ok_or(CallError::NoEndpoint),
         }
@@ -301,14 +301,14 @@ mod tests {
             ["PAUSED: the disk is full"]
         );
 
-        assert_eq!(judge(&[fine(), fine()]), Exit::Done);
-        assert_eq!(judge(&[fine(), paused]), Exit::Partly);
-        assert_eq!(judge(&[fine(), look(None)]), Exit::Partly);
-        assert_eq!(judge(&[look(None)]), Exit::Failed);
+        assert_eq!(exit_code(&[fine(), fine()]), Exit::Done);
+        assert_eq!(exit_code(&[fine(), paused]), Exit::Partly);
+        assert_eq!(exit_code(&[fine(), look(None)]), Exit::Partly);
+        assert_eq!(exit_code(&[look(None)]), Exit::Failed);
 
         let mut holed = view(ExporterState::Following);
         holed.outbox.holes = vec![(3, 5)];
         assert!(row(&holed).notes[0].contains("4 to 5"));
-        assert_eq!(judge(&[fine(), look(Some(holed))]), Exit::Partly);
+        assert_eq!(exit_code(&[fine(), look(Some(holed))]), Exit::Partly);
     }
 }

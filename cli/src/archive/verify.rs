@@ -1,6 +1,6 @@
 //! `consigner archive verify`.
 
-use super::live::{Compared, Live};
+use super::live::{Comparison, Live};
 use super::local::{missing_rows, read_rows};
 use super::source::{LocalArchive, Source, SourceArgs};
 use crate::Exit;
@@ -41,7 +41,7 @@ replaced by another, 2 usage, 3 it holds, but has gaps that it names itself.";
 
 /// The result for one cluster, from either source.
 #[derive(Default, Serialize)]
-struct Verified {
+struct ClusterReport {
     /// The cluster's id.
     lineage: String,
     /// Rows verified.
@@ -59,7 +59,7 @@ struct Verified {
     notes: Vec<String>,
     /// The comparison with the live cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
-    live: Option<Compared>,
+    live: Option<Comparison>,
     /// The source's own report.
     details: Value,
 }
@@ -79,10 +79,10 @@ pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
         Source::Local(archive) => vec![verify_local(&archive, live.as_ref()).await?],
     };
 
-    let is_intact = |result: &Verified| {
+    let is_intact = |result: &ClusterReport| {
         result.faults.is_empty()
             && result.replaced_by.is_none()
-            && result.live.as_ref().is_none_or(Compared::agrees)
+            && result.live.as_ref().is_none_or(Comparison::agrees)
     };
     let ok = verified.iter().all(is_intact);
     let complete = verified.iter().all(|result| result.gaps.is_empty());
@@ -109,8 +109,8 @@ fn listed(faults: &[impl ToString], more: u64) -> Vec<String> {
         .collect()
 }
 
-fn print(result: &Verified) {
-    let Verified {
+fn print(result: &ClusterReport) {
+    let ClusterReport {
         lineage,
         rows,
         upto,
@@ -167,7 +167,7 @@ async fn verify_database(
     config: &consigner_storage::archive::ArchiveDb,
     args: &VerifyArgs,
     live: Option<&Live>,
-) -> Result<Vec<Verified>> {
+) -> Result<Vec<ClusterReport>> {
     use super::database::Database;
     let Database {
         mut archive,
@@ -205,7 +205,7 @@ async fn verify_database(
             )
         });
 
-        let mut result = Verified {
+        let mut result = ClusterReport {
             lineage: report.lineage.to_string(),
             rows: report.rows,
             upto: report.head.map_or(0, |head| head.index),
@@ -213,7 +213,7 @@ async fn verify_database(
             faults: listed(&report.faults, report.more_faults),
             gaps: gaps.collect(),
             details: serde_json::to_value(&report)?,
-            ..Verified::default()
+            ..ClusterReport::default()
         };
 
         if let Some(live) = live {
@@ -249,7 +249,7 @@ async fn verify_database(
     Ok(verified)
 }
 
-async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Verified> {
+async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<ClusterReport> {
     let verify = || {
         verify_segments(
             &archive.dir,
@@ -268,13 +268,13 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Ver
         report.holes.remove_all(&read.in_store);
     }
 
-    let mut result = Verified {
+    let mut result = ClusterReport {
         lineage: archive.cluster_id.to_string(),
         rows: read.rows,
         upto: read.last,
         notes: vec![read.tail_note()],
         details: serde_json::to_value(&report)?,
-        ..Verified::default()
+        ..ClusterReport::default()
     };
 
     let mut more_faults = read.faults;

@@ -24,7 +24,7 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
     let mut answered = false;
 
     for endpoint in client.endpoints() {
-        let anchors = match ask(&client.only(endpoint)).await {
+        let anchors = match fetch_anchors(&client.only(endpoint)).await {
             Ok(anchors) => anchors,
             Err(error) => {
                 merged.silent.push(format!(
@@ -62,7 +62,7 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
     if answered { Ok(merged) } else { Err(failure) }
 }
 
-async fn ask(client: &ClusterClient) -> Result<Vec<AuditAnchor>, CallError> {
+async fn fetch_anchors(client: &ClusterClient) -> Result<Vec<AuditAnchor>, CallError> {
     let response = client.get_json(path::AUDIT_ANCHORS, QUICK_TIMEOUT).await?;
     let list: Data<AnchorEntry> = response.json()?;
 

@@ -44,7 +44,7 @@ type Verified = (Source, Result<VerifyReport, AuditError>);
 
 pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
     let sources = args.source.find(args.access.dir.as_deref())?;
-    let (anchors, unreachable) = ask_anchors(args)
+    let (anchors, unreachable) = cluster_anchors(args)
         .await?
         .map(|found| (found.anchors, found.silent))
         .unzip();
@@ -92,7 +92,7 @@ fn exit(logs: &[Verified]) -> Exit {
 }
 
 /// Asks the cluster for its anchors, if the flags name one.
-async fn ask_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchors>> {
+async fn cluster_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchors>> {
     let is_implied = args.access.endpoint.is_empty();
     if is_implied && (args.offline || !args.access.flags_name_cluster()) {
         return Ok(None);

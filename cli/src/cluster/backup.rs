@@ -99,7 +99,7 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     } else {
         to.clone()
     };
-    let (summary, state) = make(&args.access.admin()?, &file, passphrase_file).await?;
+    let (summary, state) = write_backup(&args.access.admin()?, &file, passphrase_file).await?;
     print(&file, &summary, &state, false, args.access.json);
 
     // A cluster that was formed anew on empty disks must not push out the backups of the real one.
@@ -109,7 +109,7 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-async fn make(
+async fn write_backup(
     client: &ClusterClient,
     to: &Path,
     passphrase_file: &Path,

@@ -45,7 +45,7 @@ Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage
 needs `cluster resume`, or the endpoints belong to different clusters.";
 
 /// The interval of `--watch` and `--wait`.
-const WATCH_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause after a refused request, because the node's audit log records every refusal.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
@@ -77,7 +77,7 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
         if let Some(facts) = &status.overview {
             output::line(&format!("{}\n", overview::verdict(facts)));
         }
-        output::line(&rendered(&status, time::now_secs().cast_signed()));
+        output::line(&render_tables(&status, time::now_secs().cast_signed()));
     }
 
     Ok(if is_healthy(&status) {
@@ -123,7 +123,7 @@ async fn until_healthy(
 
         // Nodes do not announce that they are ready, and asking more often would use up the
         // overview's rate limit.
-        tokio::time::sleep(WATCH_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -160,7 +160,7 @@ async fn fetch_overview(client: &ClusterClient) -> Result<Status, CallError> {
 async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
     let is_terminal = std::io::stdout().is_terminal();
     let refresh = async {
-        let mut tick = tokio::time::interval(WATCH_EVERY);
+        let mut tick = tokio::time::interval(POLL_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tick.tick().await;
@@ -182,7 +182,7 @@ async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
 fn frame(result: &Result<Status, CallError>, json: bool, is_terminal: bool) -> String {
     let text = match result {
         Ok(status) if json => serde_json::to_string(status).unwrap_or_default(),
-        Ok(status) => watched(status, time::now_secs().cast_signed()),
+        Ok(status) => render_watch(status, time::now_secs().cast_signed()),
         Err(error) if json => serde_json::json!({"error": one_line(error)}).to_string(),
         Err(error) => overview::printable(&[format!(
             "{}: {}",
@@ -200,8 +200,8 @@ fn frame(result: &Result<Status, CallError>, json: bool, is_terminal: bool) -> S
 
 /// The tables between the verdict and the other facts. The last line repeats the verdict for a
 /// terminal that is too short.
-fn watched(status: &Status, now: i64) -> String {
-    let tables = overview::printable(&rendered(status, now).lines().collect::<Vec<_>>());
+fn render_watch(status: &Status, now: i64) -> String {
+    let tables = overview::printable(&render_tables(status, now).lines().collect::<Vec<_>>());
     let origin = format!(
         "{} from node {}",
         time::format_secs(now),
@@ -224,7 +224,7 @@ fn watched(status: &Status, now: i64) -> String {
 }
 
 /// Three tables: each member's Raft state, process and timing.
-fn rendered(status: &Status, now: i64) -> String {
+fn render_tables(status: &Status, now: i64) -> String {
     let raft = [
         "NODE", "NAME", "ROLE", "TERM", "LOG", "COMMIT", "APPLIED", "LAG", "SNAPSHOT", "KEYS",
         "DIGEST", "READY",

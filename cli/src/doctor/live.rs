@@ -6,7 +6,7 @@ use super::checks::access;
 use super::checks::cluster::{self, ClockOffset};
 use super::checks::{archive, certificates, keyholder, keys};
 use super::probe::{self, judge};
-use super::report::{Finding, Verdict};
+use super::report::{CheckResult, Finding};
 use crate::enclave::Trust;
 use consigner_api::client::keyholder::{Visit, show, visit_all};
 use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT, admin};
@@ -49,7 +49,7 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
     let status = match admin::status(client).await {
         Ok(status) => status,
         Err(error) => {
-            let verdict = Verdict::fail(
+            let verdict = CheckResult::fail(
                 one_line(&error),
                 "name endpoints of running nodes, with a certificate that may administrate",
             );
@@ -66,7 +66,7 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
     let policy = policy(client).await;
     findings.push(match &policy {
         Ok(version) => access::policy(*version).on(&catalog::POLICY, CLUSTER),
-        Err(reason) => Verdict::skip(reason.clone()).on(&catalog::POLICY, CLUSTER),
+        Err(reason) => CheckResult::skip(reason.clone()).on(&catalog::POLICY, CLUSTER),
     });
     findings.push(tokens(client).await.on(&catalog::TOKENS, CLUSTER));
     findings.push(data_keys(client).await.on(&catalog::ROTATION, CLUSTER));
@@ -86,7 +86,8 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
 /// Has each node's keyholder attest itself.
 pub async fn keyholders(client: &ClusterClient, trust: &Trust) -> Vec<Finding> {
     let finding = |Visit { node, url, outcome }| {
-        let verdict = Result::unwrap_or_else(outcome, |error: String| unasked(&error, trust));
+        let verdict =
+            Result::unwrap_or_else(outcome, |error: String| unreachable_verdict(&error, trust));
         verdict.on(
             &catalog::KEYHOLDER,
             node.map(|id| format!("node {id}"))
@@ -105,20 +106,20 @@ pub async fn keyholders(client: &ClusterClient, trust: &Trust) -> Vec<Finding> {
 }
 
 /// Has one node's keyholder attest itself.
-pub async fn keyholder_of(node: &ClusterClient, trust: &Trust) -> Verdict {
+pub async fn keyholder_of(node: &ClusterClient, trust: &Trust) -> CheckResult {
     show(node).await.map_or_else(
-        |error| unasked(&one_line(&error), trust),
+        |error| unreachable_verdict(&one_line(&error), trust),
         |evidence| keyholder::running(trust, &evidence),
     )
 }
 
 /// A node that cannot be asked must not pass for the expected enclave.
-fn unasked(error: &str, trust: &Trust) -> Verdict {
+fn unreachable_verdict(error: &str, trust: &Trust) -> CheckResult {
     let reason = format!("the node cannot be asked for its keyholder: {error}");
     if trust.wants_enclave {
-        Verdict::fail(reason, "name its admin port with --endpoint")
+        CheckResult::fail(reason, "name its admin port with --endpoint")
     } else {
-        Verdict::skip(reason)
+        CheckResult::skip(reason)
     }
 }
 
@@ -145,7 +146,7 @@ fn members(status: &ClusterStatus) -> Vec<Finding> {
     let fix = "the same program on all: old and new rules in one cluster could judge differently";
 
     vec![
-        Verdict::pass(reached).on(&catalog::REACHED, CLUSTER),
+        CheckResult::pass(reached).on(&catalog::REACHED, CLUSTER),
         cluster::size(voters, answering.len()).on(&catalog::SIZE, CLUSTER),
         cluster::ready(&status.nodes).on(&catalog::READY, CLUSTER),
         keys::opening(&answering).on(&catalog::OPENING, CLUSTER),
@@ -191,14 +192,14 @@ async fn policy(client: &ClusterClient) -> Result<u64, String> {
     })
 }
 
-async fn tokens(client: &ClusterClient) -> Verdict {
+async fn tokens(client: &ClusterClient) -> CheckResult {
     match get::<Data<TokenEntry>>(client, path::TOKENS, "tokens").await {
         Ok(list) => access::tokens(&list.data, SystemTime::now()),
-        Err(reason) => Verdict::skip(reason),
+        Err(reason) => CheckResult::skip(reason),
     }
 }
 
-async fn data_keys(client: &ClusterClient) -> Verdict {
+async fn data_keys(client: &ClusterClient) -> CheckResult {
     match get(client, path::DATA_KEYS, "data keys").await {
         Ok(DataKeys {
             in_use,
@@ -208,13 +209,13 @@ async fn data_keys(client: &ClusterClient) -> Verdict {
             Some(SealerEntry {
                 error: Some(reason),
                 ..
-            }) => Verdict::fail(
+            }) => CheckResult::fail(
                 format!("sealer {in_use} fails: {reason}"),
                 "mend it before a node restarts",
             ),
             Some(_) | None => keys::data_keys(&in_use, &data),
         },
-        Err(reason) => Verdict::skip(reason),
+        Err(reason) => CheckResult::skip(reason),
     }
 }
 
@@ -246,7 +247,7 @@ async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2
 
 /// Compares each node's clock with this machine's. Uses the advertised URLs, so that a load
 /// balancer's clock is not mistaken for a node's.
-async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> Verdict {
+async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> CheckResult {
     let mut offsets = BTreeMap::new();
     for (node, url) in api_urls(client, status) {
         let seconds = |time: SystemTime| {
@@ -353,7 +354,7 @@ async fn look(target: &Target) -> Vec<Finding> {
         match probe::look(address, host.trim_start_matches('[').trim_end_matches(']')).await {
             Ok(result) => result,
             Err(error) => {
-                let verdict = Verdict::skip(format!(
+                let verdict = CheckResult::skip(format!(
                     "{name}: {address} cannot be reached from here: {error}"
                 ));
                 return vec![verdict.on(&catalog::MUTUAL_TLS, node)];

@@ -3,7 +3,7 @@
 use super::catalog;
 use super::checks::{machine, process};
 use super::host::Host;
-use super::report::{Finding, Verdict};
+use super::report::{CheckResult, Finding};
 use super::setup::NodeSetup;
 use consigner_node::serve::preflight::is_in_memory;
 
@@ -22,7 +22,7 @@ pub async fn machine_of(host: &Host) -> Vec<Finding> {
 /// The volume of a node's data directory, and its process.
 pub fn node_on(host: &Host, node: &NodeSetup, pid: Option<u32>) -> Vec<Finding> {
     let volume = match node.data_dir() {
-        Some(dir) if is_in_memory(dir) => Verdict::fail(
+        Some(dir) if is_in_memory(dir) => CheckResult::fail(
             format!(
                 "{} lies in memory (tmpfs or ramfs): a restart forgets what was signed",
                 dir.display()
@@ -30,7 +30,7 @@ pub fn node_on(host: &Host, node: &NodeSetup, pid: Option<u32>) -> Vec<Finding> 
             "a directory on a disk",
         ),
         Some(dir) => machine::volume(&dir.display().to_string(), host.volume(dir).as_ref()),
-        None => Verdict::skip("node.data-dir is not set"),
+        None => CheckResult::skip("node.data-dir is not set"),
     };
 
     let mut findings = process_of(host, &node.name, pid);
@@ -55,13 +55,13 @@ fn process_of(host: &Host, node: &str, pid: Option<u32>) -> Vec<Finding> {
         (None, Some(pid)) => {
             let reason = format!("process {pid} of {node} is not running");
             [&catalog::CORE_DUMPS, &catalog::MEMORY_LOCK]
-                .map(|check| Verdict::skip(reason.clone()).on(check, node))
+                .map(|check| CheckResult::skip(reason.clone()).on(check, node))
                 .into()
         }
         (None, None) => {
             let reason = "no process is named; a node sets its core limit to 0 and makes itself undumpable at its start";
             vec![
-                Verdict::skip(reason).on(&catalog::CORE_DUMPS, node),
+                CheckResult::skip(reason).on(&catalog::CORE_DUMPS, node),
                 process::memory_lock(host.own_limits(), false).on(&catalog::MEMORY_LOCK, node),
             ]
         }

@@ -26,7 +26,7 @@ use consigner_node::config::ConfigError;
 use consigner_node::config::keyholder::Measurements;
 use consigner_node::user::User;
 use host::Host;
-use report::{DoctorReport, Finding, Status, Verdict};
+use report::{CheckResult, DoctorReport, Finding, Status};
 use setup::NodeSetup;
 use std::path::Path;
 
@@ -68,11 +68,11 @@ async fn configuration(
     let reason = "the policy is stored in the cluster: ask it with --dir or --endpoint";
     findings.extend(
         [catalog::POLICY, catalog::TOKENS]
-            .map(|check| Verdict::skip(reason).on(&check, &node.name)),
+            .map(|check| CheckResult::skip(reason).on(&check, &node.name)),
     );
 
     let reason = "one configuration shows no cluster: ask it with --endpoint or --dir";
-    skip_unseen(&mut findings, |group| group == Group::Cluster, reason);
+    skip_unchecked(&mut findings, |group| group == Group::Cluster, reason);
 
     Ok(DoctorReport::new(file.display().to_string(), findings))
 }
@@ -83,7 +83,7 @@ async fn endpoints(client: &ClusterClient, trust: &Trust) -> DoctorReport {
     findings.extend(live::keyholders(client, trust).await);
 
     let reason = "machines and configurations are not seen through endpoints: run doctor on each node with --config";
-    skip_unseen(&mut findings, |_| true, reason);
+    skip_unchecked(&mut findings, |_| true, reason);
     DoctorReport::new(client.endpoints().join(","), findings)
 }
 
@@ -144,10 +144,10 @@ async fn directory(
 }
 
 /// Adds a SKIP for each check of these groups that has no finding.
-fn skip_unseen(findings: &mut Vec<Finding>, is_wanted: fn(Group) -> bool, reason: &str) {
+fn skip_unchecked(findings: &mut Vec<Finding>, is_wanted: fn(Group) -> bool, reason: &str) {
     for check in CHECKS.iter().filter(|check| is_wanted(check.group)) {
         if findings.iter().all(|finding| finding.id != check.id) {
-            findings.push(Verdict::skip(reason).on(check, live::CLUSTER));
+            findings.push(CheckResult::skip(reason).on(check, live::CLUSTER));
         }
     }
 }
@@ -162,7 +162,7 @@ fn lease(nodes: &[NodeSetup]) -> Finding {
 
     let mut verdict = cluster::equal("raft.lease", &leases, "the same raft.lease on all nodes");
     if verdict.status == Status::Pass && nodes.len() < 2 {
-        verdict = Verdict::skip(format!(
+        verdict = CheckResult::skip(format!(
             "{} here; it must be the same on all nodes",
             verdict.reason
         ));

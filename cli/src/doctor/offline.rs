@@ -4,7 +4,7 @@ use super::catalog::*;
 use super::checks::{
     access, archive, certificates, credentials, files, keyholder, keys, listeners,
 };
-use super::report::{Finding, Verdict};
+use super::report::{CheckResult, Finding};
 use super::setup::NodeSetup;
 
 /// `policy` is the version that the cluster has applied, if it was asked.
@@ -55,21 +55,21 @@ pub fn examine(node: &NodeSetup, policy: Option<u64>) -> Vec<Finding> {
         .collect()
 }
 
-fn valid(node: &NodeSetup) -> Verdict {
+fn valid(node: &NodeSetup) -> CheckResult {
     let fix = "`consigner config check` says the same";
-    let verdicts: Vec<Verdict> = match &node.start {
+    let verdicts: Vec<CheckResult> = match &node.start {
         Ok(warnings) => warnings
             .iter()
-            .map(|warning| Verdict::warn(warning, fix))
+            .map(|warning| CheckResult::warn(warning, fix))
             .collect(),
         Err(error) => error
             .0
             .iter()
-            .map(|problem| Verdict::fail(problem.to_string(), fix))
+            .map(|problem| CheckResult::fail(problem.to_string(), fix))
             .collect(),
     };
 
-    Verdict::worst(
+    CheckResult::worst(
         verdicts,
         format!(
             "`consigner run` would accept it, as user {}",

@@ -106,13 +106,13 @@ const fn code(status: Status) -> &'static str {
 mod tests {
     use super::super::catalog;
     use super::*;
-    use crate::doctor::report::Verdict;
+    use crate::doctor::report::CheckResult;
 
     fn report() -> DoctorReport {
         let findings = vec![
-            Verdict::warn("swap on /dev/sda2", "swapoff").on(&catalog::SWAP, "machine"),
-            Verdict::pass("off").on(&catalog::KEY_MANAGER, "node1"),
-            Verdict::pass("off").on(&catalog::KEY_MANAGER, "node2"),
+            CheckResult::warn("swap on /dev/sda2", "swapoff").on(&catalog::SWAP, "machine"),
+            CheckResult::pass("off").on(&catalog::KEY_MANAGER, "node1"),
+            CheckResult::pass("off").on(&catalog::KEY_MANAGER, "node2"),
         ];
         DoctorReport::new("c.yaml".into(), findings)
     }

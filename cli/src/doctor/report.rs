@@ -31,7 +31,7 @@ impl Status {
 
 /// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Verdict {
+pub struct CheckResult {
     pub status: Status,
     /// The observation behind the status.
     pub reason: String,
@@ -39,7 +39,7 @@ pub struct Verdict {
     pub fix: Option<String>,
 }
 
-impl Verdict {
+impl CheckResult {
     /// Meets the guidelines.
     pub fn pass(reason: impl Into<String>) -> Self {
         Self {
@@ -228,33 +228,33 @@ mod tests {
     #[test]
     fn the_worst_of_several_looks_counts_with_all_that_it_says() {
         let verdicts = [
-            Verdict::pass("fine"),
-            Verdict::fail("a is open", "close it"),
-            Verdict::warn("meh", "better"),
-            Verdict::fail("b is open", "close it"),
+            CheckResult::pass("fine"),
+            CheckResult::fail("a is open", "close it"),
+            CheckResult::warn("meh", "better"),
+            CheckResult::fail("b is open", "close it"),
         ];
 
         assert_eq!(
-            Verdict::worst(verdicts, "good"),
-            Verdict::fail("a is open; b is open", "close it")
+            CheckResult::worst(verdicts, "good"),
+            CheckResult::fail("a is open; b is open", "close it")
         );
         assert_eq!(
-            Verdict::worst([Verdict::pass("fine")], "good"),
-            Verdict::pass("good")
+            CheckResult::worst([CheckResult::pass("fine")], "good"),
+            CheckResult::pass("good")
         );
-        assert_eq!(Verdict::worst([], "good"), Verdict::pass("good"));
+        assert_eq!(CheckResult::worst([], "good"), CheckResult::pass("good"));
     }
 
     #[test]
     fn only_fail_makes_it_bad_and_strict_takes_warn_for_it() {
-        let report = |verdict: Verdict| {
+        let report = |verdict: CheckResult| {
             DoctorReport::new("x".into(), vec![verdict.on(&catalog::SWAP, "machine")])
         };
         for (verdict, plain, strict) in [
-            (Verdict::pass(""), true, true),
-            (Verdict::skip(""), true, true),
-            (Verdict::warn("", ""), true, false),
-            (Verdict::fail("", ""), false, false),
+            (CheckResult::pass(""), true, true),
+            (CheckResult::skip(""), true, true),
+            (CheckResult::warn("", ""), true, false),
+            (CheckResult::fail("", ""), false, false),
         ] {
             let report = report(verdict);
             assert_eq!(
@@ -268,8 +268,8 @@ mod tests {
     #[test]
     fn the_json_form_is_stable() {
         let findings = vec![
-            Verdict::fail("r", "f").on(&catalog::SWAP, "machine"),
-            Verdict::pass("fine").on(&catalog::SEALER, "node1"),
+            CheckResult::fail("r", "f").on(&catalog::SWAP, "machine"),
+            CheckResult::pass("fine").on(&catalog::SEALER, "node1"),
         ];
 
         let json =

@@ -35,7 +35,7 @@ impl KeysArgs {
 
     /// The named validators, or all if none were named. An empty file is an error: it must not mean
     /// all.
-    pub(crate) fn which(&self) -> Result<KeySelection, String> {
+    pub(crate) fn selection(&self) -> Result<KeySelection, String> {
         let mut named: BTreeSet<PublicKey> = self.keys.iter().copied().collect();
         if let Some(file) = &self.keys_file {
             named.extend(read_key_list(file)?);
@@ -93,15 +93,15 @@ mod tests {
             keys_file: Some(file.clone()),
         };
 
-        assert_eq!(KeysArgs::default().which(), Ok(KeySelection::All));
-        assert!(args.which().unwrap_err().contains("cannot be read"));
+        assert_eq!(KeysArgs::default().selection(), Ok(KeySelection::All));
+        assert!(args.selection().unwrap_err().contains("cannot be read"));
 
         std::fs::write(&file, "# none\n").unwrap();
-        assert!(args.which().unwrap_err().contains("no public key"));
+        assert!(args.selection().unwrap_err().contains("no public key"));
 
         let key = PublicKey([7; 48]);
         std::fs::write(&file, format!("\u{feff}{key} # one\r\n{key}\r\n")).unwrap();
-        assert_eq!(args.which(), Ok(KeySelection::These(vec![key])));
+        assert_eq!(args.selection(), Ok(KeySelection::These(vec![key])));
     }
 
     #[test]

@@ -18,11 +18,11 @@ use std::path::Path;
 pub(super) const CANNOT_WRITE: &str = "the file cannot be written";
 
 /// Records buffered before they are written: about 60 MB in memory.
-const GATHERED_MAX: usize = 250_000;
+const BUFFERED_RECORDS_MAX: usize = 250_000;
 
 /// What was exported.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Exported {
+pub(super) struct ExportSummary {
     /// Distinct validators.
     pub(super) validators: usize,
     /// Blocks and attestations.
@@ -33,7 +33,7 @@ pub(super) struct Exported {
     pub(super) node: u64,
 }
 
-impl Exported {
+impl ExportSummary {
     /// Describes the records that are missing, if any are.
     pub(super) fn gap(&self) -> Option<String> {
         let from = self.complete_from.as_deref().filter(|from| *from != "1")?;
@@ -47,7 +47,7 @@ impl Exported {
 
 /// Records buffered for the file.
 #[derive(Default)]
-struct Gathered {
+struct RecordBuffer {
     waiting: BTreeMap<String, Validator>,
     count: usize,
     written: u64,
@@ -59,14 +59,14 @@ pub(super) async fn export(
     client: &ClusterClient,
     selection: &KeySelection,
     to: Option<&Path>,
-) -> Result<Exported> {
+) -> Result<ExportSummary> {
     // All pages must come from one node, because each node has its own outbox.
     let (client, first) = client
         .first_to_answer(async |node| records::recorded(node, "0", None, selection).await)
         .await?;
 
     let mut sink = Sink::new(to, &first.interchange.metadata).context(CANNOT_WRITE)?;
-    let mut buffer = Gathered::default();
+    let mut buffer = RecordBuffer::default();
     let node = first.node;
     let upto = first.upto.clone();
     let mut page = first;
@@ -84,7 +84,7 @@ pub(super) async fn export(
         // page.
         complete_from = parse::<u64>(&page.complete_from_log_index)?.max(complete_from);
         buffer.take(page.interchange)?;
-        buffer.write(&mut sink, GATHERED_MAX)?;
+        buffer.write(&mut sink, BUFFERED_RECORDS_MAX)?;
         let Some(next) = page.next else { break };
         page = records::recorded(&client, &next, Some(&upto), selection).await?;
     }
@@ -95,7 +95,7 @@ pub(super) async fn export(
     buffer.write(&mut sink, 0)?;
     sink.finish().context(CANNOT_WRITE)?;
 
-    Ok(Exported {
+    Ok(ExportSummary {
         validators: buffer.maxima.len(),
         records: buffer.written,
         complete_from: Some(complete_from.to_string()),
@@ -103,7 +103,7 @@ pub(super) async fn export(
     })
 }
 
-impl Gathered {
+impl RecordBuffer {
     fn take(&mut self, file: File) -> Result<()> {
         self.maxima.add_file(&file)?;
         for mut validator in file.data {

@@ -1,7 +1,7 @@
 //! `consigner history export`.
 
 use super::chosen::KeysArgs;
-use super::complete::{self, CANNOT_WRITE, Exported};
+use super::complete::{self, CANNOT_WRITE, ExportSummary};
 use super::sink::Sink;
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
@@ -41,7 +41,7 @@ pub(super) struct ExportArgs {
 }
 
 pub(super) async fn main(args: &ExportArgs) -> CommandResult {
-    let selection = args.keys.which().map_err(usage)?;
+    let selection = args.keys.selection().map_err(usage)?;
     let client = args.access.admin()?;
     let to = args.to.as_deref();
 
@@ -60,7 +60,7 @@ async fn minimal(
     client: &ClusterClient,
     selection: &KeySelection,
     to: Option<&Path>,
-) -> Result<Exported> {
+) -> Result<ExportSummary> {
     let file = records::minimal(client, selection).await?;
 
     let mut sink = Sink::new(to, &file.metadata).context(CANNOT_WRITE)?;
@@ -69,13 +69,13 @@ async fn minimal(
     }
     sink.finish().context(CANNOT_WRITE)?;
 
-    Ok(Exported {
+    Ok(ExportSummary {
         validators: file.data.len(),
-        ..Exported::default()
+        ..ExportSummary::default()
     })
 }
 
-fn report(args: &ExportArgs, exported: &Exported) -> Exit {
+fn report(args: &ExportArgs, exported: &ExportSummary) -> Exit {
     let gap = exported.gap();
     if let Some(gap) = &gap {
         output::complain(gap);

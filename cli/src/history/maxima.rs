@@ -42,7 +42,7 @@ impl Maxima {
             target,
         }) = change
         {
-            raised(&mut self.floor, [Some(*slot), Some(*source), Some(*target)]);
+            raise_marks(&mut self.floor, [Some(*slot), Some(*source), Some(*target)]);
         }
     }
 
@@ -79,7 +79,7 @@ impl Maxima {
     }
 
     /// The watermarks of a live cluster, without the floors that can be corrected.
-    pub(crate) fn of_lines(lines: &[ValidatorWatermarks]) -> Result<Self> {
+    pub(crate) fn from_watermarks(lines: &[ValidatorWatermarks]) -> Result<Self> {
         let mut maxima = Self::default();
         for line in lines {
             let key = parse(&line.pubkey)?;
@@ -105,7 +105,7 @@ impl Maxima {
     pub(crate) fn get(&self, key: &PublicKey) -> Marks {
         let mut marks = self.of.get(key).copied().unwrap_or_default();
         if self.of.contains_key(key) {
-            raised(&mut marks, self.floor);
+            raise_marks(&mut marks, self.floor);
         }
         marks
     }
@@ -153,11 +153,11 @@ impl Maxima {
     }
 
     pub(crate) fn raise(&mut self, key: PublicKey, marks: Marks) {
-        raised(self.of.entry(key).or_default(), marks);
+        raise_marks(self.of.entry(key).or_default(), marks);
     }
 }
 
-fn raised(known: &mut Marks, marks: Marks) {
+fn raise_marks(known: &mut Marks, marks: Marks) {
     for (known, mark) in known.iter_mut().zip(marks) {
         *known = (*known).max(mark);
     }
@@ -237,7 +237,7 @@ mod tests {
                 target_epoch: Some("2".to_owned()),
             },
         }];
-        live.clone_from(&Maxima::of_lines(&lines).unwrap());
+        live.clone_from(&Maxima::from_watermarks(&lines).unwrap());
 
         assert_eq!(
             archive.beyond(&live, "-").count() + live.beyond(&archive, "-").count(),

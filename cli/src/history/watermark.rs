@@ -60,7 +60,7 @@ struct ShowArgs {
 
 /// The flags of every subcommand that changes something.
 #[derive(Debug, Args)]
-struct Guard {
+struct ConfirmArgs {
     /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
@@ -91,7 +91,7 @@ struct RaiseArgs {
     #[arg(long)]
     allow_future: bool,
     #[command(flatten)]
-    guard: Guard,
+    guard: ConfirmArgs,
 }
 
 #[derive(Debug, Args)]
@@ -105,7 +105,7 @@ struct SetHighArgs {
     #[arg(long, value_name = "N")]
     slot: u64,
     #[command(flatten)]
-    guard: Guard,
+    guard: ConfirmArgs,
 }
 
 #[derive(Debug, Args)]
@@ -113,7 +113,7 @@ struct ClearHighArgs {
     #[command(flatten)]
     access: AccessArgs,
     #[command(flatten)]
-    guard: Guard,
+    guard: ConfirmArgs,
 }
 
 pub(super) async fn main(args: WatermarkArgs) -> CommandResult {
@@ -132,7 +132,7 @@ pub(super) async fn main(args: WatermarkArgs) -> CommandResult {
 }
 
 async fn show(args: &ShowArgs) -> CommandResult {
-    let selection = args.keys.which().map_err(usage)?;
+    let selection = args.keys.selection().map_err(usage)?;
     let watermarks = records::watermarks(&args.access.admin()?, &selection).await?;
 
     if !args.access.printed_json(&watermarks) {
@@ -215,7 +215,7 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
         ));
     }
 
-    let selection = args.keys.which().map_err(usage)?;
+    let selection = args.keys.selection().map_err(usage)?;
     let client = args.access.admin()?;
     let text = |number: Option<u64>| number.map(|number| number.to_string());
     let to = Marks {
@@ -293,7 +293,11 @@ fn exit_code(result: &Raised) -> Exit {
     Exit::from_failures(failed, result.data.len())
 }
 
-async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) -> CommandResult {
+async fn change_high(
+    access: &AccessArgs,
+    guard: &ConfirmArgs,
+    to: Option<&HighMark>,
+) -> CommandResult {
     let client = access.admin()?;
     // A dry run first, so that nobody is asked to confirm what would be refused.
     let mut change: HighWatermarkChanged = records::set_high(&client, to, true).await?;

@@ -121,7 +121,7 @@ impl Batch {
     /// removed again.
     pub fn write(self) -> Result<()> {
         let mut created_paths = Vec::new();
-        let result = self.write_noting(&mut created_paths);
+        let result = self.write_tracking(&mut created_paths);
         if result.is_err() {
             for path in created_paths.iter().rev() {
                 let _gone_or_not_empty =
@@ -131,7 +131,7 @@ impl Batch {
         result
     }
 
-    fn write_noting(&self, created_paths: &mut Vec<PathBuf>) -> Result<()> {
+    fn write_tracking(&self, created_paths: &mut Vec<PathBuf>) -> Result<()> {
         let write_failed = |path: &Path| format!("{} cannot be written", path.display());
         for entry in &self.created {
             create(entry, created_paths).with_context(|| write_failed(&entry.path))?;

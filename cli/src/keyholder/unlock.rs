@@ -2,11 +2,11 @@
 //! node gets to see.
 
 use crate::access::AccessArgs;
-use crate::enclave::{Accepted, Doubt, EnclaveArgs, Encryption, Trust};
+use crate::enclave::{Accepted, EnclaveArgs, Encryption, Trust, TrustError};
 use crate::exit::{CommandResult, Exit, failed, usage};
 use crate::output;
 use clap::Args;
-use consigner_api::client::keyholder::{self, Shown, Visit};
+use consigner_api::client::keyholder::{self, KeyholderEvidence, Visit};
 use consigner_api::client::{CallError, ClusterClient, RETRY_PAUSE};
 use consigner_api::wire::{KeyholderStatus, Unlock};
 use consigner_base::error::one_line;
@@ -44,7 +44,7 @@ pub(super) struct UnlockArgs {
 
 /// What happened at one node.
 #[derive(Debug, Default, Serialize)]
-struct Line {
+struct NodeReport {
     node: Option<u64>,
     url: Option<String>,
     status: Status,
@@ -85,14 +85,14 @@ pub(super) async fn main(args: UnlockArgs) -> CommandResult {
     })
     .await;
 
-    let line = |Visit { node, url, outcome }| Line {
+    let line = |Visit { node, url, outcome }| NodeReport {
         node,
         url,
         ..Result::unwrap_or_else(outcome, error)
     };
-    let lines: Vec<Line> = visits.into_iter().map(line).collect();
+    let lines: Vec<NodeReport> = visits.into_iter().map(line).collect();
     if !args.access.printed_json(&json!({ "data": lines })) {
-        lines.iter().for_each(Line::print);
+        lines.iter().for_each(NodeReport::print);
     }
 
     let count = |status| lines.iter().filter(|line| line.status == status).count();
@@ -113,9 +113,9 @@ struct Unlocker {
 impl Unlocker {
     /// Repeats the attestation while the keyholder is starting, or if it has restarted since
     /// `shown`.
-    async fn unlock(&self, node: &ClusterClient, mut shown: Shown) -> Line {
+    async fn unlock(&self, node: &ClusterClient, mut shown: KeyholderEvidence) -> NodeReport {
         let started = Instant::now();
-        let id = |shown: &Shown| shown.report.as_ref().map(|report| report.node);
+        let id = |shown: &KeyholderEvidence| shown.report.as_ref().map(|report| report.node);
 
         loop {
             match self.attempt(node, &shown).await {
@@ -133,7 +133,11 @@ impl Unlocker {
     }
 
     /// Returns `Err` only for transient failures.
-    async fn attempt(&self, node: &ClusterClient, shown: &Shown) -> Result<Line, String> {
+    async fn attempt(
+        &self,
+        node: &ClusterClient,
+        shown: &KeyholderEvidence,
+    ) -> Result<NodeReport, String> {
         let before = shown
             .report
             .as_ref()
@@ -141,15 +145,15 @@ impl Unlocker {
 
         let accepted = match self.trust.judge(shown) {
             Ok(accepted) => accepted,
-            Err(Doubt::NoKeyholder) => Accepted::Node,
-            Err(Doubt::Down(cause)) => return Err(cause),
+            Err(TrustError::NoKeyholder) => Accepted::Node,
+            Err(TrustError::Down(cause)) => return Err(cause),
             Err(rejection) => return Ok(error(format!("nothing was sent: {rejection}"))),
         };
         let Some(&recipient) = accepted.recipient() else {
-            return Ok(Line {
+            return Ok(NodeReport {
                 status: Status::Skipped,
                 message: "it has no keyholder".to_owned(),
-                ..Line::default()
+                ..NodeReport::default()
             });
         };
 
@@ -204,7 +208,7 @@ impl Unlocker {
         })
     }
 
-    fn outcome(&self, encryption: Encryption, status: &KeyholderStatus) -> Line {
+    fn outcome(&self, encryption: Encryption, status: &KeyholderStatus) -> NodeReport {
         let fingerprint = self.fingerprint();
         let is_own = status.own_master_key.as_ref() == Some(&fingerprint);
         let is_needed = status.needed_master_keys.contains(&fingerprint);
@@ -228,7 +232,7 @@ impl Unlocker {
             None => format!("all {} keys are open", status.keys),
         };
 
-        Line {
+        NodeReport {
             status: if (is_own || is_needed) && keys_open {
                 Status::Unlocked
             } else {
@@ -239,7 +243,7 @@ impl Unlocker {
             keys_open: Some(keys_open),
             keys: Some(status.keys),
             message: format!("{form}; master key {fingerprint} {key}; {keys}"),
-            ..Line::default()
+            ..NodeReport::default()
         }
     }
 
@@ -248,14 +252,14 @@ impl Unlocker {
     }
 }
 
-fn error(message: String) -> Line {
-    Line {
+fn error(message: String) -> NodeReport {
+    NodeReport {
         message,
-        ..Line::default()
+        ..NodeReport::default()
     }
 }
 
-impl Line {
+impl NodeReport {
     fn print(&self) {
         let status = match self.status {
             Status::Unlocked => "unlocked",

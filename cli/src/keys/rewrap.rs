@@ -47,7 +47,7 @@ keys lie under the new data key, 1 nothing was moved, 2 usage, 3 some keys are l
 
 /// Keys per step: about 250 bytes each, so that one step is half of what one entry of the log may
 /// hold.
-const STEP: usize = 500;
+const KEYS_PER_STEP: usize = 500;
 
 /// The most data keys that one API call removes.
 const REMOVED_MAX: usize = 16;
@@ -57,10 +57,10 @@ const REMOVED_MAX: usize = 16;
 const ROUNDS_MAX: u32 = 10;
 
 /// How often members that are not ready are asked again.
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How often the reason for the wait is printed.
-const EXPLAIN: Duration = Duration::from_secs(5);
+const EXPLAIN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The result of the command.
 #[derive(Debug, Default, Serialize)]
@@ -112,7 +112,7 @@ async fn rewrap(
         report.sealer = wanted_sealer(args.to.as_deref(), views)?;
         let failing = failing(&report.sealer, views);
         if failing.is_empty() {
-            agree(&report.sealer, views)?;
+            check_master_keys_agree(&report.sealer, views)?;
         }
         Ok(failing)
     })
@@ -134,7 +134,7 @@ async fn rewrap(
 
     report.remaining = Some(keys_outside(&views[0].1, &id));
     let opened = wait_for_members(client, timeout, |views| {
-        agree(&report.sealer, views).map(|()| not_open(&id, views))
+        check_master_keys_agree(&report.sealer, views).map(|()| not_open(&id, views))
     })
     .await;
 
@@ -345,11 +345,11 @@ async fn wait_for_members(
             );
         }
 
-        if last_explained.elapsed() > EXPLAIN {
+        if last_explained.elapsed() > EXPLAIN_INTERVAL {
             last_explained = Instant::now();
             output::complain(&format!("waiting: {}", missing.join("; ")));
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -397,7 +397,7 @@ fn failing(kind: &str, views: &[View]) -> Vec<String> {
 /// Fails if the members disagree on whether a data key is under the current master key. Comparing
 /// the names of master keys would not work: one key has several names, and earlier versions report
 /// nothing else.
-fn agree(kind: &str, views: &[View]) -> Result<()> {
+fn check_master_keys_agree(kind: &str, views: &[View]) -> Result<()> {
     let entries = || {
         views
             .iter()
@@ -478,7 +478,7 @@ async fn move_through(
     let id = report.data_key.clone();
     loop {
         let step = retry(timeout.min(RETRY_TIMEOUT), CallError::may_pass, || {
-            keys::rewrap(member, &id, STEP)
+            keys::rewrap(member, &id, KEYS_PER_STEP)
         })
         .await?;
 
@@ -594,19 +594,21 @@ mod tests {
         ];
         views[0].1.sealers[1].master = "new".into();
 
-        let refusal = agree("aws-kms", &views).unwrap_err().to_string();
+        let refusal = check_master_keys_agree("aws-kms", &views)
+            .unwrap_err()
+            .to_string();
         assert!(
             refusal.contains("node 1 has new, node 2 has m"),
             "{refusal}"
         );
         assert!(
-            agree("local", &views).is_ok(),
+            check_master_keys_agree("local", &views).is_ok(),
             "the sealer that is left does not matter"
         );
 
         views[1].1.data[0].current = false;
         assert!(
-            agree("aws-kms", &views).is_ok(),
+            check_master_keys_agree("aws-kms", &views).is_ok(),
             "one key may have two names"
         );
     }

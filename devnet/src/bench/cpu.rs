@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const SETTLE_STEP: Duration = Duration::from_millis(10);
 
 /// Servers that use less than this share of a core are idle: heartbeats stay below it.
-const IDLE: f64 = 0.2;
+const IDLE_CORE_SHARE: f64 = 0.2;
 
 /// Ends the wait for servers that are never idle.
 const SETTLE_STEPS_MAX: usize = 10;
@@ -126,7 +126,7 @@ pub async fn settle(meters: &mut [Meter]) -> Result<Vec<Duration>> {
         used.iter_mut()
             .zip(&step)
             .for_each(|(sum, more)| *sum += *more);
-        if step.iter().sum::<Duration>() < started.elapsed().mul_f64(IDLE) {
+        if step.iter().sum::<Duration>() < started.elapsed().mul_f64(IDLE_CORE_SHARE) {
             break;
         }
     }

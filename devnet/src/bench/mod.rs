@@ -88,7 +88,7 @@ pub async fn run(options: &BenchOptions) -> Result<Report> {
     let counters = scrape::difference(&before, &after, leader);
     let kills = Kills::of(cluster.kill_leaders(options.kills.unwrap_or(0)).await?);
 
-    Ok(report::put_together(
+    Ok(report::build_report(
         options,
         cluster.keys().len(),
         &measured,

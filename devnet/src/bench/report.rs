@@ -132,7 +132,7 @@ fn per(total: f64, count: u64) -> f64 {
     }
 }
 
-pub(super) fn put_together(
+pub(super) fn build_report(
     options: &BenchOptions,
     validators: usize,
     measured: &Measured,

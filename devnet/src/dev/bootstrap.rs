@@ -11,7 +11,7 @@ use http::StatusCode;
 use std::time::{Duration, Instant};
 
 /// Interval between progress messages while waiting.
-const EXPLAIN: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Waits until `/ready` is 200 on every node, then prints a line that starts with `ready`.
 ///
@@ -35,7 +35,7 @@ pub async fn until_ready(layout: &Layout, plan: &mut Plan, supervisor: &Supervis
         if missing.is_empty() {
             break;
         }
-        if last_report.elapsed() > EXPLAIN {
+        if last_report.elapsed() > PROGRESS_INTERVAL {
             last_report = Instant::now();
             say(&format!("waiting for {}", missing.join("; ")));
         }

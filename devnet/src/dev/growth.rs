@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Pause before retrying after a transient failure.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Lifetime of a join token. It can be short, because the node is already running.
 const TOKEN_LIFETIME_S: u64 = 600;
@@ -31,7 +31,7 @@ const MEMBERSHIP_POLL: Duration = Duration::from_secs(1);
 /// Consecutive checks in which the leader must omit a node before it counts as removed.
 const ABSENT_CHECKS: u32 = 3;
 
-type Called<T> = std::result::Result<T, CallError>;
+type CallResult<T> = std::result::Result<T, CallError>;
 
 /// Adds the nodes that have not joined yet, one at a time.
 pub(super) async fn join_missing(
@@ -88,7 +88,7 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
                     .for_each(|warning| say(&format!("warning: {warning}")));
                 return Ok(());
             }
-            Err(error) if error.may_pass() => tokio::time::sleep(RETRY).await,
+            Err(error) if error.may_pass() => tokio::time::sleep(RETRY_PAUSE).await,
             Err(error) => return Err(error.into()),
         }
     }
@@ -101,7 +101,7 @@ async fn add(
     plan: &Plan,
     members: &ClusterClient,
     id: u64,
-) -> Result<Called<MembershipChange>> {
+) -> Result<CallResult<MembershipChange>> {
     let request = CreateJoinToken {
         node: id,
         expires_in_s: TOKEN_LIFETIME_S,
@@ -130,7 +130,9 @@ async fn add(
 }
 
 /// Voters and learners according to the leader, if one is known.
-async fn leaders_view(client: &ClusterClient) -> Called<Option<(BTreeSet<u64>, BTreeSet<u64>)>> {
+async fn leaders_view(
+    client: &ClusterClient,
+) -> CallResult<Option<(BTreeSet<u64>, BTreeSet<u64>)>> {
     let status = admin::status(client).await?;
     let leader = status.leader();
     let view = status

@@ -39,7 +39,7 @@ pub(super) struct Tour {
 }
 
 /// A step's observation, or the reason it failed.
-type Seen = Result<String>;
+type StepResult = Result<String>;
 
 impl Tour {
     pub(super) async fn walk(self, scorecard: &mut Scorecard) {
@@ -122,7 +122,7 @@ impl Tour {
         }
     }
 
-    async fn redirected(&self) -> Seen {
+    async fn redirected(&self) -> StepResult {
         let duty = self.duty(self.chain.attestation(&self.vote(0, 1)));
         let (leader_url, follower) =
             within_one_term(|| self.term(), || self.expect_redirect(&duty)).await?;
@@ -148,7 +148,7 @@ impl Tour {
         Ok((leader_url, follower))
     }
 
-    async fn forwarded(&self) -> Seen {
+    async fn forwarded(&self) -> StepResult {
         let (_, follower) = self.leader_and_follower().await?;
         let duty = self.duty(self.chain.attestation(&self.vote(1, 1)));
         let signed = sign_as(&follower, &duty, Some(UNKNOWN_AGENT)).await?;
@@ -160,7 +160,7 @@ impl Tour {
         ))
     }
 
-    async fn repeat(&self) -> Seen {
+    async fn repeat(&self) -> StepResult {
         let duty = self.duty(self.chain.attestation(&self.vote(2, 1)));
         let mut first: Option<Signature> = None;
 
@@ -174,16 +174,16 @@ impl Tour {
         Ok(format!("{} nodes, one signature", self.nodes))
     }
 
-    async fn double_vote(&self) -> Seen {
+    async fn double_vote(&self) -> StepResult {
         self.double_vote_except(None).await
     }
 
-    async fn double_vote_except(&self, dead: Option<u64>) -> Seen {
+    async fn double_vote_except(&self, dead: Option<u64>) -> StepResult {
         self.refused_everywhere(self.chain.attestation(&self.vote(2, 2)), dead)
             .await
     }
 
-    async fn surround(&self) -> Seen {
+    async fn surround(&self) -> StepResult {
         let vote = self.vote(2, 1);
         // An earlier source and a later target, so it surrounds the newest vote.
         let around = Vote {
@@ -195,7 +195,7 @@ impl Tour {
             .await
     }
 
-    async fn double_block(&self) -> Seen {
+    async fn double_block(&self) -> StepResult {
         let slot = self.chain.first_slot(self.first_epoch);
         let duty = self.duty(self.chain.block(slot, 1));
         self.verified(
@@ -208,7 +208,7 @@ impl Tour {
     }
 
     /// Checks that every live node refuses the request.
-    async fn refused_everywhere(&self, body: Bytes, dead: Option<u64>) -> Seen {
+    async fn refused_everywhere(&self, body: Bytes, dead: Option<u64>) -> StepResult {
         let deployment = Deployment::read(&self.dir)?;
         let duty = self.duty(body);
         let mut last_reason = String::new();
@@ -230,7 +230,7 @@ impl Tour {
         Ok(format!("412 {last_reason}"))
     }
 
-    async fn kill_keyholders(&self) -> Seen {
+    async fn kill_keyholders(&self) -> StepResult {
         let elapsed = faults::kill_keyholders(&Deployment::read(&self.dir)?).await?;
         Ok(format!(
             "SIGKILL; every node is ready {} ms later; {}",
@@ -248,7 +248,7 @@ impl Tour {
         faults::kill_leader(&self.dir, next).await
     }
 
-    async fn back(&self, kill: &Kill) -> Seen {
+    async fn back(&self, kill: &Kill) -> StepResult {
         let elapsed = faults::until_back(&self.dir, kill.leader, kill.pid).await?;
         Ok(format!(
             "node {} runs again and every node is ready, {:.1} s later",
@@ -257,7 +257,7 @@ impl Tour {
         ))
     }
 
-    async fn digests(&self) -> Seen {
+    async fn digests(&self) -> StepResult {
         let (index, digest) = faults::equal_digests(&self.admin).await?;
         Ok(format!(
             "index {index}, digest {digest} on {} nodes",
@@ -348,7 +348,7 @@ where
     )
 }
 
-fn judge(kill: &Kill) -> Seen {
+fn judge(kill: &Kill) -> StepResult {
     let description = format!(
         "node {} (pid {}) got SIGKILL; next signature after {} ms",
         kill.leader,

@@ -170,12 +170,12 @@ pub fn decrypt(
             Some(decrypted) => plain.extend_from_slice(&decrypted),
             // Retrying with the last-chunk flag flipped distinguishes truncation or trailing bytes
             // from damage.
-            None => return Err(keys.blame(header, chunk, part, parts)?),
+            None => return Err(keys.diagnose(header, chunk, part, parts)?),
         }
     }
 
     if parts == 0 {
-        Err(cut_short(parts))
+        Err(truncated_error(parts))
     } else {
         Ok((plain, variant))
     }
@@ -294,7 +294,7 @@ impl Keys {
         Ok(result.is_ok().then_some(body))
     }
 
-    fn blame(
+    fn diagnose(
         &self,
         header: &[u8; HEADER],
         chunk: &[u8],
@@ -303,7 +303,7 @@ impl Keys {
     ) -> Result<Error, Error> {
         let last = part + 1 == parts;
         Ok(match self.open(header, chunk, part, !last)? {
-            Some(_) if last => cut_short(parts),
+            Some(_) if last => truncated_error(parts),
             Some(_) => Error::new(format!(
                 "bytes follow the end of the backup, after part {}",
                 part + 1
@@ -316,7 +316,7 @@ impl Keys {
     }
 }
 
-fn cut_short(parts: u64) -> Error {
+fn truncated_error(parts: u64) -> Error {
     Error::new(format!(
         "the backup is cut short: its last part is missing after part {parts}"
     ))

@@ -28,7 +28,7 @@ impl Mnemonic {
         // The entropy has a valid BIP-39 length, so this cannot fail.
         bip39::Mnemonic::from_entropy(entropy.as_slice())
             .map(Self)
-            .map_err(|error| refusal(&error))
+            .map_err(|error| mnemonic_error(&error))
     }
 
     /// Reads words of any of BIP-39's languages as people write them down: in any case, with any
@@ -47,7 +47,7 @@ impl Mnemonic {
                     .iter()
                     .map(|word| {
                         if is_abbreviated {
-                            completed(word, *language)
+                            complete_word(word, *language)
                         } else {
                             word
                         }
@@ -64,7 +64,7 @@ impl Mnemonic {
             }
         }
 
-        Err(refusal(&best_error))
+        Err(mnemonic_error(&best_error))
     }
 
     /// The words, separated by spaces.
@@ -165,7 +165,7 @@ fn written_words(text: &str) -> Result<Vec<&str>, Error> {
 }
 
 //= BIP-39: "it's enough to type the first four letters to unambiguously identify the word"
-fn completed(prefix: &str, language: Language) -> &str {
+fn complete_word(prefix: &str, language: Language) -> &str {
     let mut candidates = language
         .word_list()
         .iter()
@@ -176,7 +176,7 @@ fn completed(prefix: &str, language: Language) -> &str {
     }
 }
 
-fn refusal(error: &bip39::Error) -> Error {
+fn mnemonic_error(error: &bip39::Error) -> Error {
     Error::new(match *error {
         bip39::Error::BadWordCount(words) => {
             format!("a mnemonic has 12, 15, 18, 21 or 24 words, not {words}")

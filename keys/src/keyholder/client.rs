@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// How often the keyholder is asked for its status.
-const STATUS_EVERY: Duration = Duration::from_millis(250);
+const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// After this many polling intervals without a status, clients are sent to other nodes. Counting
 /// intervals instead of time keeps a pause of the node itself from being blamed on the keyholder.
@@ -322,13 +322,13 @@ impl Keyholder {
 
     /// Polls the keyholder's status, and counts the intervals for which it is overdue.
     async fn watch(&self) -> Infallible {
-        let mut tick = Ticker::new(STATUS_EVERY);
+        let mut tick = Ticker::new(STATUS_INTERVAL);
         loop {
             tick.tick().await;
 
             let mut status_request =
-                pin!(async { self.note_status(self.send(Request::Status).await) });
-            while tokio::time::timeout(STATUS_EVERY, &mut status_request)
+                pin!(async { self.record_status(self.send(Request::Status).await) });
+            while tokio::time::timeout(STATUS_INTERVAL, &mut status_request)
                 .await
                 .is_err()
             {
@@ -343,10 +343,10 @@ impl Keyholder {
 
     /// Asks for [`Self::status`] now.
     pub async fn refresh_status(&self) {
-        self.note_status(self.ask(Request::Status).await);
+        self.record_status(self.ask(Request::Status).await);
     }
 
-    fn note_status(&self, reply: Result<Answer, KeyholderError>) {
+    fn record_status(&self, reply: Result<Answer, KeyholderError>) {
         if let Ok(Answer::Status(mut status)) = reply {
             status
                 .refusals

@@ -74,12 +74,12 @@ mod tests {
 
     /// Buffers writes until they are flushed, as TLS may.
     #[derive(Default)]
-    struct Gathering {
+    struct BufferingWriter {
         waiting: Vec<u8>,
         sent: Vec<Vec<u8>>,
     }
 
-    impl AsyncWrite for Gathering {
+    impl AsyncWrite for BufferingWriter {
         fn poll_write(
             mut self: Pin<&mut Self>,
             context: &mut Context<'_>,
@@ -102,7 +102,7 @@ mod tests {
     #[tokio::test]
     async fn a_large_frame_leaves_in_small_packets() {
         let items = vec![(1, "x".repeat(100_000))];
-        let mut socket = Gathering::default();
+        let mut socket = BufferingWriter::default();
         write(&mut socket, &items).await.unwrap();
 
         assert!(socket.sent.iter().all(|packet| packet.len() < 16 * 1024));

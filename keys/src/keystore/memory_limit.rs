@@ -90,12 +90,12 @@ impl MemoryLimit {
                     .ancestors()
                     .take_while(|group| group.starts_with(&mount_point));
                 visible
-                    .flat_map(|group| of_group(group, names))
+                    .flat_map(|group| cgroup_limits_of(group, names))
                     .collect::<Vec<_>>()
             });
 
         cgroup_limits
-            .chain(of_machine(&proc.join("meminfo")))
+            .chain(machine_limit(&proc.join("meminfo")))
             .min_by_key(Self::free)
     }
 }
@@ -130,7 +130,7 @@ fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static Cg
     Some((mount_point, own, if is_v1 { &V1 } else { &V2 }))
 }
 
-fn of_group(group: &Path, names: &CgroupFiles) -> Vec<MemoryLimit> {
+fn cgroup_limits_of(group: &Path, names: &CgroupFiles) -> Vec<MemoryLimit> {
     let number = |name: &str| read(&group.join(name)).trim().parse::<u64>().ok();
     let Some(usage) = number(names.usage) else {
         return Vec::new();
@@ -157,7 +157,7 @@ fn of_group(group: &Path, names: &CgroupFiles) -> Vec<MemoryLimit> {
         .collect()
 }
 
-fn of_machine(meminfo: &Path) -> Option<MemoryLimit> {
+fn machine_limit(meminfo: &Path) -> Option<MemoryLimit> {
     let text = read(meminfo);
     let total = field(&text, "MemTotal:")? << 10;
     let available = field(&text, "MemAvailable:")? << 10;

@@ -281,7 +281,7 @@ impl DataKeyIndex {
 
     /// Records a failed attempt. `max_pause` caps the backoff, and is `None` if retrying cannot
     /// help. Returns whether the error is new.
-    pub(super) fn not_opened(
+    pub(super) fn record_open_failure(
         &mut self,
         id: &[u8; 16],
         error: String,

@@ -65,12 +65,12 @@ impl KeyLoader {
                 tracing::info!(data_key = id, sealer = record.sealer, "data key opened");
             }
             Err(error) => {
-                let again = again(&error);
+                let again = max_retry_pause(&error);
                 let why = one_line(&error);
 
                 if self
                     .index()
-                    .not_opened(&record.id, why.clone(), again, Instant::now())
+                    .record_open_failure(&record.id, why.clone(), again, Instant::now())
                 {
                     let again_s = again.map(|pause| pause.as_secs());
                     tracing::error!(
@@ -125,7 +125,7 @@ impl KeyLoader {
 
 /// The longest pause between attempts, or `None` if the record or the configuration rules out
 /// success. A service's refusal is always retried: it may have been a proxy's error page.
-const fn again(error: &KeyLoaderError) -> Option<Duration> {
+const fn max_retry_pause(error: &KeyLoaderError) -> Option<Duration> {
     match error {
         KeyLoaderError::Sealer(SealerError::Record(_)) | KeyLoaderError::NoSealer { .. } => None,
         KeyLoaderError::Sealer(error) if error.is_transient() => Some(RETRY_MAX),

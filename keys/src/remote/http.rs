@@ -40,7 +40,7 @@ impl RequestError {
 }
 
 /// A response with an unsuccessful status.
-pub(crate) struct Refusal {
+pub(crate) struct ErrorResponse {
     pub(super) status: u16,
     retry_after: Option<Duration>,
     /// Null unless it is JSON. Only known error fields may be quoted: the rest might hold the
@@ -48,7 +48,7 @@ pub(crate) struct Refusal {
     pub(super) body: Value,
 }
 
-impl Refusal {
+impl ErrorResponse {
     /// The meaning of the status that all services share.
     pub(super) const fn failure(&self) -> Failure {
         match self.status {
@@ -76,7 +76,7 @@ pub(super) async fn send<T: DeserializeOwned>(
     request: Request,
     bytes_max: usize,
     on_timeout: Failure,
-) -> Result<Result<T, Refusal>, RequestError> {
+) -> Result<Result<T, ErrorResponse>, RequestError> {
     let to_request_error = |error: SendError| {
         let failure = if error.is_timeout {
             on_timeout
@@ -119,7 +119,7 @@ pub(super) async fn send<T: DeserializeOwned>(
         return serde_json::from_slice(&body).map(Ok).map_err(malformed);
     }
 
-    Ok(Err(Refusal {
+    Ok(Err(ErrorResponse {
         status: response.status().as_u16(),
         retry_after: response
             .headers()

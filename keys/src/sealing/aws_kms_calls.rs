@@ -248,7 +248,7 @@ impl Calls {
 
         let check = |outcome| match outcome {
             Some(Err(KeyholderError::Refused(Refusal::Kms(fault)))) => {
-                Err(self.given_up(DECRYPT, fault))
+                Err(self.fault_error(DECRYPT, fault))
             }
             outcome => Ok(outcome),
         };
@@ -284,10 +284,10 @@ impl Calls {
     ) -> Result<Vec<u8>, CallError> {
         let has_plaintext = !erased(plaintext).is_empty();
         let envelope = envelope.filter(|_| !has_plaintext).map(Blob::into_inner);
-        envelope.ok_or_else(|| self.given_up(name, KmsFault::NoEnvelope))
+        envelope.ok_or_else(|| self.fault_error(name, KmsFault::NoEnvelope))
     }
 
-    fn given_up(&self, name: &'static str, fault: KmsFault) -> CallError {
+    fn fault_error(&self, name: &'static str, fault: KmsFault) -> CallError {
         let failure = match fault {
             KmsFault::Dropped | KmsFault::Untrusted | KmsFault::Tls => Failure::Unreachable,
             KmsFault::BadRequest => Failure::Refused,

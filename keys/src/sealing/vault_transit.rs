@@ -12,7 +12,7 @@ use super::sealer::{Sealer, SealerError};
 use super::{PlainDataKey, cipher};
 use crate::random::random;
 use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Workload};
-use crate::remote::http::Refusal;
+use crate::remote::http::ErrorResponse;
 use crate::remote::vault::{self, Permission, Session};
 use crate::remote::{CallError, Failure, VaultTransitConfig};
 use base64::Engine as _;
@@ -212,8 +212,9 @@ impl VaultTransitSealer {
             key: &path.to_string(),
         };
         // A lagging server also reports an invalid ciphertext, but is worth another attempt.
-        let is_foreign =
-            |refusal: &Refusal| vault::mentions(refusal, FOREIGN) && !vault::is_lagging(refusal);
+        let is_foreign = |refusal: &ErrorResponse| {
+            vault::mentions(refusal, FOREIGN) && !vault::is_lagging(refusal)
+        };
 
         let response = self
             .session

@@ -82,14 +82,17 @@ impl AwsSecretsSource {
         let usable_subset = |values: Vec<String>| {
             values
                 .into_iter()
-                .filter(|value| fits(value))
+                .filter(|value| is_valid_filter_value(value))
                 .take(FILTER_VALUES_MAX)
                 .collect()
         };
 
         let (keys, values) = self.tags.iter().cloned().unzip();
         let all_fit = self.prefixes.len() <= FILTER_VALUES_MAX
-            && self.prefixes.iter().all(|prefix| fits(prefix));
+            && self
+                .prefixes
+                .iter()
+                .all(|prefix| is_valid_filter_value(prefix));
         let prefixes = if all_fit {
             self.prefixes.clone()
         } else {
@@ -107,7 +110,7 @@ impl AwsSecretsSource {
 }
 
 /// Whether the server accepts a text as a filter value. It also accepts `!`, but as a negation.
-fn fits(value: &str) -> bool {
+fn is_valid_filter_value(value: &str) -> bool {
     (1..=FILTER_VALUE_BYTES_MAX).contains(&value.len())
         && value
             .bytes()

@@ -138,7 +138,7 @@ impl KeyConfigSource {
             "aws-secret" => RemoteSecret::Aws(Box::new(aws(document)?)),
             "azure-secret" => azure(document, &self.directory)?,
             "gcp-secret" => gcp(document)?,
-            other => return Err(SourceError::Invalid(refusal(other))),
+            other => return Err(SourceError::Invalid(unsupported_type_message(other))),
         };
 
         Ok(Candidate::new(origin, None, Material::Remote(secret)))
@@ -365,7 +365,7 @@ fn check_key_type(document: &KeyDocument) -> Result<(), SourceError> {
     }
 }
 
-fn refusal(kind: &str) -> String {
+fn unsupported_type_message(kind: &str) -> String {
     match kind {
         "aws-kms" | "azure-key" => {
             format!("type {kind}: such a key never leaves its vault and is no validator key")

@@ -56,11 +56,11 @@ impl Connection {
         !self.ended.is_cancelled() && !self.sender.is_closed()
     }
 
-    pub(super) fn asked(&self, now: Instant) {
+    pub(super) fn request_sent(&self, now: Instant) {
         lock(&self.latency).since.get_or_insert(now);
     }
 
-    pub(super) fn answered(&self) {
+    pub(super) fn response_received(&self) {
         let mut latency = lock(&self.latency);
         if let Some(since) = latency.since.take() {
             // A single quick answer is no reason to expect the next one as soon.
@@ -68,7 +68,7 @@ impl Connection {
         }
     }
 
-    pub(super) fn call_took(&self, elapsed: Duration) {
+    pub(super) fn record_round_trip(&self, elapsed: Duration) {
         let mut latency = lock(&self.latency);
         latency.round_trip = latency.round_trip.min(elapsed);
     }

@@ -222,7 +222,7 @@ impl PeerChannel {
 
         loop {
             let conn = self.link.obtain(until, deadline).await?;
-            conn.asked(Instant::now());
+            conn.request_sent(Instant::now());
             match timeout_at(until, self.exchange(&conn, request, max_response_bytes)).await {
                 Ok(Ok(response)) => return Ok((response, conn.server.clone())),
                 Ok(Err(Failure::NotTaken(returned))) => {
@@ -278,11 +278,11 @@ impl PeerChannel {
             None => Failure::Final(self.broken(conn, error.into_error())),
         })?;
 
-        conn.answered();
-        conn.call_took(started.elapsed());
+        conn.response_received();
+        conn.record_round_trip(started.elapsed());
 
         let (head, body) = response.into_parts();
-        let body = crate::body::read(body, limit, || conn.answered()).await;
+        let body = crate::body::read(body, limit, || conn.response_received()).await;
         let body = body.map_err(|error| Failure::Final(self.broken(conn, error)))?;
         let body = body.ok_or_else(|| {
             Failure::Final(ChannelError::TooLarge {

@@ -96,7 +96,7 @@ impl Balancers {
             return Some(format!(
                 "{list_setting} holds only balancers ({}), but clients behind a balancer of {balancers_setting} count by their own \
                  addresses: all from elsewhere are shut out; add the addresses of the clients",
-                written(allowed)
+                format_networks(allowed)
             ));
         }
 
@@ -110,8 +110,8 @@ impl Balancers {
             format!(
                 "{list_setting} leaves out the balancer {} ({balancers_setting}): its health checks are answered all the same, and clients \
                  behind it must call from {}; add the balancer to silence this warning",
-                written(&missing),
-                written(allowed)
+                format_networks(&missing),
+                format_networks(allowed)
             )
         })
     }
@@ -161,7 +161,7 @@ fn contains(networks: &[IpNet], addr: IpAddr) -> bool {
 }
 
 /// Formats networks as in a configuration: a single address has no prefix length.
-fn written(networks: &[IpNet]) -> String {
+fn format_networks(networks: &[IpNet]) -> String {
     let one = |network: &IpNet| {
         if network.prefix_len() == network.max_prefix_len() {
             network.addr().to_string()

@@ -28,7 +28,7 @@ use super::recheck::revoked;
 use super::refusal::{RefusalKind, Refused};
 use super::service::HttpService;
 use super::shared::Shared;
-use super::timeouts::{Activity, InFlight, Timeouts, Verdict};
+use super::timeouts::{Activity, InFlight, TimeoutAction, Timeouts};
 use crate::peer::Peer;
 
 /// After a graceful close has begun, a connection without requests gets this long to flush what
@@ -112,8 +112,8 @@ async fn serve_http(
 
     tokio::select! {
         result = connection.as_mut() => return result.err().map(|error| one_line(error.as_ref())),
-        Some(action) = when_woken(until_not_kept(shared, peer, slot, &mut timeouts)) => {
-            if let Verdict::Cut(reason) = action {
+        Some(action) = when_woken(wait_until_closable(shared, peer, slot, &mut timeouts)) => {
+            if let TimeoutAction::Cut(reason) = action {
                 shared.counters.cut.increment();
                 return Some(reason.to_owned());
             }
@@ -129,21 +129,21 @@ async fn serve_http(
 }
 
 /// Returns once the connection is to be closed or cut.
-async fn until_not_kept(
+async fn wait_until_closable(
     shared: &Shared,
     peer: &ArcSwap<Peer>,
     slot: &ConnectionSlot,
     timeouts: &mut Timeouts,
-) -> Verdict {
+) -> TimeoutAction {
     let mut tick = interval(Timeouts::tick(&shared.limits));
     loop {
         tokio::select! {
-            () = shared.draining.cancelled() => return Verdict::Close,
-            () = slot.evicted() => return Verdict::Close,
+            () = shared.draining.cancelled() => return TimeoutAction::Close,
+            () = slot.evicted() => return TimeoutAction::Close,
             _ = tick.tick() => match timeouts.check(Instant::now(), &slot.activity, &shared.limits) {
-                Verdict::Keep if is_expired(&peer.load()) => return Verdict::Close,
-                Verdict::Keep => {}
-                action @ (Verdict::Close | Verdict::Cut(_)) => return action,
+                TimeoutAction::Keep if is_expired(&peer.load()) => return TimeoutAction::Close,
+                TimeoutAction::Keep => {}
+                action @ (TimeoutAction::Close | TimeoutAction::Cut(_)) => return action,
             },
         }
     }
@@ -173,7 +173,7 @@ async fn close(
         let now = Instant::now();
         if activity.in_flight() > 0 {
             quiet_since = None;
-            if let Verdict::Cut(reason) = timeouts.check(now, activity, limits) {
+            if let TimeoutAction::Cut(reason) = timeouts.check(now, activity, limits) {
                 return Some(reason.to_owned());
             }
         } else if now.duration_since(*quiet_since.get_or_insert(now)) >= CLOSE_GRACE {

@@ -25,7 +25,7 @@ mod timeouts;
 pub use addresses::{AddressRules, Balancers, HealthOnly, IpAllowlist};
 pub use counters::{Counter, ListenerCounters};
 pub use limits::{HANDSHAKE_GRACE, ListenerLimits};
-pub use refusal::{OnRefusal, Refusal, RefusalKind};
+pub use refusal::{OnRefusal, RefusalKind, RefusedConnection};
 pub use service::HttpService;
 
 use std::io;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 /// A caller that was refused, or whose connection was cut.
 #[derive(Debug, Clone, Copy)]
-pub struct Refusal<'a> {
+pub struct RefusedConnection<'a> {
     /// The caller; behind a balancer the client, if it was named.
     pub addr: SocketAddr,
     /// The reason as text.
@@ -32,7 +32,7 @@ pub enum RefusalKind {
 
 /// Called for every refusal. It runs on the accepting thread at a rate that callers control, so it
 /// must neither block nor use unbounded memory.
-pub type OnRefusal = Arc<dyn Fn(&Refusal<'_>) + Send + Sync>;
+pub type OnRefusal = Arc<dyn Fn(&RefusedConnection<'_>) + Send + Sync>;
 
 /// Why a connection does not get as far as HTTP, or is cut.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use super::counters::ListenerCounters;
 use super::established::ConnectionPool;
 use super::limits::{HANDSHAKE_GRACE, ListenerLimits};
 use super::pending::PendingPool;
-use super::refusal::{OnRefusal, Refusal, RefusalKind, Refused};
+use super::refusal::{OnRefusal, RefusalKind, Refused, RefusedConnection};
 use crate::throttle::LogThrottle;
 use crate::tls::ReloadableTls;
 
@@ -90,7 +90,7 @@ impl Shared {
         self.log(addr, reason, certificate.as_deref().unwrap_or("none"), kind);
 
         if let Some(on_refusal) = &self.on_refusal {
-            on_refusal(&Refusal {
+            on_refusal(&RefusedConnection {
                 addr,
                 reason,
                 certificate: certificate.as_deref(),

@@ -145,7 +145,7 @@ impl Drop for Answering {
 
 /// What to do with a connection now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum TimeoutAction {
     /// Keep it open.
     Keep,
     /// Idle: close gracefully.
@@ -194,7 +194,7 @@ impl Timeouts {
         now: Instant,
         activity: &Activity,
         limits: &ListenerLimits,
-    ) -> Verdict {
+    ) -> TimeoutAction {
         let moved = activity.moved();
         let requests = activity.requests.load(Ordering::Relaxed);
         if moved != self.moved {
@@ -203,7 +203,7 @@ impl Timeouts {
         }
 
         if !self.consumes_responses(now, activity, limits) {
-            return Verdict::Cut("no answer was taken");
+            return TimeoutAction::Cut("no answer was taken");
         }
 
         let is_busy = activity.in_flight() > 0;
@@ -217,25 +217,25 @@ impl Timeouts {
             activity.set_idle_time(Duration::ZERO);
             let stuck = now.duration_since(self.still_since) >= limits.stall_timeout;
             return if stuck {
-                Verdict::Cut("no byte moved while a request was in flight")
+                TimeoutAction::Cut("no byte moved while a request was in flight")
             } else {
-                Verdict::Keep
+                TimeoutAction::Keep
             };
         }
 
         if activity.head_began() {
             let since = *self.head_since.get_or_insert(now);
             if now.duration_since(since) >= limits.head_timeout {
-                return Verdict::Cut("request head took too long");
+                return TimeoutAction::Cut("request head took too long");
             }
         }
 
         let quiet = now.duration_since(self.quiet_since);
         activity.set_idle_time(quiet);
         if quiet >= limits.idle_timeout {
-            Verdict::Close
+            TimeoutAction::Close
         } else {
-            Verdict::Keep
+            TimeoutAction::Keep
         }
     }
 

@@ -129,7 +129,7 @@ pub(super) fn load(
     }
 
     if !files.is_empty() {
-        warn_of_uncovered(authorities, &lists);
+        warn_about_cas_without_list(authorities, &lists);
     }
 
     let effective = newest(without_replaced_keys(lists));
@@ -388,7 +388,7 @@ fn public_key(ca: &X509Certificate<'_>) -> Vec<u8> {
     ca.public_key().subject_public_key.data.to_vec()
 }
 
-fn warn_of_uncovered(authorities: &Authorities, lists: &[Crl]) {
+fn warn_about_cas_without_list(authorities: &Authorities, lists: &[Crl]) {
     for ca in &authorities.certificates {
         let Ok((_, parsed)) = X509Certificate::from_der(ca) else {
             continue;

@@ -77,7 +77,7 @@ impl ClientVerifier {
 
         let all = match (&clients, &admins) {
             (Some(clients), Some(admins)) => {
-                warn_of_shared(clients, admins);
+                warn_about_shared_cas(clients, admins);
                 Some(clients.clone().and(admins))
             }
             (one, other) => one.as_ref().or(other.as_ref()).cloned(),
@@ -183,7 +183,7 @@ fn ca_verifiers(
     Ok(verifiers)
 }
 
-fn warn_of_shared(clients: &Authorities, admins: &Authorities) {
+fn warn_about_shared_cas(clients: &Authorities, admins: &Authorities) {
     for shared in clients
         .certificates
         .iter()

@@ -10,7 +10,9 @@ use std::time::Duration;
 use crate::support::pki::{LONG, Pki};
 use crate::support::{Open, config, echo, logs, open_built, visit, visit_over};
 use bytes::Bytes;
-use consigner_net::{AddressRules, Balancers, IpAllowlist, ListenerOptions, Refusal, RefusalKind};
+use consigner_net::{
+    AddressRules, Balancers, IpAllowlist, ListenerOptions, RefusalKind, RefusedConnection,
+};
 use http::Method;
 use rustls::version::TLS13;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -37,7 +39,7 @@ async fn open(
     let told = Told::default();
     let listener = {
         let told = told.clone();
-        Arc::new(move |refusal: &Refusal<'_>| {
+        Arc::new(move |refusal: &RefusedConnection<'_>| {
             told.lock()
                 .unwrap()
                 .push((refusal.kind, refusal.addr, refusal.reason.to_owned()));

@@ -126,7 +126,7 @@ async fn measure_lag(status: Arc<SharedStatus>, cluster: Cluster) {
                 let behind = cluster.applied_index().saturating_sub(cursor);
                 (
                     cluster.outbox_status().rows.clamp(1, behind.max(1)),
-                    waited(now_ms(), oldest.proposed_at_ms),
+                    seconds_waited(now_ms(), oldest.proposed_at_ms),
                 )
             });
             status.lag(cursor, entries, seconds);
@@ -135,7 +135,7 @@ async fn measure_lag(status: Arc<SharedStatus>, cluster: Cluster) {
 }
 
 /// Seconds since a proposal; never negative, whatever the clocks do.
-const fn waited(now_ms: u64, proposed_at_ms: u64) -> u64 {
+const fn seconds_waited(now_ms: u64, proposed_at_ms: u64) -> u64 {
     now_ms.saturating_sub(proposed_at_ms) / 1000
 }
 
@@ -321,15 +321,21 @@ mod tests {
 
     #[test]
     fn a_clock_that_jumps_makes_no_negative_wait() {
-        assert_eq!(waited(1_700_000_003_999, 1_700_000_000_000), 3);
+        assert_eq!(seconds_waited(1_700_000_003_999, 1_700_000_000_000), 3);
         assert_eq!(
-            waited(1_700_000_000_000, 1_700_000_900_000),
+            seconds_waited(1_700_000_000_000, 1_700_000_900_000),
             0,
             "the proposer's was ahead, or this one was set back"
         );
-        assert_eq!((waited(0, u64::MAX), waited(u64::MAX, u64::MAX)), (0, 0));
         assert_eq!(
-            waited(1_700_000_000_000, 0),
+            (
+                seconds_waited(0, u64::MAX),
+                seconds_waited(u64::MAX, u64::MAX)
+            ),
+            (0, 0)
+        );
+        assert_eq!(
+            seconds_waited(1_700_000_000_000, 0),
             1_700_000_000,
             "a clock without a battery: that is said as it is"
         );

@@ -135,7 +135,7 @@ fn check_plan(
 ) -> Result<(), ArchiveError> {
     if plan.is_uncertain() && !accept_gap {
         // A gap is permanent, and waiting only costs lag.
-        return Err(waits_for_members(head, cursor, plan));
+        return Err(waiting_for_members_error(head, cursor, plan));
     }
 
     let is_ahead = head.index > cursor.index;
@@ -235,7 +235,7 @@ async fn copy_rows(
             at = batch.after;
         }
 
-        add_given(
+        add_recovered(
             report,
             RecoveredRange {
                 nodes: page.nodes,
@@ -250,7 +250,7 @@ async fn copy_rows(
 }
 
 /// Adjacent pages from the same members are reported as one.
-fn add_given(report: &mut BackfillReport, range: RecoveredRange) {
+fn add_recovered(report: &mut BackfillReport, range: RecoveredRange) {
     report.rows += range.rows;
     match report.given.last_mut() {
         Some(last) if last.nodes == range.nodes && last.upto == range.after => {
@@ -290,7 +290,7 @@ fn check_not_ahead(head: &ArchiveCursor, applied: u64) -> Result<(), ArchiveErro
     )))
 }
 
-fn waits_for_members(
+fn waiting_for_members_error(
     head: &ArchiveCursor,
     cursor: &ArchiveCursor,
     plan: &RecoveryPlan,
@@ -452,7 +452,7 @@ mod tests {
             (vec![3], 40, 50, 2),
             (vec![2, 3], 50, 60, 3),
         ] {
-            add_given(
+            add_recovered(
                 &mut report,
                 RecoveredRange {
                     nodes,

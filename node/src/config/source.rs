@@ -69,7 +69,7 @@ pub struct DecryptConfig {
 
 /// One keystore of the usual cost (scrypt, n = 2^18, r = 8) takes 256 MiB; less would refuse every
 /// such keystore.
-const DECRYPT_MEMORY_LEAST: u64 = 256 << 20;
+const DECRYPT_MEMORY_MIN: u64 = 256 << 20;
 
 /// `name=value`, or a name alone for a tag without a value, as Web3Signer has it.
 #[must_use]
@@ -218,10 +218,10 @@ impl Resolver<'_> {
 
         let message = format!(
             "must be at least {} MiB, what one scrypt keystore takes",
-            DECRYPT_MEMORY_LEAST >> 20
+            DECRYPT_MEMORY_MIN >> 20
         );
         self.require(
-            memory_max >= DECRYPT_MEMORY_LEAST,
+            memory_max >= DECRYPT_MEMORY_MIN,
             "keys.decrypt.memory-max",
             message,
         );

@@ -168,7 +168,7 @@ pub(super) fn cluster_options(
         on_keyholder_call: parts
             .keyring
             .keyholder()
-            .map(|holder| keyholder::giving(holder.clone(), parts.audit.clone())),
+            .map(|holder| keyholder::request_handler(holder.clone(), parts.audit.clone())),
         on_policy: Arc::new(move |state| address_rules.follow(state)),
         describe: describer(
             parts.key_loader.clone(),

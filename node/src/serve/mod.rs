@@ -190,7 +190,7 @@ impl Node {
         let reporting = redirects::report_missing_keys(cluster.clone(), parts.key_loader.clone());
         spawn_essential("reports missing keys", reporting, &background, &on_fatal);
         start_import(&config, app.clone(), &readiness, &background);
-        let progress = starting::tell_until_ready(app.clone(), readiness.clone(), started);
+        let progress = starting::report_until_ready(app.clone(), readiness.clone(), started);
         tokio::spawn(background.clone().run_until_cancelled_owned(progress));
         start_availability_records(&app, &readiness, &background, &on_fatal);
         spawn_essential("reads key sources", sources.run(), &background, &on_fatal);

@@ -1,14 +1,14 @@
 //! Records refused connections in the audit.
 
 use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Outcome, Proof};
-use consigner_net::{OnRefusal, Refusal, RefusalKind};
+use consigner_net::{OnRefusal, RefusalKind, RefusedConnection};
 use std::sync::Arc;
 
 /// Audits every connection that this listener refuses, within the rate limits for unauthenticated
 /// callers.
 pub(super) fn to_audit(audit: Auditor, listener: &'static str) -> OnRefusal {
-    Arc::new(move |refusal: &Refusal<'_>| {
-        let Refusal {
+    Arc::new(move |refusal: &RefusedConnection<'_>| {
+        let RefusedConnection {
             addr,
             reason,
             certificate,

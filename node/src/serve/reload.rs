@@ -59,7 +59,7 @@ impl Reload {
         let failed = reloads
             .into_iter()
             .find_map(|reload| Some(format!("{}: {}", reload.listener, reload.result.err()?)));
-        let last_error = failed.or(self.token_again());
+        let last_error = failed.or(self.reload_token());
 
         let state = if last_error.is_some() {
             ReloadState::Failed
@@ -75,7 +75,7 @@ impl Reload {
     }
 
     /// Reloads the token file and returns the error, if any.
-    fn token_again(&self) -> Option<String> {
+    fn reload_token(&self) -> Option<String> {
         let token = self.token.as_ref()?;
         let result = token.read_again().map_err(|error| error.to_string());
         let (outcome, reason) = match &result {

@@ -23,7 +23,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 const TICK: Duration = Duration::from_millis(100);
 
 /// The pause before the first line about a start, and between lines while it advances.
-const TELL_EVERY: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The pause before an unchanged line is repeated.
 const REPEAT_EVERY: Duration = Duration::from_secs(30);
@@ -135,7 +135,7 @@ impl<T: PartialEq> Throttle<T> {
         let pause = if self.told.as_ref() == Some(&message) {
             REPEAT_EVERY
         } else {
-            TELL_EVERY
+            REPORT_INTERVAL
         };
         let is_due = now.duration_since(self.at) >= pause;
 
@@ -165,7 +165,7 @@ impl Probes {
         let stopped = stop.clone();
         let serving = tokio::spawn(async move {
             if let Some(metrics) = metrics
-                && tokio::time::timeout(TELL_EVERY, stopped.cancelled())
+                && tokio::time::timeout(REPORT_INTERVAL, stopped.cancelled())
                     .await
                     .is_err()
             {
@@ -226,7 +226,7 @@ async fn answer_probes(metrics: MetricsConfig, stop: CancellationToken) {
 }
 
 /// Logs what a node whose listeners are open waits for, until it is ready for the first time.
-pub(super) async fn tell_until_ready(app: Arc<App>, readiness: Readiness, started: Instant) {
+pub(super) async fn report_until_ready(app: Arc<App>, readiness: Readiness, started: Instant) {
     let key_loader = app.key_loader.clone();
     let node_ready = readiness.for_api(move || key_loader.not_ready());
 

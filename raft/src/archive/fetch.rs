@@ -146,7 +146,7 @@ impl Cluster {
 
         let mut replies = BTreeMap::new();
         for (node, reply) in futures::future::join_all(calls).await {
-            answers.0.insert(node, said(&reply));
+            answers.0.insert(node, member_status(&reply));
             replies.extend(reply.map(|rows| (node, rows)));
         }
 
@@ -185,7 +185,7 @@ impl Cluster {
     }
 }
 
-fn said(reply: &Result<Rows, String>) -> MemberRows {
+fn member_status(reply: &Result<Rows, String>) -> MemberRows {
     match reply {
         Ok(rows) if rows.since == u64::MAX => {
             MemberRows::Silent("it does not know which rows it has".to_owned())
@@ -506,7 +506,10 @@ mod tests {
 
     #[test]
     fn a_member_that_does_not_know_its_rows_has_not_answered() {
-        assert_eq!(said(&Ok(begins(30))), MemberRows::Since(30));
-        assert!(matches!(said(&Ok(begins(u64::MAX))), MemberRows::Silent(_)));
+        assert_eq!(member_status(&Ok(begins(30))), MemberRows::Since(30));
+        assert!(matches!(
+            member_status(&Ok(begins(u64::MAX))),
+            MemberRows::Silent(_)
+        ));
     }
 }

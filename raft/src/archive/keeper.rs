@@ -13,7 +13,7 @@ use consigner_storage::{Outbox, OutboxError};
 use std::time::{Duration, Instant};
 
 /// The cursor moves every second or two, and a few hundred rows arrive per second.
-const KEEP_EVERY: Duration = Duration::from_secs(1);
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A status lists at most this many faults; more mean a broken disk anyway.
 const FAULTS_MAX: usize = 16;
@@ -25,14 +25,14 @@ const SETTLE: Duration = Duration::from_secs(15 * 60);
 impl Cluster {
     /// Runs the housekeeping until the node stops.
     pub(crate) async fn keep_outbox(self) {
-        let mut tick = Ticker::new(KEEP_EVERY);
+        let mut tick = Ticker::new(HOUSEKEEPING_INTERVAL);
         let mut settled = Settled::new(Instant::now());
 
         loop {
             tick.tick().await;
             let failure = match self.tidy(&mut settled).await {
                 Ok((status, failure)) => {
-                    self.saw_outbox(status);
+                    self.record_outbox_status(status);
                     failure.map(OutboxTaskError::Outbox)
                 }
                 Err(OutboxTaskError::Stopping(_)) => return,
@@ -95,7 +95,7 @@ impl Cluster {
         on_disk(self, move |outbox| Ok(plan.run(outbox))).await
     }
 
-    fn saw_outbox(&self, measured: OutboxStatus) {
+    fn record_outbox_status(&self, measured: OutboxStatus) {
         let guard = &self.outbox;
         let limit_bytes = guard.limit(self.disk().total_bytes).unwrap_or_default();
         let status = OutboxStatus {
@@ -398,7 +398,7 @@ mod tests {
     /// Entry `n` was proposed in hour `n`. Segments end at 10, 20 and 30; the store has 31 to 40.
     fn forty_hours(dir: &std::path::Path) -> (Arc<StateStore>, Outbox) {
         let store = Arc::new(StateStore::open(&dir.join("state")).unwrap().0);
-        store.outbox_begins(0).unwrap();
+        store.begin_outbox_coverage(0).unwrap();
         for index in 1..=40 {
             store
                 .outbox_put(
@@ -541,7 +541,7 @@ mod tests {
     fn what_cannot_be_spilled_hides_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = StateStore::open(&dir.path().join("state")).unwrap();
-        store.outbox_begins(0).unwrap();
+        store.begin_outbox_coverage(0).unwrap();
         for index in 1..=3 {
             store
                 .outbox_put(index, &codec::encode(&(index, Vec::<Change>::new())))

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 /// No new page is fetched after this long, so that purging and spilling get their turn. Twice the
 /// wait for a member that hangs, so that the others are still asked.
-const TURN: Duration = Duration::from_secs(10);
+const REPAIR_BUDGET: Duration = Duration::from_secs(10);
 
 impl Cluster {
     /// Repairs for one turn, and returns the first hole that is left.
@@ -25,7 +25,7 @@ impl Cluster {
             OutboxMode::Embedded(_) => 0,
         };
 
-        let deadline = Instant::now() + TURN;
+        let deadline = Instant::now() + REPAIR_BUDGET;
         let mut answers = PeerAnswers::default();
         let mut first_remaining = None;
 

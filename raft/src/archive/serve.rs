@@ -113,12 +113,12 @@ mod tests {
     /// Complete from 10 up to 20 and after 40, with a row for every second entry.
     fn with_an_island(dir: &std::path::Path) -> Outbox {
         let (store, _) = StateStore::open(&dir.join("state")).unwrap();
-        store.outbox_begins(10).unwrap();
+        store.begin_outbox_coverage(10).unwrap();
         let write = |index| {
             store.outbox_put(index, &content(index)).unwrap();
         };
         (6..=10).map(|half| 2 * half).for_each(write);
-        store.outbox_misses(20, 40).unwrap();
+        store.record_outbox_gap(20, 40).unwrap();
         (21..=25).map(|half| 2 * half).for_each(write);
         Outbox::open(Arc::new(store), &dir.join("archive"), ClusterId([7; 16])).unwrap()
     }

@@ -191,7 +191,7 @@ impl StateMachine {
         let applied = shared.read_with_meta(|_, applied_meta| {
             applied_meta.applied.map_or(0, |applied| applied.index)
         });
-        if let Err(error) = parts.store.outbox_begins(applied) {
+        if let Err(error) = parts.store.begin_outbox_coverage(applied) {
             (parts.on_fatal)(&format!("the state store failed: {}", one_line(&error)));
         }
 
@@ -302,7 +302,7 @@ impl StateMachine {
         });
         self.parts
             .store
-            .outbox_misses(applied, position.map_or(0, |position| position.index))
+            .record_outbox_gap(applied, position.map_or(0, |position| position.index))
             .context(STORE_FAILED)?;
 
         let writing = self.parts.lock_writing();

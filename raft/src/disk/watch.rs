@@ -14,13 +14,13 @@ use tokio::time::Instant;
 
 /// Measurement interval. A disk fills by a few hundred MiB per second at most, and the thresholds
 /// allow for that.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Measurements between two size scans of the data directory, which read all its subdirectories.
-const LOOKS_PER_SUM: u32 = 10;
+const MEASUREMENTS_PER_SCAN: u32 = 10;
 
 /// Timeout for one measurement.
-const LOOK_DEADLINE: Duration = Duration::from_secs(10);
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for one leader transfer; the next measurement tries again.
 const HAND_OVER_DEADLINE: Duration = Duration::from_secs(3);
@@ -44,13 +44,13 @@ impl Cluster {
 
     /// Measures the disk and acts on the result. Runs until it is cancelled.
     pub(crate) async fn watch_disk(self) {
-        let mut tick = Ticker::new(LOOK_EVERY);
+        let mut tick = Ticker::new(MEASURE_INTERVAL);
         let mut measurements = 0_u32;
         let mut bound = LogBound::default();
 
         loop {
             tick.tick().await;
-            self.measure_disk(measurements.is_multiple_of(LOOKS_PER_SUM))
+            self.measure_disk(measurements.is_multiple_of(MEASUREMENTS_PER_SCAN))
                 .await;
             measurements = measurements.wrapping_add(1);
 
@@ -76,7 +76,7 @@ impl Cluster {
                     scan_sizes.then(|| data_use(&dir)).transpose()?,
                 ))
             });
-        let result = match tokio::time::timeout(LOOK_DEADLINE, task).await {
+        let result = match tokio::time::timeout(MEASURE_TIMEOUT, task).await {
             Ok(Ok(result)) => result,
             Ok(Err(error)) => Err(io::Error::other(error)),
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
@@ -141,7 +141,7 @@ impl Cluster {
         };
 
         let flush = tokio::task::spawn_blocking(move || store.flush_durable());
-        if let Ok(Ok(Err(error))) = tokio::time::timeout(LOOK_DEADLINE, flush).await {
+        if let Ok(Ok(Err(error))) = tokio::time::timeout(MEASURE_TIMEOUT, flush).await {
             self.tasks.stop_for(&error);
         }
     }
@@ -182,7 +182,7 @@ impl Cluster {
         gauge("consigner_log_live_bytes", live);
         gauge("consigner_log_segments", wal.segments() as u64);
 
-        if since_snapshot >= limit && bound.asks(snapshot, Instant::now()) {
+        if since_snapshot >= limit && bound.should_request(snapshot, Instant::now()) {
             self.consensus.make_snapshot().await;
         }
 
@@ -203,7 +203,7 @@ impl Cluster {
 struct LogBound(Option<(Option<u64>, Instant)>);
 
 impl LogBound {
-    fn asks(&mut self, snapshot: Option<u64>, now: Instant) -> bool {
+    fn should_request(&mut self, snapshot: Option<u64>, now: Instant) -> bool {
         let is_pending = self.0.is_some_and(|(requested_at_snapshot, since)| {
             requested_at_snapshot == snapshot && now.duration_since(since) < SNAPSHOT_RETRY
         });
@@ -240,15 +240,15 @@ mod tests {
     fn a_snapshot_is_asked_for_once_until_it_is_there_or_late() {
         let mut bound = LogBound::default();
         let now = Instant::now();
-        assert!(bound.asks(None, now));
-        assert!(!bound.asks(None, now + SNAPSHOT_RETRY / 2));
+        assert!(bound.should_request(None, now));
+        assert!(!bound.should_request(None, now + SNAPSHOT_RETRY / 2));
         assert!(
-            bound.asks(Some(7), now + SNAPSHOT_RETRY / 2),
+            bound.should_request(Some(7), now + SNAPSHOT_RETRY / 2),
             "the next one"
         );
-        assert!(!bound.asks(Some(7), now + SNAPSHOT_RETRY));
+        assert!(!bound.should_request(Some(7), now + SNAPSHOT_RETRY));
         assert!(
-            bound.asks(Some(7), now + SNAPSHOT_RETRY * 2),
+            bound.should_request(Some(7), now + SNAPSHOT_RETRY * 2),
             "it did not come"
         );
     }

@@ -12,7 +12,7 @@ use std::io;
 use std::time::Duration;
 
 /// How often a node checks whether it leads and has a floor to raise.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Timeout for one chunk of histories, including an election.
 const RAISE_DEADLINE: Duration = Duration::from_secs(20);
@@ -26,7 +26,7 @@ const CHUNK: usize = 1_000;
 /// Sets a due floor while this node leads. Runs until it is cancelled.
 pub async fn raise_due_floor(cluster: Cluster) {
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         cluster.liveness.stability.until_unstable().await;
 
         let due = cluster

@@ -17,19 +17,19 @@ use consigner_safety::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A poll that comes this much later than [`Driver::look_interval`] shows that the process was
+/// A poll that comes this much later than [`Driver::poll_interval`] shows that the process was
 /// frozen or starved. Silence during that time says nothing about the leader.
 const LATE_BY: Duration = Duration::from_millis(50);
 
 /// Poll interval while the leader is missing or in doubt; short compared with the voters' lease.
-pub const LOOK: Duration = Duration::from_millis(10);
+pub const POLL_URGENT: Duration = Duration::from_millis(10);
 
 /// Poll interval while no timeout is near. These polls only show that this node is running.
-pub const LOOK_AT_EASE: Duration = Duration::from_millis(50);
+pub const POLL_IDLE: Duration = Duration::from_millis(50);
 
 /// The longest poll interval in a stable cluster. These polls also detect that it is no longer
 /// stable.
-const LOOK_STABLE_MAX: Duration = Duration::from_millis(500);
+const POLL_STABLE_MAX: Duration = Duration::from_millis(500);
 
 /// Shortest pause: the runtime's timer counts milliseconds.
 const WAKE_MIN: Duration = Duration::from_millis(1);
@@ -48,12 +48,14 @@ const LEADERLESS: Duration = Duration::from_millis(250);
 
 /// Pauses between rounds of pre-votes. The first [`QUICK_ROUNDS`] do not grow: peers notice a dead
 /// leader some milliseconds apart.
-const ROUNDS: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(160));
+const PRE_VOTE_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(10), Duration::from_millis(160));
 
 const QUICK_ROUNDS: u32 = 12;
 
 /// Pauses after failed elections.
-const RESTS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(800));
+const ELECTION_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(50), Duration::from_millis(800));
 
 /// Longest pause between rounds on slow links: a reconnected cluster finds its leader within a
 /// second.
@@ -64,7 +66,7 @@ const ROUND_MAX: Duration = Duration::from_millis(200);
 const SETTLE: Duration = Duration::from_millis(20);
 
 /// Answers to older pre-votes are ignored.
-const FRESH: Duration = Duration::from_millis(300);
+const PRE_VOTE_AGE_MAX: Duration = Duration::from_millis(300);
 
 /// The longest that distance can delay an answer: two links between continents, joined by a tunnel.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(600);
@@ -73,7 +75,7 @@ const ROUND_TRIP_MAX: Duration = Duration::from_millis(600);
 const DEFER: Duration = Duration::from_millis(120);
 
 /// Election timeout: two fsyncs and two round trips on a busy machine.
-const STAND: Duration = Duration::from_millis(300);
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// openraft's lease expires strictly after its end, and is sent in microseconds.
 const LEASE_MARGIN: Duration = Duration::from_millis(1);
@@ -240,21 +242,21 @@ impl Driver {
 
     /// The longest pause between two polls. In a stable cluster, polls coincide with the lease
     /// renewals.
-    pub fn look_interval(&self) -> Duration {
+    pub fn poll_interval(&self) -> Duration {
         if self.view.is_stable {
-            self.renewal_interval().clamp(LOOK_AT_EASE, LOOK_STABLE_MAX)
+            self.renewal_interval().clamp(POLL_IDLE, POLL_STABLE_MAX)
         } else {
-            LOOK_AT_EASE
+            POLL_IDLE
         }
     }
 
-    /// Whether no timeout can expire within [`Driver::look_interval`], so that only an input calls
+    /// Whether no timeout can expire within [`Driver::poll_interval`], so that only an input calls
     /// for an earlier poll.
-    pub fn is_at_ease(&self, now: Now) -> bool {
-        let later = now + self.look_interval();
+    pub fn is_idle(&self, now: Now) -> bool {
+        let later = now + self.poll_interval();
         match self.view.quorum_silence {
             Some(silence) => {
-                self.heartbeats && silence + self.look_interval() < self.settings.silence
+                self.heartbeats && silence + self.poll_interval() < self.settings.silence
             }
             None => {
                 self.view.leader.is_some()
@@ -283,7 +285,9 @@ impl Driver {
         let suspected = self
             .suspected
             .filter(|_| self.view.leader == Some(node) && self.suspects(now));
-        suspected.map_or(Duration::ZERO, |since| (since + STAND).saturating_sub(now))
+        suspected.map_or(Duration::ZERO, |since| {
+            (since + ELECTION_TIMEOUT).saturating_sub(now)
+        })
     }
 
     /// Answers a peer's pre-vote.
@@ -312,7 +316,7 @@ impl Driver {
 
     fn is_late(&self, now: Now) -> bool {
         self.looked
-            .is_none_or(|looked| now.saturating_sub(looked) > self.look_interval() + LATE_BY)
+            .is_none_or(|looked| now.saturating_sub(looked) > self.poll_interval() + LATE_BY)
     }
 
     /// The time from which openraft grants a vote here.
@@ -544,7 +548,7 @@ impl Driver {
     }
 
     fn ask(&mut self, now: Now) -> Vec<Action> {
-        let pause = ROUNDS.pause_after(self.rounds.saturating_sub(QUICK_ROUNDS) + 1);
+        let pause = PRE_VOTE_BACKOFF.pause_after(self.rounds.saturating_sub(QUICK_ROUNDS) + 1);
         // On a long link a burst of pre-votes fills the TCP window and delays the vote request.
         let pause = pause.max(self.view.pace / 3).min(ROUND_MAX);
 
@@ -581,7 +585,7 @@ impl Driver {
             );
             response.answer.agrees
                 && is_voter(node)
-                && now.saturating_sub(response.asked) <= FRESH + pace * 2
+                && now.saturating_sub(response.asked) <= PRE_VOTE_AGE_MAX + pace * 2
         };
 
         let agreeing: Vec<_> = self
@@ -627,7 +631,7 @@ impl Driver {
     }
 
     fn stand(&mut self, now: Now) -> Vec<Action> {
-        let until = now + STAND + self.view.pace * 3;
+        let until = now + ELECTION_TIMEOUT + self.view.pace * 3;
         self.phase = Phase::Standing { until };
         self.wake = Some(until);
 
@@ -643,7 +647,7 @@ impl Driver {
     /// How long this node waits after a failed election.
     fn rest(&mut self) -> Duration {
         self.failures = self.failures.saturating_add(1);
-        let longest = RESTS.pause_after(self.failures);
+        let longest = ELECTION_BACKOFF.pause_after(self.failures);
         longest / 2 + self.jitter(longest / 2)
     }
 

@@ -10,14 +10,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How often a leader checks for a better one.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The number of consecutive checks in which the same node must be better: a machine that is busy
 /// for a moment looks far away.
-const LOOKS: u32 = 3;
+const CONSECUTIVE_CHECKS: u32 = 3;
 
 /// Timeout for moving leadership.
-pub(super) const MOVE: Duration = Duration::from_secs(5);
+pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How much nearer another node's quorum must be. A transfer costs a pause, and distances
 /// fluctuate.
@@ -98,7 +98,7 @@ fn better_leader(me: u64, statuses: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
 
 /// Moves leadership to a better node while this node leads. Runs until it is cancelled.
 pub async fn place_leader(cluster: Cluster) {
-    let mut tick = Ticker::new(LOOK_EVERY);
+    let mut tick = Ticker::new(CHECK_INTERVAL);
     let mut streak = (None, 0);
 
     loop {
@@ -118,7 +118,7 @@ pub async fn place_leader(cluster: Cluster) {
         let better = better_leader(cluster.node_id(), &statuses);
 
         streak = (better, if better == streak.0 { streak.1 + 1 } else { 1 });
-        let (Some(node), LOOKS..) = streak else {
+        let (Some(node), CONSECUTIVE_CHECKS..) = streak else {
             continue;
         };
 
@@ -128,7 +128,7 @@ pub async fn place_leader(cluster: Cluster) {
         };
 
         tracing::info!(node, "moving leadership to a preferred or nearer member");
-        if let Err(error) = cluster.hand_over(Some(node), MOVE).await {
+        if let Err(error) = cluster.hand_over(Some(node), TRANSFER_TIMEOUT).await {
             tracing::info!(node, %error, "leadership could not be moved");
         }
         streak = (None, 0);

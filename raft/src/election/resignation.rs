@@ -3,7 +3,7 @@
 //! A leader transfer would not work in these cases, because it needs calls to and from this node. A
 //! resigned leader falls silent instead, and the others elect a new one.
 
-use super::placement::MOVE;
+use super::placement::TRANSFER_TIMEOUT;
 use crate::cluster::Cluster;
 use crate::types::Leadership;
 use consigner_safety::quorum::is_quorum;
@@ -13,10 +13,10 @@ use tokio::time::Instant;
 
 /// Members call each other several times in this period, through a tunnel if necessary. A node that
 /// no quorum calls is refusing them, for example because its clock or trust settings are wrong.
-const DEAF: Duration = Duration::from_millis(1_200);
+const INBOUND_SILENCE_MAX: Duration = Duration::from_millis(1_200);
 
 /// How often a leader checks its links.
-const LISTEN_EVERY: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A leader's links flap if it is cut off twice within this time.
 const FLAP_WINDOW: Duration = Duration::from_secs(5);
@@ -54,7 +54,7 @@ pub async fn resign_if_unfit(cluster: Cluster) {
 
     loop {
         // Silence raises no event, so it must be polled.
-        tokio::time::sleep(LISTEN_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         cluster.liveness.stability.until_unstable().await;
 
         if !cluster.expects_calls() {
@@ -71,7 +71,9 @@ pub async fn resign_if_unfit(cluster: Cluster) {
                 "the other members cannot call this leader: check its clock, and its log for refused peers"
             );
             cluster
-                .resign_while(MOVE, || cluster.is_unreachable_leader(led_since.elapsed()))
+                .resign_while(TRANSFER_TIMEOUT, || {
+                    cluster.is_unreachable_leader(led_since.elapsed())
+                })
                 .await;
             led_since = Instant::now();
         } else if outages.are_frequent(Instant::now())
@@ -134,7 +136,7 @@ impl Cluster {
         let voters = membership.get_joint_config();
 
         // Followers renew their lease several times per lease length.
-        let silence_max = DEAF.max(self.liveness.lease.length());
+        let silence_max = INBOUND_SILENCE_MAX.max(self.liveness.lease.length());
         let is_calling = |node: &u64| {
             links
                 .silence(*node)
@@ -193,13 +195,13 @@ impl Cluster {
         self.liveness.elections.resign(true);
         while is_unfit() && resigned.elapsed() < time_limit {
             // Gives the others time to miss this leader and elect another.
-            tokio::time::sleep(LISTEN_EVERY).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
         self.liveness.elections.resign(false);
 
         if resigned.elapsed() >= time_limit {
             // If nobody took over, this node is better than none for a while.
-            tokio::time::sleep(MOVE).await;
+            tokio::time::sleep(TRANSFER_TIMEOUT).await;
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Connects the election driver to openraft, the peers and the clock, and watches who leads.
 
-use super::driver::LOOK;
+use super::driver::POLL_URGENT;
 use super::messages::{Action, Input, Now, PreVote, RaftView};
 use crate::clock;
 use crate::cluster::Cluster;
@@ -15,21 +15,21 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Minimum timeout for a pre-vote.
-const ASK_MIN: Duration = Duration::from_millis(60);
+const PRE_VOTE_TIMEOUT_MIN: Duration = Duration::from_millis(60);
 
 /// How long to reconnect after a connection drops: the kernel closes connections before the
 /// listener.
 const PROBE: Duration = Duration::from_millis(100);
 
 /// Timeout for one attempt.
-const PROBE_TRY: Duration = Duration::from_millis(40);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(40);
 
 /// Pause between attempts.
 const PROBE_PAUSE: Duration = Duration::from_millis(3);
 
 /// While the cluster is not stable, the leader is checked this often even without a change
 /// notification.
-const LED_LOOK: Duration = Duration::from_millis(100);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
     /// Stands at once, at the request of a departing leader, even if that leader is still heard.
@@ -88,7 +88,7 @@ impl Cluster {
             };
             tokio::select! {
                 // The driver's timeouts expire without an event.
-                () = tokio::time::sleep(self.until_next_look()) => {}
+                () = tokio::time::sleep(self.until_next_poll()) => {}
                 () = link_closed => {}
                 () = self.liveness.elections.news.notified() => {}
                 changed = server.changed() => if changed.is_err() { return },
@@ -96,13 +96,13 @@ impl Cluster {
         }
     }
 
-    fn until_next_look(&self) -> Duration {
+    fn until_next_poll(&self) -> Duration {
         let driver = self.liveness.elections.lock();
         let now = self.liveness.elections.now();
-        let longest = if driver.is_at_ease(now) {
-            until_next_multiple(driver.look_interval())
+        let longest = if driver.is_idle(now) {
+            until_next_multiple(driver.poll_interval())
         } else {
-            LOOK
+            POLL_URGENT
         };
         driver.until_wake(now, longest)
     }
@@ -220,11 +220,11 @@ impl Cluster {
 
             let cluster = self.clone();
             tokio::spawn(async move {
-                let timeout = cluster
-                    .peers
-                    .links
-                    .latencies
-                    .time_limit(node, Work::None, ASK_MIN);
+                let timeout = cluster.peers.links.latencies.time_limit(
+                    node,
+                    Work::None,
+                    PRE_VOTE_TIMEOUT_MIN,
+                );
                 let call =
                     cluster
                         .peers
@@ -289,7 +289,7 @@ impl Cluster {
                 .peers
                 .links
                 .latencies
-                .time_limit(id, Work::None, PROBE_TRY);
+                .time_limit(id, Work::None, PROBE_TIMEOUT);
             let call = self
                 .peers
                 .links
@@ -349,7 +349,7 @@ impl Cluster {
             let next_poll = async {
                 // A leader that loses its quorum, hands over or stops changes nothing in openraft's
                 // metrics.
-                tokio::time::sleep(LED_LOOK).await;
+                tokio::time::sleep(LEADER_POLL_INTERVAL).await;
                 self.liveness.stability.until_unstable().await;
             };
             tokio::select! {

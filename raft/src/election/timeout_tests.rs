@@ -1,6 +1,6 @@
 //! What does, and what does not, start a follower's timeouts anew.
 
-use super::driver::{Driver, LOOK, LOOK_AT_EASE};
+use super::driver::{Driver, POLL_IDLE, POLL_URGENT};
 use super::messages::{Action, Input, Now, PreVote, RaftView, Settings};
 use crate::tests::simulation::{LEASE, X, ms};
 use std::time::Duration;
@@ -47,7 +47,7 @@ impl Follower {
     }
 
     fn look(&mut self) -> Vec<Action> {
-        self.now += LOOK;
+        self.now += POLL_URGENT;
         self.step(Input::Look(self.view.clone()))
     }
 
@@ -63,7 +63,7 @@ impl Follower {
     /// The silence that it sits out before it asks for pre-votes.
     fn until_it_asks(&mut self) -> Duration {
         let looks = (0..1_000).find(|_| matches!(self.look()[..], [Action::Ask { .. }]));
-        LOOK * looks.expect("it never asks")
+        POLL_URGENT * looks.expect("it never asks")
     }
 }
 
@@ -84,7 +84,7 @@ fn an_append_after_a_goodbye_earns_no_full_timeout() {
 
 #[test]
 fn a_leader_that_comes_back_has_its_full_timeout_once_it_was_heard_for_as_long() {
-    for (heard_for, timeout) in [(ms(0), LEASE * 2), (X - LOOK, LEASE * 2), (X, X)] {
+    for (heard_for, timeout) in [(ms(0), LEASE * 2), (X - POLL_URGENT, LEASE * 2), (X, X)] {
         let mut follower = Follower::new();
         assert_eq!(follower.until_it_asks(), X);
 
@@ -120,7 +120,7 @@ fn a_late_loop_excuses_only_the_time_that_it_missed() {
     follower.now += ms(200);
     assert_eq!(follower.look(), []);
 
-    assert_eq!(follower.until_it_asks(), X - LOOK * 60);
+    assert_eq!(follower.until_it_asks(), X - POLL_URGENT * 60);
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_candidate_waits_for_a_rival_but_not_for_an_election_that_has_already_failed
             ..follower.view
         };
         assert_eq!(
-            follower.until_it_asks() > LOOK,
+            follower.until_it_asks() > POLL_URGENT,
             waits,
             "the peer was in term {peer_term}"
         );
@@ -223,20 +223,20 @@ fn a_follower_is_at_ease_only_while_no_timeout_is_near() {
     follower.hear();
     let heard = follower.now;
 
-    assert!(follower.driver.is_at_ease(heard + X - LOOK_AT_EASE));
-    assert!(!follower.driver.is_at_ease(heard + X - LOOK_AT_EASE + ms(1)));
+    assert!(follower.driver.is_idle(heard + X - POLL_IDLE));
+    assert!(!follower.driver.is_idle(heard + X - POLL_IDLE + ms(1)));
 
     follower.step(Input::Dropped(LEADER));
-    assert!(!follower.driver.is_at_ease(heard));
+    assert!(!follower.driver.is_idle(heard));
 
     // A leader that has just come back is on probation.
     follower.step(Input::Reconnected);
     follower.step(Input::Gone(LEADER));
-    assert!(!follower.driver.is_at_ease(heard));
+    assert!(!follower.driver.is_idle(heard));
     follower.look();
     follower.hear();
-    assert!(follower.driver.is_at_ease(follower.now));
-    assert!(!follower.driver.is_at_ease(follower.now + LEASE * 2));
+    assert!(follower.driver.is_idle(follower.now));
+    assert!(!follower.driver.is_idle(follower.now + LEASE * 2));
 }
 
 #[test]
@@ -246,21 +246,21 @@ fn in_a_stable_cluster_rare_looks_are_not_taken_for_a_frozen_process() {
     follower.look();
     follower.hear();
     let heard = follower.now;
-    assert_eq!(follower.driver.look_interval(), ms(150));
+    assert_eq!(follower.driver.poll_interval(), ms(150));
 
     let mut actions = Vec::new();
     while actions.is_empty() {
-        follower.now += if follower.driver.is_at_ease(follower.now) {
+        follower.now += if follower.driver.is_idle(follower.now) {
             ms(150)
         } else {
-            LOOK
+            POLL_URGENT
         };
         actions = follower.step(Input::Look(follower.view.clone()));
     }
 
     assert_eq!(
         follower.now,
-        heard + X + LOOK,
+        heard + X + POLL_URGENT,
         "the leader is suspected as early as with frequent looks"
     );
 }
@@ -291,6 +291,6 @@ fn a_dropped_connection_deposes_a_nearby_leader_only_once_a_renewal_is_overdue()
             });
         }
 
-        assert_eq!(follower.now, heard + time_limit + LOOK, "{pace:?}");
+        assert_eq!(follower.now, heard + time_limit + POLL_URGENT, "{pace:?}");
     }
 }

@@ -17,13 +17,13 @@ use tokio::time::timeout;
 
 /// Timeout for a successor to confirm that it stands. [`Cluster::pace`] is added to this and the
 /// times below.
-const ASK: Duration = Duration::from_millis(200);
+const ELECT_CALL_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How long a successor may then take to be elected: two fsyncs and three messages on a busy
 /// machine.
-const TAKE_OVER: Duration = Duration::from_millis(400);
+const TAKE_OVER_TIMEOUT: Duration = Duration::from_millis(400);
 
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Added to the voters' lease, which runs from when each accepted the last append.
 const LEASE_MARGIN: Duration = Duration::from_millis(5);
@@ -228,7 +228,12 @@ impl Cluster {
             let response: Result<bool, _> = self
                 .peers
                 .links
-                .call((id, &member), wire::ELECT, &is_wanted, ASK + self.pace())
+                .call(
+                    (id, &member),
+                    wire::ELECT,
+                    &is_wanted,
+                    ELECT_CALL_TIMEOUT + self.pace(),
+                )
                 .await;
             match response {
                 Ok(true) => {
@@ -249,7 +254,7 @@ impl Cluster {
             tried.insert(id);
             // The next successor must catch up, which needs heartbeats.
             self.consensus.raft.runtime_config().heartbeat(true);
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
 
         None
@@ -295,7 +300,7 @@ impl Cluster {
         let mut metrics = self.consensus.raft.metrics();
         let succeeded =
             metrics.wait_for(|current| current.current_leader.is_some_and(|leader| leader != me));
-        timeout(TAKE_OVER + self.pace() * 3, succeeded)
+        timeout(TAKE_OVER_TIMEOUT + self.pace() * 3, succeeded)
             .await
             .ok()?
             .ok()?

@@ -25,7 +25,7 @@ const WAITERS_MAX: usize = 64;
 
 /// How long a member waits for its own keyring before it answers "not yet": a slow member must not
 /// look like a dead one.
-const TURN: Duration = Duration::from_millis(500);
+const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Waits for this node's keyring.
 pub struct KeyringSync {
@@ -51,7 +51,7 @@ impl KeyringSync {
                 self.wait_until_applied(
                     consensus,
                     request.index,
-                    Duration::from_millis(request.turn_ms).min(TURN),
+                    Duration::from_millis(request.turn_ms).min(WAIT_MAX),
                 )
                 .await
             }

@@ -10,7 +10,7 @@
 
 use crate::clock;
 use crate::cluster::Cluster;
-use crate::keyring::TURN;
+use crate::keyring::WAIT_MAX;
 use crate::peer::wire::{self, Settling};
 use crate::proposals::authorization::{Admit, Release, awaited_resume};
 use crate::types::{Member, Unavailable};
@@ -176,7 +176,9 @@ impl Cluster {
         loop {
             // The wait fits into the remaining time, so a member that only has to wait still
             // answers in time.
-            let wait = until.saturating_duration_since(Instant::now()).min(TURN);
+            let wait = until
+                .saturating_duration_since(Instant::now())
+                .min(WAIT_MAX);
             let response = if id == self.node_id() {
                 Ok(self
                     .keyring

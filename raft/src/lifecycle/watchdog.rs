@@ -36,7 +36,7 @@ pub async fn publish_metrics(cluster: Cluster) {
                 .map(transfer_time)
                 .max()
                 .unwrap_or_default();
-        let stalled_for = stall_detector.look(&status, cluster.ready().is_ok(), Instant::now());
+        let stalled_for = stall_detector.observe(&status, cluster.ready().is_ok(), Instant::now());
         if stalled_for > time_limit && !cluster.liveness.is_stopping() {
             (cluster.tasks.on_fatal)(
                 "entries are not agreed although a quorum answers: replication has ended",
@@ -63,7 +63,7 @@ struct StallDetector {
 
 impl StallDetector {
     /// How long the commit index has been stuck.
-    fn look(&mut self, status: &NodeStatus, is_ready: bool, now: Instant) -> Duration {
+    fn observe(&mut self, status: &NodeStatus, is_ready: bool, now: Instant) -> Duration {
         let has_uncommitted =
             status.role == Role::Leader && is_ready && status.last_log_index > status.commit_index;
         if !has_uncommitted {

@@ -116,7 +116,7 @@ mod tests {
     fn a_follower_outlasts_the_last_quorum_of_its_leader_by_one_and_a_half_leases_at_most() {
         for (age, is_alive) in [(0, true), (40, true), (80, true), (91, false)] {
             let leader = Lease::new(Duration::from_secs(60));
-            leader.renew(1, Instant::now().put_back(Duration::from_secs(age)));
+            leader.renew(1, Instant::now().rolled_back(Duration::from_secs(age)));
 
             let pong = Pong::new(7, None, leader.overdue(1));
             assert_eq!(pong.leads, age < 30, "earlier versions read nothing else");
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn a_machine_that_was_put_back_has_no_lease() {
         let lease = Lease::new(Duration::from_secs(60));
-        lease.renew(1, Instant::now().put_back(Duration::from_secs(61)));
+        lease.renew(1, Instant::now().rolled_back(Duration::from_secs(61)));
         assert!(!lease.is_alive() && !lease.vouches_for(1));
     }
 }

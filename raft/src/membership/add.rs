@@ -204,7 +204,7 @@ impl Cluster {
             &member.peer_addr
         })?;
 
-        let (identified, request) = self.ask_who(new.node, &new.peer_addr).await?;
+        let (identified, request) = self.identify_peer(new.node, &new.peer_addr).await?;
         let member = check_identity(new, &identified)?;
         check_distinct(&others, &member)?;
 

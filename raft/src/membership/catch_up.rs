@@ -7,17 +7,17 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// One check may pass by luck on a busy cluster; two in a row mean that the learner has caught up.
-const LOOKS: u32 = 2;
+const CONSECUTIVE_CHECKS: u32 = 2;
 
 /// Pause between two checks: longer than an append takes to be answered, and longer than the burst
 /// of requests in a slot.
-const BETWEEN_LOOKS: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a learner may take to have applied what was committed when a check began.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pause between two calls of one check.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// How far a learner had caught up when it was last asked.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl Cluster {
             } else {
                 passes = 0;
             }
-            if passes == LOOKS {
+            if passes == CONSECUTIVE_CHECKS {
                 return Ok(Ok(()));
             }
 
@@ -82,7 +82,7 @@ impl Cluster {
                 return Ok(Err(progress));
             }
 
-            tokio::time::sleep_until((started + BETWEEN_LOOKS).min(until)).await;
+            tokio::time::sleep_until((started + CHECK_INTERVAL).min(until)).await;
         }
     }
 
@@ -97,7 +97,7 @@ impl Cluster {
             }
         }
 
-        let until = Instant::now() + LOOK;
+        let until = Instant::now() + CHECK_TIMEOUT;
         loop {
             match self.fetch_status(node, member).await {
                 Ok(status) => {
@@ -113,7 +113,7 @@ impl Cluster {
             if Instant::now() >= until {
                 return false;
             }
-            tokio::time::sleep(ASK_AGAIN).await;
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 }

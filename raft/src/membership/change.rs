@@ -19,7 +19,7 @@ const LEADER_WAIT: Duration = Duration::from_secs(15);
 
 /// How long a change waits for the lock, which the leader's check for interrupted changes holds
 /// briefly.
-const TURN_WAIT: Duration = Duration::from_millis(250);
+const LOCK_WAIT: Duration = Duration::from_millis(250);
 
 /// Pause between two checks for a leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -73,7 +73,7 @@ impl Cluster {
             let attempt = match self.leadership() {
                 Leadership::This => self.change_here(change.clone()).await,
                 Leadership::Other { id, member } => {
-                    self.change_there((id, &member), &change, deadline).await
+                    self.forward_change((id, &member), &change, deadline).await
                 }
                 Leadership::Unknown => Err(MembershipError::NotLeader {
                     node: self.node_id(),
@@ -104,7 +104,7 @@ impl Cluster {
         }
     }
 
-    async fn change_there(
+    async fn forward_change(
         &self,
         (leader, member): (u64, &Member),
         change: &Change,
@@ -132,7 +132,7 @@ impl Cluster {
         change: Change,
     ) -> Result<MembershipChange, MembershipError> {
         let cluster = self.clone();
-        let task = tokio::spawn(async move { cluster.change_alone(change).await });
+        let task = tokio::spawn(async move { cluster.change_exclusively(change).await });
         task.await.unwrap_or_else(|_| {
             Err(MembershipError::Unavailable(
                 "the change ended unexpectedly".to_owned(),
@@ -140,13 +140,16 @@ impl Cluster {
         })
     }
 
-    async fn change_alone(&self, change: Change) -> Result<MembershipChange, MembershipError> {
-        let lock = tokio::time::timeout(TURN_WAIT, self.proposals.membership_change.lock());
+    async fn change_exclusively(
+        &self,
+        change: Change,
+    ) -> Result<MembershipChange, MembershipError> {
+        let lock = tokio::time::timeout(LOCK_WAIT, self.proposals.membership_change.lock());
         let _guard = lock.await.map_err(|_| MembershipError::Busy)?;
         self.check_leads()?;
 
         tracing::info!(?change, "membership change begins");
-        let result = self.change_in_turn(change).await;
+        let result = self.change_locked(change).await;
         match &result {
             Ok(made) => tracing::info!(?made, "membership changed"),
             Err(error) => tracing::warn!(%error, "membership change failed"),
@@ -155,7 +158,7 @@ impl Cluster {
         result
     }
 
-    async fn change_in_turn(&self, change: Change) -> Result<MembershipChange, MembershipError> {
+    async fn change_locked(&self, change: Change) -> Result<MembershipChange, MembershipError> {
         let mut warnings = Vec::new();
         let mut leader = self.node_id();
 

@@ -9,7 +9,7 @@ use openraft::ChangeMembers;
 use std::time::Duration;
 
 /// How often the leader checks.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Cluster {
     /// Completes an interrupted change of voters, if there is one.
@@ -52,7 +52,7 @@ impl Cluster {
 
 /// Finishes interrupted changes whenever no other change is running on this node.
 pub(crate) async fn finish_joint_changes(cluster: Cluster) {
-    let mut tick = Ticker::new(LOOK_EVERY);
+    let mut tick = Ticker::new(CHECK_INTERVAL);
     let mut leader = cluster.liveness.elections.watch_leader();
 
     loop {

@@ -40,7 +40,7 @@ impl Cluster {
         members: BTreeMap<u64, Member>,
     ) -> Result<BTreeMap<u64, Member>, InitialiseError> {
         let lookups = members.into_iter().map(|(node, member)| async move {
-            let result = self.ask_who(node, &member.peer_addr).await;
+            let result = self.identify_peer(node, &member.peer_addr).await;
             let (identified, _) = result.map_err(|error| {
                 if let MembershipError::Refused(refusal) = &error {
                     InitialiseError::Members(refusal.to_string())

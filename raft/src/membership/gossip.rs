@@ -24,7 +24,7 @@ use std::time::Duration;
 const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(8);
 
 /// Timeout for a member at its known address, allowing for a new connection from another continent.
-const AT_OLD_ADDRESS: Duration = Duration::from_secs(2);
+const OLD_ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a node must have been without a leader before it listens to a stranger.
 const STRANGERS_WAIT: Duration = Duration::from_secs(5);
@@ -181,7 +181,7 @@ impl Cluster {
         }
 
         if reported.peer_addr == reached.peer_addr
-            || links.serves_at((node, &reached), AT_OLD_ADDRESS).await
+            || links.serves_at((node, &reached), OLD_ADDRESS_TIMEOUT).await
         {
             return;
         }
@@ -207,7 +207,7 @@ impl Cluster {
         known: &Member,
         address: &str,
     ) -> Result<Member, MembershipError> {
-        let (identified, _) = self.ask_who(node, address).await?;
+        let (identified, _) = self.identify_peer(node, address).await?;
         let reported = identified.member;
         if !is_disk_of(known, &reported) {
             let reason = "its disk is not the one that was admitted".to_owned();

@@ -86,7 +86,7 @@ impl Cluster {
     }
 
     /// Checks that node `node` of this cluster answers at `address`.
-    pub(super) async fn ask_who(
+    pub(super) async fn identify_peer(
         &self,
         node: u64,
         address: &str,

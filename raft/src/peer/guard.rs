@@ -349,10 +349,10 @@ impl PeerGuard {
         Err(Refusal::AgreedIsLost { committed })
     }
 
-    fn held(&self, indexes: RangeInclusive<u64>) -> Result<Held, WalError> {
+    fn held(&self, indexes: RangeInclusive<u64>) -> Result<StoredEntries, WalError> {
         let (first, end) = indexes.into_inner();
         let Some(last) = self.wal.last().filter(|last| first <= last.index) else {
-            return Ok(Held::new());
+            return Ok(StoredEntries::new());
         };
 
         let entries = self.wal.read(first..=end.min(last.index), usize::MAX)?;
@@ -364,7 +364,7 @@ impl PeerGuard {
 }
 
 /// Entries of this node's log; `None` for one that this binary cannot read.
-type Held = Vec<(LogPosition, Option<raft_types::Entry>)>;
+type StoredEntries = Vec<(LogPosition, Option<raft_types::Entry>)>;
 
 /// For each node, the start that last sent an append and the sequence number of its newest.
 #[derive(Default)]
@@ -378,7 +378,7 @@ impl Appends {
         from: Admitted,
         append: &wire::Append,
         (last, committed): (Option<LogPosition>, Option<LogPosition>),
-        read: impl FnOnce(RangeInclusive<u64>) -> Result<Held, WalError>,
+        read: impl FnOnce(RangeInclusive<u64>) -> Result<StoredEntries, WalError>,
     ) -> Result<Result<(), Refusal>, WalError> {
         let request = &append.request;
         let term = request.vote.leader_id().term;
@@ -406,7 +406,7 @@ impl Appends {
         let mut indexes = append.compared(log).map(|(position, _)| position.index);
         let stored = match indexes.next() {
             Some(first) => read(first..=indexes.last().unwrap_or(first))?,
-            None => Held::new(),
+            None => StoredEntries::new(),
         };
 
         Ok(append

@@ -14,7 +14,7 @@ use crate::peer::sequence::Calls;
 use crate::peer::tunnel::Tunnels;
 use crate::peer::wire;
 use crate::rejoin::guard::RejoinGuard;
-use crate::rejoin::incarnations::{BootRefusal, PeerIncarnations, is_put_back};
+use crate::rejoin::incarnations::{BootRefusal, PeerIncarnations, is_rolled_back};
 use crate::types::{Member, OnFatal};
 use bytes::Bytes;
 use consigner_base::error::one_line;
@@ -74,7 +74,7 @@ const TUNNEL_DEADLINE: Duration = Duration::from_secs(1);
 
 /// How long a rolled-back process keeps answering before it exits: longer than the interval at
 /// which the others poll a voter.
-const SHOW_ITSELF: Duration = Duration::from_millis(600);
+const EXIT_DELAY: Duration = Duration::from_millis(600);
 
 impl Links {
     /// Creates the pool without connecting.
@@ -314,11 +314,11 @@ impl Links {
 
     /// Handles a rollback of this process. It stops taking part at once, and exits after the others
     /// have had time to see the rollback in its answers, because an operator reads their logs.
-    pub fn put_back(self: &Arc<Self>, by: u64, reason: String) {
+    pub fn stop_after_rollback(self: &Arc<Self>, by: u64, reason: String) {
         self.rejoin_guard.expel_for_good(&reason);
         let links = Arc::clone(self);
         tokio::spawn(async move {
-            tokio::time::sleep(SHOW_ITSELF).await;
+            tokio::time::sleep(EXIT_DELAY).await;
             links.expelled(by, &reason);
         });
     }
@@ -500,7 +500,7 @@ impl Links {
         let next = self.sequence.load(Ordering::Relaxed);
         if number
             .parse()
-            .is_ok_and(|seen| is_put_back((tag, seen), (&self.me.boot.tag(), next)))
+            .is_ok_and(|seen| is_rolled_back((tag, seen), (&self.me.boot.tag(), next)))
             && self.clocks.believes(peer)
         {
             return Err(BootRefusal::PutBack {
@@ -521,7 +521,7 @@ impl Links {
         headers: &HeaderMap,
     ) -> Result<(), CallError> {
         if let Err(reason) = self.check_own_time(node, headers) {
-            self.put_back(node, reason.clone());
+            self.stop_after_rollback(node, reason.clone());
             return Err(CallError::Expelled { node, reason });
         }
 
@@ -529,7 +529,7 @@ impl Links {
             .get(wire::HEADER_SEQUENCE)
             .and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
         match (seen_before, named(headers).zip(number)) {
-            (Some(seen), Some(claimed)) if is_put_back(seen, claimed) => {
+            (Some(seen), Some(claimed)) if is_rolled_back(seen, claimed) => {
                 let source = BootRefusal::PutBack { node };
                 tracing::error!(node, name = member.name, reason = %source, "an answer is not used");
                 Err(CallError::Stranger { node, source })

@@ -189,7 +189,7 @@ impl Peer {
 
     /// Stops this leader if the follower holds more of its own entries than it does: the leader was
     /// rolled back.
-    async fn stop_if_put_back(&self, vote: &Vote) {
+    async fn stop_if_rolled_back(&self, vote: &Vote) {
         let time_limit =
             self.links
                 .latencies
@@ -346,7 +346,7 @@ impl Peer {
             ..
         }) = &response
         {
-            self.stop_if_put_back(&request.vote).await;
+            self.stop_if_rolled_back(&request.vote).await;
         }
 
         let answer = self.answered(response)?;

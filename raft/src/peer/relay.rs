@@ -20,10 +20,10 @@ const HANDSHAKE: Duration = Duration::from_secs(5);
 const SILENCE: Duration = Duration::from_millis(600);
 
 /// Pause between two checks for silent members.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a tunnel waits for the first call of the member that it was lent to.
-const LENT: Duration = Duration::from_secs(10);
+const LENT_TUNNEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Cluster {
     /// The members that call this node regularly: voters poll each other, and the leader calls
@@ -98,7 +98,7 @@ pub async fn lend_tunnels(cluster: Cluster) {
 
     loop {
         // Silence raises no event, so it must be polled.
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         cluster.liveness.stability.until_unstable().await;
 
         let links = &cluster.peers.links;
@@ -117,7 +117,9 @@ pub async fn lend_tunnels(cluster: Cluster) {
         let is_unused = |id: u64, age: Duration| {
             links.is_connected(id) && links.silence(id).is_none_or(|silence| silence >= age)
         };
-        lent.retain(|id, since| since.elapsed() < LENT && is_unused(*id, since.elapsed()));
+        lent.retain(|id, since| {
+            since.elapsed() < LENT_TUNNEL_TIMEOUT && is_unused(*id, since.elapsed())
+        });
 
         let callers = cluster.callers();
         for (id, member, channel) in links.connected() {
@@ -145,7 +147,7 @@ pub async fn lend_tunnels(cluster: Cluster) {
                     node = id,
                     "this member does not connect to this node; offering it a tunnel"
                 );
-                tunnel_acceptor.enter(tunnel, addr, LENT);
+                tunnel_acceptor.enter(tunnel, addr, LENT_TUNNEL_TIMEOUT);
             }
         }
     }

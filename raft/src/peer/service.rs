@@ -49,7 +49,7 @@ const BODY_DEADLINE: Duration = Duration::from_secs(60);
 const APPENDS_MAX: usize = 16;
 
 /// A refusal with its status.
-struct Refused(StatusCode, String);
+struct ErrorResponse(StatusCode, String);
 
 /// How often it is logged that a caller knows this node by another disk: a leader calls all the
 /// time.
@@ -135,7 +135,7 @@ impl PeerService {
 
         let (status, body) = match result {
             Ok(body) => (StatusCode::OK, body),
-            Err(Refused(status, reason)) => (status, Bytes::from(reason)),
+            Err(ErrorResponse(status, reason)) => (status, Bytes::from(reason)),
         };
 
         let mut response = Response::new(Full::new(body));
@@ -151,7 +151,7 @@ impl PeerService {
         headers: &HeaderMap,
         path: &str,
         body: Incoming,
-    ) -> Result<Bytes, Refused> {
+    ) -> Result<Bytes, ErrorResponse> {
         if from.is_member {
             let noted =
                 self.cluster
@@ -159,8 +159,11 @@ impl PeerService {
                     .links
                     .note_call(from.node, from.boot, from.sequence, headers);
             noted.map_err(|reason| {
-                self.cluster.peers.links.put_back(from.node, reason.clone());
-                Refused(StatusCode::SERVICE_UNAVAILABLE, reason)
+                self.cluster
+                    .peers
+                    .links
+                    .stop_after_rollback(from.node, reason.clone());
+                ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, reason)
             })?;
         }
 
@@ -204,7 +207,7 @@ impl PeerService {
     }
 
     /// A node with a wrong clock can neither lead nor follow, so it counts as one node down.
-    fn check_clock(&self, headers: &HeaderMap) -> Result<(), Refused> {
+    fn check_clock(&self, headers: &HeaderMap) -> Result<(), ErrorResponse> {
         let is_apart = Stamp::read(headers)
             .is_some_and(|stamp| !clocks_agree(stamp.report.clock_ms, now_ms()));
         if is_apart
@@ -213,7 +216,10 @@ impl PeerService {
                 .read(|state| self.cluster.local.time.needs_agreed_time(state))
         {
             let reason = "the clocks of the two nodes differ, or the call was delayed";
-            return Err(Refused(StatusCode::PRECONDITION_FAILED, reason.to_owned()));
+            return Err(ErrorResponse(
+                StatusCode::PRECONDITION_FAILED,
+                reason.to_owned(),
+            ));
         }
 
         Ok(())
@@ -225,7 +231,7 @@ impl PeerService {
         from: Admitted,
         path: &str,
         body: Bytes,
-    ) -> Result<Bytes, Refused> {
+    ) -> Result<Bytes, ErrorResponse> {
         let cluster = &self.cluster;
         match path {
             wire::VOTE => self.vote(from.node, read(&body)?).await,
@@ -283,18 +289,21 @@ impl PeerService {
             wire::WHO => answer(&()),
             wire::RESTORED => match cluster.restored_here().await {
                 Ok(restored) => answer(&restored),
-                Err(error) => Err(Refused(StatusCode::INTERNAL_SERVER_ERROR, one_line(&error))),
+                Err(error) => Err(ErrorResponse(
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    one_line(&error),
+                )),
             },
             wire::IDENTIFY => self.identify(&body).await,
             wire::MEMBERSHIP => answer(&cluster.change_here(read(&body)?).await),
-            _ => Err(Refused(
+            _ => Err(ErrorResponse(
                 StatusCode::NOT_FOUND,
                 format!("no such call: {path}"),
             )),
         }
     }
 
-    async fn vote(&self, candidate: u64, request: VoteRequest) -> Result<Bytes, Refused> {
+    async fn vote(&self, candidate: u64, request: VoteRequest) -> Result<Bytes, ErrorResponse> {
         let candidate_last = request.last_log_id.as_ref().map(raft_types::position);
         if !self
             .cluster
@@ -304,11 +313,11 @@ impl PeerService {
         {
             let reason =
                 "this node has just started, and votes only for a log that holds what it may have lost".to_owned();
-            return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
+            return Err(ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
 
         if !self.cluster.knows_of_floor(candidate) {
-            return Err(Refused(
+            return Err(ErrorResponse(
                 StatusCode::SERVICE_UNAVAILABLE,
                 FLOOR_IS_DUE.to_owned(),
             ));
@@ -318,7 +327,7 @@ impl PeerService {
     }
 
     /// Logs a refusal, and stops this node if the refusal is fatal for it.
-    fn refused(&self, caller: &str, refusal: Refusal) -> Refused {
+    fn refused(&self, caller: &str, refusal: Refusal) -> ErrorResponse {
         let status = refusal.status();
         if let Refusal::NotMember(_) = &refusal {
             self.cluster.rejoin.guard.reannounce();
@@ -353,7 +362,7 @@ impl PeerService {
             }
         }
 
-        Refused(status, refusal.to_string())
+        ErrorResponse(status, refusal.to_string())
     }
 
     fn stop_for(&self, refusal: &Refusal) {
@@ -373,14 +382,14 @@ impl PeerService {
     }
 
     /// Off the async threads: the join token is read from its file.
-    async fn identify(&self, body: &Bytes) -> Result<Bytes, Refused> {
+    async fn identify(&self, body: &Bytes) -> Result<Bytes, ErrorResponse> {
         let cluster = self.cluster.clone();
         let request = read(body)?;
         let identified =
             tokio::task::spawn_blocking(move || cluster.identify_myself(request)).await;
 
         let failed = |_| {
-            Refused(
+            ErrorResponse(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "this node failed to identify itself".to_owned(),
             )
@@ -388,13 +397,15 @@ impl PeerService {
         Ok(codec::encode_named(&identified.map_err(failed)?).into())
     }
 
-    async fn recorded(&self, body: &Bytes) -> Result<Bytes, Refused> {
+    async fn recorded(&self, body: &Bytes) -> Result<Bytes, ErrorResponse> {
         let failed = |error: OutboxTaskError| match error {
-            OutboxTaskError::Busy => Refused(StatusCode::TOO_MANY_REQUESTS, error.to_string()),
+            OutboxTaskError::Busy => {
+                ErrorResponse(StatusCode::TOO_MANY_REQUESTS, error.to_string())
+            }
             OutboxTaskError::Stopping(_)
             | OutboxTaskError::Outbox(_)
             | OutboxTaskError::Panicked(_) => {
-                Refused(StatusCode::INTERNAL_SERVER_ERROR, one_line(&error))
+                ErrorResponse(StatusCode::INTERNAL_SERVER_ERROR, one_line(&error))
             }
         };
 
@@ -409,7 +420,7 @@ impl PeerService {
 
     /// Logs why an append or a snapshot is refused. This node stops only if it is the one that was
     /// rolled back.
-    fn refuse_append(&self, from: Admitted, refusal: &Refusal) -> Refused {
+    fn refuse_append(&self, from: Admitted, refusal: &Refusal) -> ErrorResponse {
         if refusal.is_fatal_here() {
             self.stop_for(refusal);
         }
@@ -422,10 +433,10 @@ impl PeerService {
         }
 
         tracing::error!(node = from.node, %refusal, "append refused");
-        Refused(refusal.status(), refusal.to_string())
+        ErrorResponse(refusal.status(), refusal.to_string())
     }
 
-    async fn append(&self, from: Admitted, body: &Bytes) -> Result<Bytes, Refused> {
+    async fn append(&self, from: Admitted, body: &Bytes) -> Result<Bytes, ErrorResponse> {
         let append: wire::Append = codec::decode(body).map_err(|decode_error| {
             // A member with a newer binary sends entries that this one can never apply.
             if decode_error.is_newer() && from.is_member {
@@ -436,7 +447,7 @@ impl PeerService {
                     one_line(&decode_error)
                 ));
             }
-            Refused(
+            ErrorResponse(
                 StatusCode::BAD_REQUEST,
                 "the append cannot be read by this binary".to_owned(),
             )
@@ -450,7 +461,7 @@ impl PeerService {
                 self.cluster.liveness.elections.now(),
                 false,
             );
-            return Err(Refused(
+            return Err(ErrorResponse(
                 StatusCode::INSUFFICIENT_STORAGE,
                 "the disk of this node is full".to_owned(),
             ));
@@ -461,7 +472,7 @@ impl PeerService {
             Ok(Err(refusal)) => return Err(self.refuse_append(from, &refusal)),
             Err(error) => {
                 self.cluster.tasks.stop_for(&error);
-                return Err(Refused(
+                return Err(ErrorResponse(
                     StatusCode::INTERNAL_SERVER_ERROR,
                     error.to_string(),
                 ));
@@ -476,11 +487,11 @@ impl PeerService {
         {
             let reason =
                 "this node has just started, and follows only a log that holds what it may have lost".to_owned();
-            return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
+            return Err(ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
 
         let busy = || {
-            Refused(
+            ErrorResponse(
                 StatusCode::TOO_MANY_REQUESTS,
                 "earlier appends are still being written".to_owned(),
             )
@@ -511,7 +522,7 @@ impl PeerService {
 
         let appended = appended
             .await
-            .map_err(|error| Refused(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+            .map_err(|error| ErrorResponse(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
         answer(&appended)
     }
 }
@@ -531,7 +542,7 @@ impl tower::Service<Request<Incoming>> for PeerService {
     }
 }
 
-async fn read_body(body: Incoming) -> Result<Bytes, Refused> {
+async fn read_body(body: Incoming) -> Result<Bytes, ErrorResponse> {
     match tokio::time::timeout(
         BODY_DEADLINE,
         Limited::new(body, wire::BODY_BYTES_MAX).collect(),
@@ -539,18 +550,21 @@ async fn read_body(body: Incoming) -> Result<Bytes, Refused> {
     .await
     {
         Ok(Ok(body)) => Ok(body.to_bytes()),
-        Ok(Err(error)) => Err(Refused(StatusCode::PAYLOAD_TOO_LARGE, error.to_string())),
-        Err(_) => Err(Refused(
+        Ok(Err(error)) => Err(ErrorResponse(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            error.to_string(),
+        )),
+        Err(_) => Err(ErrorResponse(
             StatusCode::REQUEST_TIMEOUT,
             "the body did not arrive in time".to_owned(),
         )),
     }
 }
 
-fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
-    codec::decode(body).map_err(|error| Refused(StatusCode::BAD_REQUEST, one_line(&error)))
+fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ErrorResponse> {
+    codec::decode(body).map_err(|error| ErrorResponse(StatusCode::BAD_REQUEST, one_line(&error)))
 }
 
-fn answer<T: Serialize>(value: &T) -> Result<Bytes, Refused> {
+fn answer<T: Serialize>(value: &T) -> Result<Bytes, ErrorResponse> {
     Ok(codec::encode(value).into())
 }

@@ -155,7 +155,7 @@ pub struct Hello {
 
 /// The answer to [`Hello`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Greeting {
+pub enum RejoinResponse {
     /// It may take part, as far as this node knows.
     Welcome(Welcome),
     /// Its disk does not hold what it acknowledged.
@@ -170,7 +170,7 @@ pub enum Greeting {
     },
 }
 
-/// See [`Greeting::Welcome`].
+/// See [`RejoinResponse::Welcome`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
     /// The newest starts that this node has admitted, by node id: incarnation and tag.

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 /// Sign requests that arrived together, and the client that sent them.
 #[derive(Clone, Copy)]
-pub struct Asked<'a> {
+pub struct RequestGroup<'a> {
     pub requests: &'a [SignRequest],
     pub peer: &'a str,
     pub routing: Routing,
@@ -26,7 +26,7 @@ pub struct Asked<'a> {
 }
 
 /// Why an attempt did not produce a final verdict.
-enum Setback {
+enum RetryReason {
     /// The cluster's policy has this newer version.
     Stale(u64),
     Failed(Failure),
@@ -35,17 +35,17 @@ enum Setback {
 }
 
 /// The most extra waiting time for distant nodes: Nimbus gives up at 3 s.
-const FARTHER: Duration = Duration::from_millis(700);
+const DISTANCE_ALLOWANCE_MAX: Duration = Duration::from_millis(700);
 
 /// Pause between attempts during an election; short compared with the election itself.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// How often a request is readmitted because the policy changed while it was in flight.
-const STALE_TRIES: u32 = 5;
+const STALE_ATTEMPTS_MAX: u32 = 5;
 
 /// A forwarded attempt gets one timeout's worth of time per this many intents, because an attempt
 /// that is abandoned too early is recorded twice.
-const INTENTS_PER_TRY_TIME: usize = 256;
+const INTENTS_PER_TIMEOUT: usize = 256;
 
 /// Longest client name kept with a record; names come from certificates that the operator's CA
 /// signed.
@@ -57,12 +57,13 @@ impl Cluster {
     /// Does all the work of `authorize` except minting the permits.
     pub(crate) async fn obtain_authorizations(
         &self,
-        group: Asked<'_>,
+        group: RequestGroup<'_>,
     ) -> impl Iterator<Item = Result<Authorization, AuthorizeError>> + use<> {
         // Elections take longer between distant nodes; requests that wait for one must not time out
         // because of that.
-        let deadline =
-            Instant::now() + self.liveness.timing.leader_wait + (self.pace() * 2).min(FARTHER);
+        let deadline = Instant::now()
+            + self.liveness.timing.leader_wait
+            + (self.pace() * 2).min(DISTANCE_ALLOWANCE_MAX);
 
         let mut screened = self.screen(group.requests, group.admit, deadline).await;
         if screened.progress.iter().any(Progress::is_open)
@@ -85,7 +86,7 @@ impl Cluster {
     /// the answer to all that are still open.
     async fn agree(
         &self,
-        group: Asked<'_>,
+        group: RequestGroup<'_>,
         screened: &mut Screened,
         deadline: Instant,
     ) -> Result<(), AuthorizeError> {
@@ -110,31 +111,35 @@ impl Cluster {
                 .try_once(intents.clone(), group.routing, min_timeout, remaining)
                 .await?
             {
-                Some(Ok(verdicts)) => take_verdicts(screened, &intents, verdicts),
-                Some(Err(failure)) => Some(Setback::Failed(failure)),
+                Some(Ok(verdicts)) => apply_verdicts(screened, &intents, verdicts),
+                Some(Err(failure)) => Some(RetryReason::Failed(failure)),
                 None => {
                     min_timeout = min_timeout.saturating_mul(2);
-                    Some(Setback::Failed(Failure::Unknown))
+                    Some(RetryReason::Failed(Failure::Unknown))
                 }
             };
 
             let reason = match retry {
                 None => break,
-                Some(Setback::Stale(version)) => {
+                Some(RetryReason::Stale(version)) => {
                     stale_retries += 1;
                     let reason = "the access policy changed on the way";
-                    if stale_retries == STALE_TRIES || !self.await_policy(version, deadline).await {
+                    if stale_retries == STALE_ATTEMPTS_MAX
+                        || !self.await_policy(version, deadline).await
+                    {
                         return Err(AuthorizeError::unavailable(reason));
                     }
                     reason.to_owned()
                 }
-                Some(Setback::Failed(failure @ (Failure::Overloaded | Failure::TooLarge))) => {
+                Some(RetryReason::Failed(failure @ (Failure::Overloaded | Failure::TooLarge))) => {
                     return Err(AuthorizeError::Unavailable {
                         reason: failure.to_string(),
                     });
                 }
-                Some(Setback::Failed(failure)) => failure.to_string(),
-                Some(Setback::Misdirected) => "the verdict belongs to another request".to_owned(),
+                Some(RetryReason::Failed(failure)) => failure.to_string(),
+                Some(RetryReason::Misdirected) => {
+                    "the verdict belongs to another request".to_owned()
+                }
             };
 
             last_reason = Some(reason);
@@ -162,13 +167,13 @@ impl Cluster {
         let Leadership::Other { id, member } = self.leadership() else {
             return Ok(Some(Err(Failure::Unreachable(NO_LEADER.to_owned()))));
         };
-        if routing == Routing::Redirect && !member.api_url.is_empty() && self.is_there(id) {
+        if routing == Routing::Redirect && !member.api_url.is_empty() && self.can_redirect_to(id) {
             return Err(AuthorizeError::Redirect {
                 api_url: member.api_url,
             });
         }
 
-        let multiplier = u32::try_from(intents.len().div_ceil(INTENTS_PER_TRY_TIME)).unwrap_or(1);
+        let multiplier = u32::try_from(intents.len().div_ceil(INTENTS_PER_TIMEOUT)).unwrap_or(1);
         let time_limit = self
             .peers
             .links
@@ -196,7 +201,7 @@ impl Cluster {
     /// Whether a client may be redirected to this leader: it answered recently and its process is
     /// not known to be gone. Otherwise clients would be sent to a dead leader until the next
     /// election. It must also be able to sign.
-    fn is_there(&self, leader: u64) -> bool {
+    fn can_redirect_to(&self, leader: u64) -> bool {
         self.liveness.lease.vouches_for(leader)
             && self.peers.links.is_connected(leader)
             && !self.liveness.leader_lacks_keys()
@@ -213,7 +218,7 @@ impl Cluster {
     }
 
     /// One intent for each open request, under the policy version that admitted it.
-    fn intents(&self, group: Asked<'_>, screened: &Screened) -> Vec<SignIntent> {
+    fn intents(&self, group: RequestGroup<'_>, screened: &Screened) -> Vec<SignIntent> {
         let count = screened
             .progress
             .iter()
@@ -260,11 +265,11 @@ fn recorded_name(name: &str, intents: usize) -> &str {
 
 /// Applies the verdicts on `intents` to the open requests, and returns why any stays open. Only a
 /// leader of an earlier release, which spreads intents over entries, answers some but not all.
-fn take_verdicts(
+fn apply_verdicts(
     screened: &mut Screened,
     intents: &[SignIntent],
     verdicts: wire::Authorized,
-) -> Option<Setback> {
+) -> Option<RetryReason> {
     let mut verdicts = verdicts.into_iter();
     let mut retry = None;
 
@@ -274,7 +279,7 @@ fn take_verdicts(
         .filter(|progress| progress.is_open())
         .zip(intents)
     {
-        match judged(intent, verdicts.next().unwrap_or(Err(Failure::Unknown))) {
+        match interpret_verdict(intent, verdicts.next().unwrap_or(Err(Failure::Unknown))) {
             Ok(answer) => *progress = Progress::Done(answer),
             Err(reason) => retry = Some(reason),
         }
@@ -283,13 +288,13 @@ fn take_verdicts(
     retry
 }
 
-fn judged(
+fn interpret_verdict(
     intent: &SignIntent,
     result: Result<Logged<Verdict>, Failure>,
-) -> Result<Result<Authorization, AuthorizeError>, Setback> {
-    let logged = result.map_err(Setback::Failed)?;
+) -> Result<Result<Authorization, AuthorizeError>, RetryReason> {
+    let logged = result.map_err(RetryReason::Failed)?;
     if !answers(&logged.answer, intent) {
-        return Err(Setback::Misdirected);
+        return Err(RetryReason::Misdirected);
     }
 
     Ok(match logged.answer.ruling {
@@ -302,7 +307,7 @@ fn judged(
         Ruling::AwaitingFloor => Err(AuthorizeError::unavailable(
             "the cluster signs nothing until `consigner cluster resume`; `consigner cluster status` says why",
         )),
-        Ruling::Stale { policy_version } => return Err(Setback::Stale(policy_version)),
+        Ruling::Stale { policy_version } => return Err(RetryReason::Stale(policy_version)),
     })
 }
 

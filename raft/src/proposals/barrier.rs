@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Timeout for one attempt. A frozen leader keeps its sockets open.
-const BARRIER_TRY: Duration = Duration::from_secs(1);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -56,7 +56,7 @@ impl Cluster {
         }
     }
 
-    /// One attempt to get the commit index from the leader, bounded by [`BARRIER_TRY`].
+    /// One attempt to get the commit index from the leader, bounded by [`BARRIER_TIMEOUT`].
     async fn ask_commit_index(&self) -> Result<Option<u64>, String> {
         match self.leadership() {
             Leadership::This => self
@@ -64,10 +64,10 @@ impl Cluster {
                 .await
                 .map_err(|failure| failure.to_string()),
             Leadership::Other { id, member } => {
-                let call = self
-                    .peers
-                    .links
-                    .call((id, &member), wire::BARRIER, &(), BARRIER_TRY);
+                let call =
+                    self.peers
+                        .links
+                        .call((id, &member), wire::BARRIER, &(), BARRIER_TIMEOUT);
                 let response: Option<Result<Result<Option<u64>, Failure>, _>> =
                     self.consensus.unless_deposed(id, call).await;
                 match response {
@@ -93,7 +93,8 @@ impl Cluster {
 
         let confirm = async {
             // openraft would wait for a quorum forever.
-            let confirmed = tokio::time::timeout(BARRIER_TRY, self.confirm_commit_index()).await;
+            let confirmed =
+                tokio::time::timeout(BARRIER_TIMEOUT, self.confirm_commit_index()).await;
             confirmed.unwrap_or(Err(Failure::Unknown))
         };
         self.proposals.confirmations.ask(confirm).await

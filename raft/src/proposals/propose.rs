@@ -88,7 +88,7 @@ const PROPOSE_BYTES: usize = 1024 * 1024;
 
 /// Timeout for one attempt to propose through another node. A full chunk commits in far less, and a
 /// frozen leader keeps its sockets open.
-const PROPOSE_TRY: Duration = Duration::from_secs(3);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -208,7 +208,7 @@ impl Cluster {
                         (id, &member),
                         wire::PROPOSE,
                         &commands,
-                        remaining.min(PROPOSE_TRY),
+                        remaining.min(PROPOSE_TIMEOUT),
                     );
                     match self.consensus.unless_deposed(id, call).await {
                         Some(Ok(proposed)) => proposed,

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 /// Backoff for a leader that polls whether all members support newer rules. The first pauses are
 /// short, because the members of a new cluster are admitted within moments.
-const ASK_AGAIN: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
 
 /// Timeout for the command that raises the rules; it is proposed again after a failure.
 const RAISE_DEADLINE: Duration = Duration::from_secs(5);
@@ -41,7 +41,7 @@ pub async fn raise_rules(cluster: Cluster) {
     }
     drop(applied);
 
-    let mut pauses = ASK_AGAIN;
+    let mut pauses = POLL_BACKOFF;
     loop {
         if cluster.leadership() == Leadership::This {
             raise_as_leader(&cluster).await;

@@ -78,7 +78,7 @@ impl Cluster {
             let network = self.signs_for_its_network();
             let mut screened = self.read(|state| {
                 let judge = |request| {
-                    look(state, request, admit, &network)
+                    screen_request(state, request, admit, &network)
                         .unwrap_or_else(|denial| Progress::Done(Err(denial)))
                 };
                 Screened {
@@ -138,7 +138,7 @@ impl Cluster {
     }
 }
 
-fn look(
+fn screen_request(
     state: &State,
     request: &SignRequest,
     admit: Admit<'_>,

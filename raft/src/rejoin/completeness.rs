@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Polls of the other voters per lease length.
-pub const LOOKS_PER_LEASE: u32 = 3;
+pub const POLLS_PER_LEASE: u32 = 3;
 
 /// The state of a voter that answers. One that has lost what it acknowledged takes no more appends
 /// of this node.

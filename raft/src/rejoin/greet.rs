@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
-use crate::peer::wire::{self, Greeting, Hello, LogStatusReply, Welcome};
+use crate::peer::wire::{self, Hello, LogStatusReply, RejoinResponse, Welcome};
 use crate::rejoin::handshake::{HELLO_DEADLINE, WHO_DEADLINE};
 use crate::rejoin::incarnations::{BootOrder, BootRefusal};
 use crate::types::Member;
@@ -14,11 +14,15 @@ use consigner_storage::LogPosition;
 
 impl Cluster {
     /// Answers a node that asks to be admitted.
-    pub(crate) async fn greet(&self, from: Admitted, hello: Hello) -> Result<Greeting, Refusal> {
+    pub(crate) async fn greet(
+        &self,
+        from: Admitted,
+        hello: Hello,
+    ) -> Result<RejoinResponse, Refusal> {
         let node = from.node;
         // A node without a membership has no grounds to refuse, and nothing to store.
         let Some(member) = self.peers.guard.member(node) else {
-            return Ok(Greeting::Welcome(self.welcome()));
+            return Ok(RejoinResponse::Welcome(self.welcome()));
         };
 
         self.rejoin.guard.hear(node, hello.last);
@@ -49,7 +53,7 @@ impl Cluster {
                 report_rollback(&reason);
             }
 
-            return Ok(Greeting::Behind {
+            return Ok(RejoinResponse::Behind {
                 floor: behind.floor,
                 term: behind.term,
                 reason,
@@ -57,7 +61,7 @@ impl Cluster {
         }
 
         if boot_order == BootOrder::Same {
-            return Ok(Greeting::Welcome(self.welcome()));
+            return Ok(RejoinResponse::Welcome(self.welcome()));
         }
 
         if !hello.register {
@@ -68,7 +72,7 @@ impl Cluster {
                     node,
                     address: member.peer_addr,
                 }),
-                None => Ok(Greeting::Welcome(self.welcome())),
+                None => Ok(RejoinResponse::Welcome(self.welcome())),
             };
         }
 
@@ -86,7 +90,7 @@ impl Cluster {
         tracing::info!(node, start = boot.counter, "peer admitted");
         // It may have forgotten this node's start, or never heard of it.
         self.rejoin.guard.reannounce_to(node);
-        Ok(Greeting::Welcome(self.welcome()))
+        Ok(RejoinResponse::Welcome(self.welcome()))
     }
 
     /// A running node's hello may be overtaken by its next acknowledgement. That must not alert an

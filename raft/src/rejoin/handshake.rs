@@ -7,7 +7,7 @@ use crate::clock;
 use crate::cluster::Cluster;
 use crate::consensus::log_store;
 use crate::peer::error::CallError;
-use crate::peer::wire::{self, Greeting, Hello, Welcome};
+use crate::peer::wire::{self, Hello, RejoinResponse, Welcome};
 use crate::rejoin::guard::{AcceptRestartError, MembershipClaim};
 use crate::types::{Election, Member};
 use consigner_base::backoff::Backoff;
@@ -302,11 +302,13 @@ impl Cluster {
             .await;
 
         match response {
-            Ok(Greeting::Welcome(welcome)) => self.learn(node, welcome).await,
-            Ok(Greeting::Behind { reason, .. }) if !self.peers.links.clocks.believes(node) => {
+            Ok(RejoinResponse::Welcome(welcome)) => self.learn(node, welcome).await,
+            Ok(RejoinResponse::Behind { reason, .. })
+                if !self.peers.links.clocks.believes(node) =>
+            {
                 Answer::Silent(reason)
             }
-            Ok(Greeting::Behind {
+            Ok(RejoinResponse::Behind {
                 floor,
                 term,
                 reason,

@@ -159,7 +159,7 @@ impl PeerIncarnations {
         let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
         let newer: Vec<_> = claimed
             .into_iter()
-            .filter(|(node, boot)| is_news(*node, boot, book.boots().get(node)))
+            .filter(|(node, boot)| is_newer_start(*node, boot, book.boots().get(node)))
             .collect();
 
         book.record(newer).map_err(BootRefusal::Memory)?;
@@ -235,7 +235,7 @@ pub fn judge(
 
 /// Whether a start is later than the known one. Of two starts with the same number, each is
 /// rejected by the nodes that know the other.
-pub fn is_news(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
+pub fn is_newer_start(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
     let Some(known) = known else { return true };
     if known.incarnation == claimed.incarnation
         && known.counter == claimed.counter
@@ -253,7 +253,7 @@ pub fn is_news(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
 
 /// Whether a start was seen to make a call that it has yet to make, which means that its machine
 /// was rolled back with its memory.
-pub fn is_put_back<S: PartialEq>((seen_start, seen): (S, u64), (start, next): (S, u64)) -> bool {
+pub fn is_rolled_back<S: PartialEq>((seen_start, seen): (S, u64), (start, next): (S, u64)) -> bool {
     seen >= next && seen_start == start
 }
 

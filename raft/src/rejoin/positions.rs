@@ -20,7 +20,7 @@ use tokio::time::Instant;
 const NOTE_EVERY: Duration = Duration::from_secs(2);
 
 /// How soon an entry follows an outage: nodes are not ready before it.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Timeout for recording positions; another attempt follows anyway.
 const NOTE_DEADLINE: Duration = Duration::from_secs(2);
@@ -30,7 +30,7 @@ type Positions = BTreeMap<u64, NodePosition>;
 /// Records positions while this node leads. Runs until it is cancelled.
 pub async fn note_positions(cluster: Cluster) {
     let needed = Command::NotePositions(Positions::new()).rules_needed();
-    let mut tick = Ticker::new(LOOK_EVERY);
+    let mut tick = Ticker::new(POLL_INTERVAL);
     let mut due = Instant::now();
     let mut last_note = 0;
     let mut awaited = None;

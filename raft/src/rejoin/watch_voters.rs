@@ -6,7 +6,7 @@ use crate::election::messages::PreVote;
 use crate::peer::error::CallError;
 use crate::peer::latency::Work;
 use crate::peer::wire;
-use crate::rejoin::completeness::{LOOKS_PER_LEASE, voter_state};
+use crate::rejoin::completeness::{POLLS_PER_LEASE, voter_state};
 use crate::rejoin::incarnations::BootRefusal;
 use crate::types::Member;
 use consigner_safety::admission::completeness::VoterState;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// Polls the other voters until it is cancelled.
 pub async fn watch_voters(cluster: Cluster) {
-    let pause = cluster.liveness.lease.length() / LOOKS_PER_LEASE;
+    let pause = cluster.liveness.lease.length() / POLLS_PER_LEASE;
     loop {
         if !cluster.rejoin.guard.is_open() {
             // Until it is admitted, a start sends only hellos: a member would take any other call

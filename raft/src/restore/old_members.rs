@@ -28,7 +28,7 @@ const DEADLINE: Duration = Duration::from_secs(3);
 const OTHER_CLUSTER: &str = "this node belongs to cluster ";
 
 /// What is at the address of an old member.
-enum Found {
+enum ProbeResult {
     Nobody,
     /// That member, or another node of its cluster.
     OldCluster(String),
@@ -53,15 +53,15 @@ pub async fn ask_old_members(
     let mut unclear = Vec::new();
     for found in futures::future::join_all(probes).await {
         match found {
-            Found::Nobody => {}
-            Found::OldCluster(description) => old.push(description),
-            Found::ThirdCluster(description) => bail!(
+            ProbeResult::Nobody => {}
+            ProbeResult::OldCluster(description) => old.push(description),
+            ProbeResult::ThirdCluster(description) => bail!(
                 "a node of another cluster runs in the place of {description}. If it comes from an earlier restore, it holds the \
                  same keys: stop that cluster for good, and name its newest backup or disk as the source. If it has \
                  other keys, keep this machine from reaching that address. Then repeat"
             ),
-            Found::Unclear(description) => unclear.push(description),
-            Found::Unresolved(description) => bail!(
+            ProbeResult::Unclear(description) => unclear.push(description),
+            ProbeResult::Unresolved(description) => bail!(
                 "cannot check that the old cluster has stopped: {description}. Repair DNS, or put that name with its last \
                  address into /etc/hosts; then repeat"
             ),
@@ -87,7 +87,7 @@ pub async fn ask_old_members(
     Ok(())
 }
 
-async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Found {
+async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> ProbeResult {
     let OldMember {
         cluster,
         node,
@@ -96,10 +96,10 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Fou
     let description = format!("node {node} of cluster {cluster} at {peer_addr}");
 
     let Ok(channel) = channel_to(peer_addr, tls) else {
-        return Found::Nobody;
+        return ProbeResult::Nobody;
     };
     let Ok(own_cluster) = HeaderValue::from_str(&new.to_string()) else {
-        return Found::Nobody;
+        return ProbeResult::Nobody;
     };
 
     let headers = [
@@ -115,8 +115,8 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Fou
     // down.
     match dial::prepare(peer_addr).await {
         Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Found::Nobody,
-        Err(error) => return Found::Unresolved(format!("{description}: {error}")),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return ProbeResult::Nobody,
+        Err(error) => return ProbeResult::Unresolved(format!("{description}: {error}")),
     }
 
     match channel
@@ -124,14 +124,14 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Fou
         .await
     {
         Ok((_, answer)) => match String::from_utf8_lossy(&answer) {
-            text if text.contains(&cluster.to_string()) => Found::OldCluster(description),
-            text if text.contains(OTHER_CLUSTER) => Found::ThirdCluster(description),
-            _ => Found::Nobody,
+            text if text.contains(&cluster.to_string()) => ProbeResult::OldCluster(description),
+            text if text.contains(OTHER_CLUSTER) => ProbeResult::ThirdCluster(description),
+            _ => ProbeResult::Nobody,
         },
         Err(error) if is_anybody_at(peer_addr).await => {
-            Found::Unclear(format!("{description}: {}", one_line(&error)))
+            ProbeResult::Unclear(format!("{description}: {}", one_line(&error)))
         }
-        Err(_) => Found::Nobody,
+        Err(_) => ProbeResult::Nobody,
     }
 }
 

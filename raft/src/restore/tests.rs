@@ -6,7 +6,7 @@ use consigner_rules::command::{
 };
 use consigner_rules::primitives::{ClusterId, RequestId};
 use consigner_rules::slashing::{AgreedDuty, Ruling};
-use consigner_rules::state::Rebirth;
+use consigner_rules::state::RestoreInput;
 use consigner_rules::{
     Command, CommandBatch, Network, Outcome, PublicKey, Root, SealedKey, State, codec,
 };
@@ -351,7 +351,7 @@ fn without_keys_there_are_histories() {
     );
     assert!(combined.reports.iter().all(|report| !report.base));
     // A key that comes later finds its history, and the floor.
-    let mut state = combined.state.reborn(Rebirth {
+    let mut state = combined.state.into_restored(RestoreInput {
         identity: identity(NEW),
         data_keys: vec![],
         keys: vec![],
@@ -690,12 +690,12 @@ fn a_floor_lies_a_little_above_the_clock() {
 fn only_an_empty_place_is_written_to() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().join("data");
-    let rebirth = Rebirth {
+    let rebirth = RestoreInput {
         identity: identity(NEW),
         data_keys: vec![data_key()],
         keys: vec![sealed(1)],
     };
-    let state = born().reborn(rebirth);
+    let state = born().into_restored(rebirth);
     let node = NewNode {
         node_id: 1,
         cluster_id: NEW,
@@ -733,7 +733,7 @@ fn only_an_empty_place_is_written_to() {
 fn a_restore_that_was_killed_starts_nowhere() {
     let dir = tempfile::tempdir().unwrap();
     let place = |name: &str| dir.path().join(name);
-    let state = born().reborn(Rebirth {
+    let state = born().into_restored(RestoreInput {
         identity: identity(NEW),
         data_keys: vec![],
         keys: vec![],
@@ -897,8 +897,8 @@ proptest! {
             records("elsewhere", kind, histories)
         });
         let combined = combine(sources, interchange.collect()).unwrap();
-        let rebirth = Rebirth { identity: identity(NEW), data_keys: vec![data_key()], keys: (0..4).map(sealed).collect() };
-        let state = combined.state.reborn(rebirth);
+        let rebirth = RestoreInput { identity: identity(NEW), data_keys: vec![data_key()], keys: (0..4).map(sealed).collect() };
+        let state = combined.state.into_restored(rebirth);
         for number in 0..4_u8 {
             let all = || known.iter().chain(&foreign).map(|marks| marks[usize::from(number)]);
             let history = state.validator(&key(number)).unwrap().history;

@@ -10,10 +10,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How often the members are asked: one may have been started with another fork schedule.
-const ASK_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Replaces [`POLL_INTERVAL`] until enough members have answered for the network to be recorded.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const INITIAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Covers the moment between applying the identity of another network and the stop that
@@ -55,9 +55,9 @@ impl Cluster {
                 self.note_network().await;
             }
             tokio::time::sleep(if self.network.is_noted() {
-                ASK_EVERY
+                POLL_INTERVAL
             } else {
-                ASK_AGAIN
+                INITIAL_POLL_INTERVAL
             })
             .await;
         }

@@ -14,7 +14,7 @@ use consigner_raft::{
 };
 use consigner_rules::command::{ClusterIdentity, DataKey, Floor};
 use consigner_rules::primitives::ClusterId;
-use consigner_rules::state::Rebirth;
+use consigner_rules::state::RestoreInput;
 use consigner_rules::{Command, CommandBatch, Outcome, State};
 use consigner_storage::backup::Restored;
 use consigner_testkit::wait::until;
@@ -24,7 +24,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const NEW: ClusterId = ClusterId([8; 16]);
 
-fn rebirth() -> Rebirth {
+fn rebirth() -> RestoreInput {
     let identity = ClusterIdentity {
         cluster_id: NEW,
         network: "test".to_owned(),
@@ -35,7 +35,7 @@ fn rebirth() -> Rebirth {
         sealer: "test".to_owned(),
         wrapped: vec![4, 5, 6],
     };
-    Rebirth {
+    RestoreInput {
         identity,
         data_keys: vec![data_key],
         keys: vec![sealed(KEY, 3)],
@@ -165,7 +165,12 @@ async fn a_lost_cluster_comes_back_and_signs_only_above_its_floor() {
         member,
         data_dir,
     };
-    write(&node, &combined.state.reborn(rebirth()), &combined.restored).unwrap();
+    write(
+        &node,
+        &combined.state.into_restored(rebirth()),
+        &combined.restored,
+    )
+    .unwrap();
     let cluster = open(&lab, &node).await;
     until("leadership of the new cluster", async || {
         cluster.leadership() == Leadership::This
@@ -339,7 +344,7 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
         member,
         data_dir: lab.dir.path().join("restored"),
     };
-    write(&node, &combined.state.reborn(rebirth()), &restored).unwrap();
+    write(&node, &combined.state.into_restored(rebirth()), &restored).unwrap();
     let (cluster, service) = open_with_service(&lab, &node).await;
     serve(&lab, service, &addresses[1]).await;
     until("leadership of the new cluster", async || {

@@ -22,7 +22,7 @@ use consigner_rules::message::SignPath;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{
-    Command, Outcome, Particulars, PublicKey, Root, SealedKey, SignRequest, SigningType,
+    Command, Outcome, PublicKey, RequestDetails, Root, SealedKey, SignRequest, SigningType,
 };
 use consigner_storage::DiskSpace;
 use consigner_testkit::capacity::wait_for_room;
@@ -592,7 +592,7 @@ pub fn request(path: SignPath, signing_type: SigningType, root: u8) -> SignReque
         },
         genesis_validators_root: Some(GENESIS),
         path,
-        particulars: Particulars::default(),
+        particulars: RequestDetails::default(),
     }
 }
 

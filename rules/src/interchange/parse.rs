@@ -50,13 +50,13 @@ impl Interchange {
             .into_iter()
             .enumerate()
         {
-            interchange.take_validator(validator, &data.index(index))?;
+            interchange.add_validator(validator, &data.index(index))?;
         }
 
         Ok(interchange)
     }
 
-    fn take_validator(
+    fn add_validator(
         &mut self,
         raw: Given<raw::Validator>,
         path: &Path<'_>,

@@ -30,7 +30,7 @@ mod tests;
 
 pub use batch::SignBatch;
 pub use error::ParseError;
-pub use particulars::{Moment, Particulars};
+pub use particulars::{Moment, RequestDetails};
 pub use request::{SignRequest, Unslashable};
 pub use signable::{Signable, SignedObject};
 pub use types::{Priority, SignPath, SigningType, UnslashableType};

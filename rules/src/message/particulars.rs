@@ -4,7 +4,7 @@ use crate::primitives::{Address, Epoch, Slot};
 
 /// Details checked on admission, besides the request's type and key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Particulars {
+pub struct RequestDetails {
     /// The fee recipient, for types in which a proposer names one.
     pub fee_recipient: Option<Address>,
     /// The message's slot or epoch, for types that have one.

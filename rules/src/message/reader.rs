@@ -3,7 +3,7 @@
 use super::cursor::Cursor;
 use super::domain::{DomainType, ForkInfo, domain};
 use super::error::ParseError;
-use super::particulars::{Moment, Particulars};
+use super::particulars::{Moment, RequestDetails};
 use super::signable::{Signable, SignedObject};
 use crate::network::{Network, Version};
 use crate::primitives::{Address, Epoch, Root, Slot};
@@ -14,7 +14,7 @@ pub(super) struct Message {
     /// The version from `fork_info` that the signing root depends on.
     pub(super) fork_version: Option<Version>,
     pub(super) genesis_validators_root: Option<Root>,
-    pub(super) particulars: Particulars,
+    pub(super) particulars: RequestDetails,
 }
 
 impl Message {
@@ -46,7 +46,7 @@ impl Message {
             },
             fork_version: Some(version),
             genesis_validators_root: Some(fork_info.genesis_validators_root),
-            particulars: Particulars::default(),
+            particulars: RequestDetails::default(),
         }
     }
 
@@ -64,7 +64,7 @@ impl Message {
             },
             fork_version: None,
             genesis_validators_root: None,
-            particulars: Particulars::default(),
+            particulars: RequestDetails::default(),
         }
     }
 

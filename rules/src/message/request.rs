@@ -8,7 +8,7 @@ use super::cursor::Cursor;
 use super::domain::{self, ForkInfo};
 use super::error::ParseError;
 use super::json::Json;
-use super::particulars::Particulars;
+use super::particulars::RequestDetails;
 use super::reader::Message;
 use super::signable::Signable;
 use super::types::{SignPath, SigningType, UnslashableType, commit_boost};
@@ -34,7 +34,7 @@ pub struct SignRequest {
     /// Which path the request takes.
     pub path: SignPath,
     /// Further details checked on admission.
-    pub particulars: Particulars,
+    pub particulars: RequestDetails,
 }
 
 /// A request whose signature cannot be slashed. Cannot hold a block, an attestation or an exit:

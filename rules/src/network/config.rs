@@ -56,7 +56,7 @@ pub enum NetworkError {
 pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
     let mut keys: Keys = parse(text).map_err(|error| NetworkError::Yaml(Box::new(error)))?;
     if keys.values.is_empty()
-        && let Ok(Answer { data }) = parse(text)
+        && let Ok(SpecResponse { data }) = parse(text)
     {
         keys = data;
     }
@@ -256,7 +256,7 @@ fn version_key(fork: Fork) -> String {
 
 /// A beacon node's answer to `/eth/v1/config/spec`.
 #[derive(serde::Deserialize)]
-struct Answer {
+struct SpecResponse {
     data: Keys,
 }
 

@@ -74,13 +74,13 @@ pub enum Denial {
 #[derive(Debug, Clone)]
 pub struct Rights<'p> {
     policy: &'p Policy,
-    entitled: Vec<Entitled<'p>>,
+    entitled: Vec<GrantedRole<'p>>,
     client: Cow<'p, str>,
     rate: Option<Rate>,
 }
 
 #[derive(Debug, Clone)]
-struct Entitled<'p> {
+struct GrantedRole<'p> {
     client: Cow<'p, str>,
     rate: Option<Rate>,
     name: &'p str,
@@ -147,7 +147,7 @@ impl Policy {
             let roles = roles
                 .iter()
                 .filter_map(|name| self.roles.get_key_value(name));
-            entitled.extend(roles.map(|(name, role)| Entitled {
+            entitled.extend(roles.map(|(name, role)| GrantedRole {
                 client: client.clone(),
                 rate,
                 name,
@@ -190,7 +190,7 @@ impl Rights<'_> {
     ) -> Result<Permission, Denial> {
         self.with_key(operation, key)?
             .next()
-            .map(Entitled::permission)
+            .map(GrantedRole::permission)
             .ok_or_else(|| match key {
                 Some(key) => Denial::KeyNotGranted {
                     client: self.client.clone().into_owned(),
@@ -220,7 +220,7 @@ impl Rights<'_> {
             (true, Some(fee_recipient)) => self
                 .with_key(operation, Some(&request.public_key))?
                 .find(|entitled| entitled.role.pays_to(&fee_recipient))
-                .map(Entitled::permission)
+                .map(GrantedRole::permission)
                 .ok_or(Denial::FeeRecipient {
                     client: permission.client,
                     fee_recipient,
@@ -255,7 +255,7 @@ impl Rights<'_> {
         &'s self,
         operation: Operation,
         key: Option<&'s PublicKey>,
-    ) -> Result<impl Iterator<Item = &'s Entitled<'s>>, Denial> {
+    ) -> Result<impl Iterator<Item = &'s GrantedRole<'s>>, Denial> {
         let mut granting = self
             .entitled
             .iter()
@@ -276,7 +276,7 @@ impl Rights<'_> {
     }
 }
 
-impl Entitled<'_> {
+impl GrantedRole<'_> {
     fn permission(&self) -> Permission {
         Permission {
             client: self.client.clone().into_owned(),

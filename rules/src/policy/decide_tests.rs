@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 use super::*;
-use crate::message::{Moment, Particulars, SignPath, SignRequest, SigningType};
+use crate::message::{Moment, RequestDetails, SignPath, SignRequest, SigningType};
 use crate::permit::UnslashableType;
 use crate::primitives::{Address, PublicKey, Root};
 use std::collections::BTreeMap;
@@ -502,7 +502,7 @@ fn keys_bound_the_key_manager_too() {
     );
 }
 
-fn request(signing_type: SigningType, particulars: Particulars) -> SignRequest {
+fn request(signing_type: SigningType, particulars: RequestDetails) -> SignRequest {
     SignRequest {
         public_key: A,
         signing_type,
@@ -522,7 +522,7 @@ fn fee_recipients_are_those_of_one_role_that_grants_the_rest() {
     let registration = |fee_recipient| {
         request(
             SigningType::ValidatorRegistration,
-            Particulars {
+            RequestDetails {
                 fee_recipient: Some(fee_recipient),
                 moment: None,
             },
@@ -601,7 +601,7 @@ fn nothing_far_ahead_of_the_clock_is_admitted() {
     let at = |moment| {
         request(
             SigningType::Attestation,
-            Particulars {
+            RequestDetails {
                 fee_recipient: None,
                 moment,
             },

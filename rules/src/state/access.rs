@@ -6,7 +6,7 @@
 
 use super::apply::Step;
 use super::records;
-use super::{Cluster, HeldPolicy, State};
+use super::{Cluster, State, StoredPolicy};
 use crate::codec;
 use crate::command::{AUDIT_ANCHORS_MAX, AuditAnchor, Change, Outcome, Rejection};
 use crate::policy::{POLICY_BYTES_MAX, Policy, TOKENS_MAX, TokenRecord};
@@ -79,7 +79,7 @@ impl Step<'_> {
         }
 
         let since = self.raise_policy_version();
-        let stored = HeldPolicy {
+        let stored = StoredPolicy {
             since,
             policy: Arc::new(policy.clone()),
         };
@@ -197,13 +197,13 @@ impl Step<'_> {
     }
 }
 
-impl Serialize for HeldPolicy {
+impl Serialize for StoredPolicy {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (self.since, &*self.policy).serialize(serializer)
     }
 }
 
-impl<'de> Deserialize<'de> for HeldPolicy {
+impl<'de> Deserialize<'de> for StoredPolicy {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (since, policy) = <(u64, Policy)>::deserialize(deserializer)?;
         Ok(Self {

@@ -149,8 +149,11 @@ impl Step<'_> {
     /// Judges an intent and records it if it is safe, in one atomic step.
     fn sign(&mut self, intent: &SignIntent) -> Verdict {
         let ruling = self.judge(intent);
-        self.changes
-            .extend(recorded(intent, &ruling, self.state.rules_version()));
+        self.changes.extend(change_for_ruling(
+            intent,
+            &ruling,
+            self.state.rules_version(),
+        ));
 
         Verdict {
             request_id: intent.request_id,
@@ -264,7 +267,7 @@ impl Step<'_> {
 }
 
 /// The outbox change for a ruling, if any, in the form of the given rules version.
-fn recorded(intent: &SignIntent, ruling: &Ruling, rules: u32) -> Option<Change> {
+fn change_for_ruling(intent: &SignIntent, ruling: &Ruling, rules: u32) -> Option<Change> {
     let SignIntent {
         request_id,
         public_key,

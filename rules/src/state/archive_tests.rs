@@ -147,7 +147,7 @@ fn a_restored_cluster_is_a_new_one_and_has_archived_nothing() {
         cluster_id: crate::primitives::ClusterId([9; 16]),
         ..state.identity().unwrap().clone()
     };
-    let reborn = state.reborn(Rebirth {
+    let reborn = state.into_restored(RestoreInput {
         identity,
         data_keys: vec![data_key(1)],
         keys: vec![sealed(KEY, 2)],

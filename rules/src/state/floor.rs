@@ -3,7 +3,7 @@
 
 use super::apply::Step;
 use super::records;
-use super::{Cluster, HeldFloor, State, Validator};
+use super::{Cluster, RestoreFloor, State, Validator};
 use crate::command::{Change, ClusterIdentity, DataKey, Floor, Outcome, Rejection, SealedKey};
 use crate::primitives::PublicKey;
 use crate::slashing::History;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// The inputs for building a new cluster from an old one's state.
 #[derive(Debug, Clone)]
-pub struct Rebirth {
+pub struct RestoreInput {
     /// The new identity.
     pub identity: ClusterIdentity,
     /// The data keys that `keys` are sealed under.
@@ -32,15 +32,15 @@ impl State {
     /// Whether the cluster was restored and has never been resumed.
     #[must_use]
     pub fn awaits_first_resume(&self) -> bool {
-        self.floor == Some(HeldFloor::Awaited)
+        self.floor == Some(RestoreFloor::Awaited)
     }
 
     /// The floor to which all histories were raised after a restore.
     #[must_use]
     pub fn floor(&self) -> Option<Floor> {
         match self.floor? {
-            HeldFloor::Awaited => None,
-            HeldFloor::Raised(floor) => Some(floor),
+            RestoreFloor::Awaited => None,
+            RestoreFloor::Raised(floor) => Some(floor),
         }
     }
 
@@ -52,7 +52,7 @@ impl State {
     /// Admissions under the old policy version become stale. Keys not in `input` are dropped, and
     /// so are floors: the next one covers them.
     #[must_use]
-    pub fn reborn(self, input: Rebirth) -> Self {
+    pub fn into_restored(self, input: RestoreInput) -> Self {
         let cluster = Cluster {
             identity: Some(input.identity),
             rules_version: super::supported_rules(),
@@ -79,7 +79,7 @@ impl State {
                 .collect(),
             validators: self.validators.into_iter().map(without_key).collect(),
             policy: self.policy,
-            floor: Some(HeldFloor::Awaited),
+            floor: Some(RestoreFloor::Awaited),
             timeline: Timeline::of_new_cluster(),
             ..Self::default()
         };
@@ -102,18 +102,18 @@ impl Step<'_> {
     /// A history above the floor is left unchanged; it blocks only its own validator.
     pub(super) fn resume(&mut self, floor: &Floor) -> Outcome {
         match self.state.floor {
-            Some(HeldFloor::Awaited) => {}
+            Some(RestoreFloor::Awaited) => {}
             // A retry of the same proposal after a lost response.
-            Some(HeldFloor::Raised(raised)) if raised == *floor => {
+            Some(RestoreFloor::Raised(raised)) if raised == *floor => {
                 return Outcome::Resumed { raised: 0 };
             }
-            Some(HeldFloor::Raised(_)) | None => {
+            Some(RestoreFloor::Raised(_)) | None => {
                 return Outcome::Rejected(Rejection::NotAwaitingFloor);
             }
         }
 
         let before = self.state.floor.as_ref().map(records::floor_record);
-        let raised_floor = HeldFloor::Raised(*floor);
+        let raised_floor = RestoreFloor::Raised(*floor);
         self.state
             .digest
             .replace(before, records::floor_record(&raised_floor));

@@ -8,7 +8,7 @@
     reason = "tests"
 )]
 
-use super::HeldFloor;
+use super::RestoreFloor;
 use super::rules_tests::raised;
 use super::tests::*;
 use super::*;
@@ -99,7 +99,7 @@ fn restored() -> State {
         data_key: [2; 16],
         ..sealed(KEY, 5)
     }];
-    old_cluster().reborn(Rebirth {
+    old_cluster().into_restored(RestoreInput {
         identity: identity(8),
         data_keys: vec![data_key(2)],
         keys,
@@ -152,7 +152,7 @@ fn a_restored_cluster_is_another_one_that_knows_what_was_signed() {
 
 #[test]
 fn a_key_that_is_not_sealed_anew_is_not_held() {
-    let new = old_cluster().reborn(Rebirth {
+    let new = old_cluster().into_restored(RestoreInput {
         identity: identity(8),
         data_keys: Vec::new(),
         keys: Vec::new(),
@@ -385,7 +385,7 @@ fn the_floor_is_set_once() {
     );
     let record = state.records().find(|record| record.key == b"f").unwrap();
     assert_eq!(
-        crate::codec::decode::<HeldFloor>(&record.value).unwrap(),
-        HeldFloor::Raised(FLOOR)
+        crate::codec::decode::<RestoreFloor>(&record.value).unwrap(),
+        RestoreFloor::Raised(FLOOR)
     );
 }

@@ -42,7 +42,7 @@ use crate::primitives::{InstanceId, PublicKey, Root};
 use crate::slashing::{ActiveFloor, History};
 use crate::timeline::Timeline;
 use digest::Digest;
-pub use floor::Rebirth;
+pub use floor::RestoreInput;
 pub use nodes::NodeRecord;
 pub use records::CorruptRecord;
 use rules::INITIAL_RULES_VERSION;
@@ -60,13 +60,13 @@ pub struct State {
     /// How many keys are sealed under each data key. Derived, like the digest, so that no probe
     /// walks all validators.
     key_counts: BTreeMap<[u8; 16], u64>,
-    policy: Option<HeldPolicy>,
+    policy: Option<StoredPolicy>,
     tokens: BTreeMap<[u8; 8], Arc<TokenRecord>>,
     audit_anchors: BTreeMap<[u8; 32], AuditAnchor>,
     join_tokens: BTreeMap<[u8; 8], JoinToken>,
     nodes: BTreeMap<u64, NodeRecord>,
     positions: BTreeMap<u64, NodePosition>,
-    floor: Option<HeldFloor>,
+    floor: Option<RestoreFloor>,
     timeline: Timeline,
     archive_cursor: Option<ArchiveCursor>,
     instance: Option<InstanceId>,
@@ -113,7 +113,7 @@ pub struct Validator {
 
 /// The current policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct HeldPolicy {
+struct StoredPolicy {
     /// The version at which it was applied. Later revocations raise the version without changing
     /// the document.
     since: u64,
@@ -123,7 +123,7 @@ struct HeldPolicy {
 /// Whether a restored cluster still waits for its floor or, under rules 2 to 4, which floor ended
 /// the wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-enum HeldFloor {
+enum RestoreFloor {
     /// None yet: nothing is signed.
     Awaited,
     /// All histories were raised to this. So is that of every key imported later, which may have

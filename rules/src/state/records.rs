@@ -5,7 +5,7 @@
 //! | `c` | [`Cluster`] |
 //! | `a` + public key of an audit log | [`AuditAnchor`] |
 //! | `d` + data-key id | [`DataKey`] |
-//! | `f` | [`HeldFloor`], after a restore |
+//! | `f` | [`RestoreFloor`], after a restore |
 //! | `g` | [`Timeline`]; always the first record |
 //! | `h` + public key | [`History`] |
 //! | `i` | [`InstanceId`], once every member knew rules version 4 |
@@ -14,7 +14,7 @@
 //! | `l` + public key | [`ActiveFloor`] |
 //! | `m` | [`ArchiveCursor`], once something was archived |
 //! | `n` + node id | [`NodeRecord`] |
-//! | `p` | [`HeldPolicy`] |
+//! | `p` | [`StoredPolicy`] |
 //! | `q` + node id | [`NodePosition`] |
 //! | `t` + token id | [`TokenRecord`] |
 //! | `x` + public key | how often the key was deleted, if it was |
@@ -24,7 +24,7 @@
 //! needs a new version of the rules, and a kind never changes its form.
 
 use super::digest::Digest;
-use super::{Cluster, HeldFloor, HeldPolicy, NodeRecord, Record, State, supported_rules};
+use super::{Cluster, NodeRecord, Record, RestoreFloor, State, StoredPolicy, supported_rules};
 use crate::archive::ArchiveCursor;
 use crate::codec::{self, DecodeError};
 use crate::command::{AuditAnchor, DataKey, JoinToken, NodePosition, SealedKey};
@@ -115,7 +115,7 @@ pub(super) fn deletions_record(public_key: &PublicKey, deletions: u64) -> Record
     }
 }
 
-pub(super) fn policy_record(policy: &HeldPolicy) -> Record {
+pub(super) fn policy_record(policy: &StoredPolicy) -> Record {
     Record {
         key: vec![POLICY],
         value: codec::encode(policy),
@@ -136,7 +136,7 @@ pub(super) fn audit_anchor_record(anchor: &AuditAnchor) -> Record {
     }
 }
 
-pub(super) fn floor_record(floor: &HeldFloor) -> Record {
+pub(super) fn floor_record(floor: &RestoreFloor) -> Record {
     Record {
         key: vec![FLOOR],
         value: codec::encode(floor),

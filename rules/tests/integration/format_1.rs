@@ -12,7 +12,7 @@ use consigner_rules::network::SlotClock;
 use consigner_rules::policy::{Policy, TokenRecord};
 use consigner_rules::primitives::{ClusterId, InstanceId, RequestId};
 use consigner_rules::slashing::{ActiveFloor, FloorCause, Violation};
-use consigner_rules::state::{Rebirth, State};
+use consigner_rules::state::{RestoreInput, State};
 use consigner_rules::timeline::{Correction, TimeNote, TimeRules};
 use consigner_rules::{
     AgreedDuty, ArchiveCursor, Change, Command, CommandBatch, SealedKey, SignIntent, codec,
@@ -720,7 +720,7 @@ fn every_record_of_version_2_is_pinned() {
         leader: 2,
         index: 300,
     };
-    let mut state = State::default().reborn(Rebirth {
+    let mut state = State::default().into_restored(RestoreInput {
         identity: identity().0,
         data_keys: vec![],
         keys: vec![],

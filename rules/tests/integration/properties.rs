@@ -16,7 +16,7 @@ use consigner_rules::interchange::{Interchange, SignedAttestation, SignedBlock};
 use consigner_rules::policy::{Grant, KeyScope, Policy, Role, TokenRecord};
 use consigner_rules::primitives::{ClusterId, InstanceId};
 use consigner_rules::slashing::History;
-use consigner_rules::state::{Cluster, Rebirth, State};
+use consigner_rules::state::{Cluster, RestoreInput, State};
 use consigner_rules::{
     AgreedDuty, ArchiveCursor, Command, CommandBatch, Outcome, PublicKey, Root, Ruling, SealedKey,
     codec,
@@ -332,8 +332,8 @@ proptest! {
         tries in vec((keys(), duties(), roots()), 1..16),
     ) {
         let old = busy_cluster(&before).state;
-        let rebirth = Rebirth { identity: identity(root(9)), data_keys: vec![data_key(1)], keys: vec![sealed(key(1), 1)] };
-        let mut cluster = Checked::of(old.clone().reborn(rebirth));
+        let rebirth = RestoreInput { identity: identity(root(9)), data_keys: vec![data_key(1)], keys: vec![sealed(key(1), 1)] };
+        let mut cluster = Checked::of(old.clone().into_restored(rebirth));
         let signed = |state: &State| -> Vec<HistoryImport> {
             state.histories().filter(|history| history.block.is_some() || history.attestation.is_some()).collect()
         };

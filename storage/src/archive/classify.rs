@@ -15,7 +15,7 @@ use super::error::{ArchiveError, ErrorKind};
 use crate::postgres::{ConnectFault, certificate_problem};
 
 /// A table, column or function is missing.
-const UNKNOWN: [SqlState; 4] = [
+const MISSING_OBJECT_STATES: [SqlState; 4] = [
     SqlState::UNDEFINED_TABLE,
     SqlState::INVALID_SCHEMA_NAME,
     SqlState::UNDEFINED_FUNCTION,
@@ -23,7 +23,7 @@ const UNKNOWN: [SqlState; 4] = [
 ];
 
 /// The server or the pooler is unavailable.
-const AWAY: [SqlState; 9] = [
+const UNAVAILABLE_STATES: [SqlState; 9] = [
     SqlState::ADMIN_SHUTDOWN,
     SqlState::CRASH_SHUTDOWN,
     SqlState::CANNOT_CONNECT_NOW,
@@ -37,7 +37,7 @@ const AWAY: [SqlState; 9] = [
 ];
 
 /// The server hit a time limit of the transaction.
-const LATE: [SqlState; 3] = [
+const TIMEOUT_STATES: [SqlState; 3] = [
     SqlState::QUERY_CANCELED,
     SqlState::LOCK_NOT_AVAILABLE,
     SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
@@ -49,8 +49,10 @@ const READ_ONLY: &str =
 /// Classifies the error of a statement that was part of `action`.
 pub(super) fn query_error(action: &str, limit: Duration, error: &Error) -> ArchiveError {
     match error.code() {
-        Some(&SqlState::READ_ONLY_SQL_TRANSACTION) => caused(ErrorKind::ReadOnly, READ_ONLY, error),
-        Some(&SqlState::DISK_FULL) => caused(
+        Some(&SqlState::READ_ONLY_SQL_TRANSACTION) => {
+            with_cause(ErrorKind::ReadOnly, READ_ONLY, error)
+        }
+        Some(&SqlState::DISK_FULL) => with_cause(
             ErrorKind::Full,
             "the disk of the archive's database is full",
             error,
@@ -60,20 +62,24 @@ pub(super) fn query_error(action: &str, limit: Duration, error: &Error) -> Archi
                 "the role lacks the right to {action}: the owner of the archive gives rights with `consigner archive \
                  migrate --writer ROLE --reader ROLE`"
             );
-            caused(ErrorKind::Auth, &message, error)
+            with_cause(ErrorKind::Auth, &message, error)
         }
-        Some(code) if UNKNOWN.contains(code) => {
+        Some(code) if MISSING_OBJECT_STATES.contains(code) => {
             ArchiveError::damaged(error.as_db_error().map_or("", |error| error.message()))
         }
-        Some(code) if LATE.contains(code) => ArchiveError::deadline(action, limit),
-        code if code.map_or_else(|| is_connection_lost(error), |code| AWAY.contains(code)) => {
-            caused(
+        Some(code) if TIMEOUT_STATES.contains(code) => ArchiveError::deadline(action, limit),
+        code if code.map_or_else(
+            || is_connection_lost(error),
+            |code| UNAVAILABLE_STATES.contains(code),
+        ) =>
+        {
+            with_cause(
                 ErrorKind::Address,
                 "the archive's database cannot be reached, or closed the connection",
                 error,
             )
         }
-        _ => caused(
+        _ => with_cause(
             ErrorKind::Other,
             &format!("the archive's database failed to {action}"),
             error,
@@ -94,7 +100,7 @@ pub(super) fn connect_error(fault: ConnectFault, limit: Duration) -> ArchiveErro
             "the archive's database cannot be reached: {reason}"
         )),
         ConnectFault::Connect(error) => login_error(&error, limit),
-        ConnectFault::ReadOnly(error) => caused(ErrorKind::ReadOnly, READ_ONLY, &error),
+        ConnectFault::ReadOnly(error) => with_cause(ErrorKind::ReadOnly, READ_ONLY, &error),
         ConnectFault::Silent(limit) => ArchiveError::deadline("accept a connection", limit),
     }
 }
@@ -105,13 +111,13 @@ fn password_error(reason: &str) -> ArchiveError {
     ))
 }
 
-fn caused(kind: ErrorKind, message: &str, cause: &Error) -> ArchiveError {
+fn with_cause(kind: ErrorKind, message: &str, cause: &Error) -> ArchiveError {
     kind.error(format!("{message}: {}", one_line(cause)))
 }
 
 fn login_error(error: &Error, limit: Duration) -> ArchiveError {
     let untrusted = |reason| {
-        caused(
+        with_cause(
             ErrorKind::Tls,
             &format!("the archive's database is not trusted: {reason}"),
             error,
@@ -120,7 +126,7 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
     let rejected = |reason| {
         let message =
             format!("the archive's database does not accept this node's certificate: {reason}");
-        caused(ErrorKind::Tls, &message, error)
+        with_cause(ErrorKind::Tls, &message, error)
     };
 
     let io = error
@@ -153,7 +159,7 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
             if code.code().starts_with("28") || text.contains("authentication failed") =>
         {
             let message = "the archive's database does not let this role in (password, or the name in the client certificate)";
-            caused(ErrorKind::Auth, message, error)
+            with_cause(ErrorKind::Auth, message, error)
         }
         None if cause == "server does not support TLS" => untrusted("it does not speak TLS"),
         None if cause == "password missing" => {
@@ -164,7 +170,7 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
                  offers no channel binding (PgBouncer), or its certificate is signed with Ed25519, RSA-PSS or ECDSA \
                  with SHA-512, which cannot be bound (for both, set channel-binding to prefer); or it asks for another \
                  kind of password";
-            caused(ErrorKind::Auth, message, error)
+            with_cause(ErrorKind::Auth, message, error)
         }
         Some(_) | None => query_error("let this node in", limit, error),
     }

@@ -34,7 +34,7 @@ const ALL: &str = "SELECT id, cluster_id, network, genesis_validators_root, adop
 /// Serializes registrations.
 pub(super) const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, -1)";
 
-const ENTER: &str =
+const INSERT_CLUSTER: &str =
     "INSERT INTO consigner.clusters (cluster_id, network, genesis_validators_root, adopted)
     VALUES ($1, $2, $3, $4) RETURNING id";
 
@@ -158,7 +158,7 @@ pub(super) async fn insert(
         (&adopted, Type::BOOL),
     ];
 
-    let id = transaction.value(ENTER, &values).await?;
+    let id = transaction.value(INSERT_CLUSTER, &values).await?;
     transaction.commit().await?;
 
     Ok(ArchivedCluster {

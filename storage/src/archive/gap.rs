@@ -10,7 +10,7 @@ use super::numeric::Uint;
 use super::project::{Marks, escape};
 use super::session::Parameter;
 use super::validators::validator_ids;
-use super::write::check_only;
+use super::write::check_no_other_rows;
 use super::{Archive, ArchiveError, ArchivedCluster};
 
 const GAP: &str =
@@ -44,7 +44,7 @@ impl Archive {
         let append =
             Append::begin(self.begin("write a gap").await?, cluster, *before, *after).await?;
         // Stored rows are not lost, and a gap over them could never be verified.
-        check_only(
+        check_no_other_rows(
             &append.transaction,
             (cluster.id, append.after_index, append.last_index),
             &[],

@@ -18,11 +18,11 @@ const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, -2)";
 
 /// Queries the catalog directly: `to_regclass` may have cached that a table is missing, even after
 /// taking the lock.
-const THERE: &str =
+const SCHEMA_EXISTS: &str =
     "SELECT EXISTS (SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n
     ON n.oid = c.relnamespace WHERE n.nspname = 'consigner' AND c.relname = 'schema_version')";
 
-const ABSENT: &str = "SELECT name FROM unnest($1::text[]) AS name WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_class c
+const MISSING_TABLES: &str = "SELECT name FROM unnest($1::text[]) AS name WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_class c
     JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = 'consigner' AND c.relname = name)";
 
 const APPLIED: &str = "SELECT version, checksum FROM consigner.schema_version ORDER BY version";
@@ -55,7 +55,7 @@ const DROP_REMAINS: &str =
 const OTHER_TABLES: [&str; 5] = ["clusters", "validators", "batches", "gaps", "baselines"];
 
 /// The tables that every role with any right may read.
-const ABOUT: [&str; 2] = ["schema_version", "granted"];
+const METADATA_TABLES: [&str; 2] = ["schema_version", "granted"];
 
 /// The roles to grant rights to. A role that is not named keeps its earlier rights.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -84,7 +84,9 @@ pub struct Plan {
 impl Archive {
     /// Fails unless the tables are those that this binary knows.
     pub async fn check_schema(&mut self) -> Result<(), ArchiveError> {
-        let problem = match found(&self.begin("say the version of its tables").await?).await? {
+        let problem = match schema_version(&self.begin("say the version of its tables").await?)
+            .await?
+        {
             VERSION => return Ok(()),
             0 => "the database has no archive schema".to_owned(),
             older => format!("the archive has schema version {older}, this binary needs {VERSION}"),
@@ -95,7 +97,7 @@ impl Archive {
     /// Like [`Archive::check_schema`], but creates the tables in a database that has none. Existing
     /// tables are never upgraded, because that would lock out the nodes with an older binary.
     pub async fn ensure_schema(&mut self) -> Result<(), ArchiveError> {
-        if found(&self.begin("say the version of its tables").await?).await? > 0 {
+        if schema_version(&self.begin("say the version of its tables").await?).await? > 0 {
             return self.check_schema().await;
         }
 
@@ -121,14 +123,14 @@ impl Archive {
 
 /// Returns what [`apply`] would do.
 pub async fn plan(archive: &mut Archive, roles: &Roles) -> Result<Plan, ArchiveError> {
-    planned(&archive.begin("plan a migration").await?, roles).await
+    build_plan(&archive.begin("plan a migration").await?, roles).await
 }
 
 /// Applies the missing migrations and grants, all or nothing, and returns what they were.
 pub async fn apply(archive: &mut Archive, roles: &Roles) -> Result<Plan, ArchiveError> {
     let transaction = archive.begin("migrate").await?;
     transaction.query(LOCK, &[]).await?;
-    let plan = planned(&transaction, roles).await?;
+    let plan = build_plan(&transaction, roles).await?;
 
     if plan.found == 0 {
         transaction.script(DROP_REMAINS).await?;
@@ -184,8 +186,8 @@ pub async fn adopt(
     clusters::insert(transaction, &identity, true).await
 }
 
-async fn planned(transaction: &Transaction<'_>, roles: &Roles) -> Result<Plan, ArchiveError> {
-    let found = found(transaction).await?;
+async fn build_plan(transaction: &Transaction<'_>, roles: &Roles) -> Result<Plan, ArchiveError> {
+    let found = schema_version(transaction).await?;
     let steps = MIGRATIONS
         .iter()
         .filter(|migration| migration.version > found)
@@ -223,8 +225,8 @@ async fn planned(transaction: &Transaction<'_>, roles: &Roles) -> Result<Plan, A
 
 /// The schema version; 0 if there are no tables. Fails if they do not match this binary's
 /// migrations.
-async fn found(transaction: &Transaction<'_>) -> Result<i32, ArchiveError> {
-    if !transaction.value::<bool>(THERE, &[]).await? {
+async fn schema_version(transaction: &Transaction<'_>) -> Result<i32, ArchiveError> {
+    if !transaction.value::<bool>(SCHEMA_EXISTS, &[]).await? {
         return Ok(0);
     }
 
@@ -261,7 +263,7 @@ async fn found(transaction: &Transaction<'_>) -> Result<i32, ArchiveError> {
 async fn check_tables(transaction: &Transaction<'_>) -> Result<(), ArchiveError> {
     let tables = [Table::ALL.map(Table::name).as_slice(), &OTHER_TABLES].concat();
     let absent = transaction
-        .query(ABSENT, &[(&tables, Type::TEXT_ARRAY)])
+        .query(MISSING_TABLES, &[(&tables, Type::TEXT_ARRAY)])
         .await?;
 
     let name = |row| {
@@ -339,7 +341,7 @@ fn grants(role: &str, writes: bool) -> Vec<String> {
         format!(
             "GRANT SELECT ON {}, {} TO {role}",
             listed(&tables),
-            listed(&ABOUT)
+            listed(&METADATA_TABLES)
         ),
     ]);
 

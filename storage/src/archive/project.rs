@@ -182,7 +182,7 @@ impl Projection {
                 signing_root,
                 peer,
             } => {
-                return Self::Signed(asked(public_key, duty, signing_root, peer, None));
+                return Self::Signed(signed_columns(public_key, duty, signing_root, peer, None));
             }
             Change::SignedVia {
                 public_key,
@@ -191,7 +191,13 @@ impl Projection {
                 peer,
                 node,
             } => {
-                return Self::Signed(asked(public_key, duty, signing_root, peer, Some(*node)));
+                return Self::Signed(signed_columns(
+                    public_key,
+                    duty,
+                    signing_root,
+                    peer,
+                    Some(*node),
+                ));
             }
             Change::Refused {
                 public_key,
@@ -202,7 +208,7 @@ impl Projection {
             } => {
                 return refused(
                     change,
-                    asked(public_key, duty, signing_root, peer, None),
+                    signed_columns(public_key, duty, signing_root, peer, None),
                     violation,
                 );
             }
@@ -216,7 +222,7 @@ impl Projection {
             } => {
                 return refused(
                     change,
-                    asked(public_key, duty, signing_root, peer, Some(*node)),
+                    signed_columns(public_key, duty, signing_root, peer, Some(*node)),
                     violation,
                 );
             }
@@ -394,7 +400,7 @@ fn signed_change(signed: &SignedColumns) -> Result<Change, ProjectionError> {
     })
 }
 
-fn asked(
+fn signed_columns(
     public_key: &PublicKey,
     duty: &AgreedDuty,
     root: &Root,

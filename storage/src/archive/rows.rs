@@ -17,7 +17,7 @@ use super::project::{
 use super::session::{column, fixed};
 
 /// The columns before the table's own: log index, ordinal, time, and the validator's id and key.
-const FIRST: usize = 5;
+const COMMON_COLUMNS: usize = 5;
 
 /// A defect in a stored row.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -128,13 +128,14 @@ const fn columns(table: Table) -> &'static str {
 
 /// A column of the table itself.
 fn own<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<T, ArchiveError> {
-    column(row, FIRST + index)
+    column(row, COMMON_COLUMNS + index)
 }
 
 fn change(table: Table, row: &Row) -> Result<Change, RowFault> {
     let public_key = public_key(row)?;
     let number = |index| own::<Uint>(row, index).map(|number| number.0);
-    let signed = |duty| -> Result<SignedColumns, RowFault> { asked(row, public_key, duty) };
+    let signed =
+        |duty| -> Result<SignedColumns, RowFault> { signed_columns(row, public_key, duty) };
 
     let projection = match table {
         Table::Blocks => Projection::Signed(signed(AgreedDuty::Block { slot: number(3)? })?),
@@ -171,14 +172,14 @@ fn public_key(row: &Row) -> Result<Option<PublicKey>, RowFault> {
     }
 }
 
-fn asked(
+fn signed_columns(
     row: &Row,
     public_key: Option<PublicKey>,
     duty: AgreedDuty,
 ) -> Result<SignedColumns, RowFault> {
     let public_key =
         public_key.ok_or_else(|| RowFault::Unreadable("it names no validator".to_owned()))?;
-    let signing_root = Root(fixed(row, FIRST)?);
+    let signing_root = Root(fixed(row, COMMON_COLUMNS)?);
     let peer = own(row, 1)?;
     Ok(SignedColumns {
         public_key,
@@ -213,7 +214,7 @@ fn refused(row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFa
         .map(|refused| refused.duty)
         .ok_or(ProjectionError::Columns)?;
 
-    let asked = asked(row, public_key, duty)?;
+    let asked = signed_columns(row, public_key, duty)?;
     let kind = own(row, 7)?;
     let reason = own(row, 8)?;
     Ok(Projection::Refused(RefusedColumns {

@@ -89,8 +89,8 @@ pub async fn verify(
     }
 
     walk.end_chain(gaps(&transaction, cluster.id).await?);
-    baselines(&transaction, cluster.id, &mut walk).await?;
-    strays(&transaction, &mut walk).await?;
+    check_baselines(&transaction, cluster.id, &mut walk).await?;
+    check_unknown_clusters(&transaction, &mut walk).await?;
     Ok(walk.into_report())
 }
 
@@ -197,7 +197,10 @@ impl<'t> Rows<'t> {
 
 /// Reports each unknown cluster number once: its rows are in no chain, but show in every view.
 /// Other known clusters are verified separately.
-async fn strays(transaction: &Transaction<'_>, walk: &mut Walk<'_>) -> Result<(), ArchiveError> {
+async fn check_unknown_clusters(
+    transaction: &Transaction<'_>,
+    walk: &mut Walk<'_>,
+) -> Result<(), ArchiveError> {
     let clusters = all(transaction).await?;
     let tables = Table::ALL
         .map(Table::name)
@@ -240,7 +243,7 @@ async fn strays(transaction: &Transaction<'_>, walk: &mut Walk<'_>) -> Result<()
 }
 
 /// Baselines are not in the chain, so they are checked against their own content and the gaps.
-async fn baselines(
+async fn check_baselines(
     transaction: &Transaction<'_>,
     cluster: i32,
     walk: &mut Walk<'_>,

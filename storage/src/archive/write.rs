@@ -26,7 +26,7 @@ use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind};
 pub const BATCH_ROWS_MAX: usize = 60_000;
 
 /// Log indices per partition; `consigner.ensure_partitions` has the same number.
-const PARTITION: u64 = 10_000_000;
+const PARTITION_SIZE: u64 = 10_000_000;
 
 const PARTITIONS: &str = "SELECT consigner.ensure_partitions(i) FROM unnest($1::bigint[]) AS i";
 
@@ -100,7 +100,7 @@ async fn insert_missing(
 
     let partitions: BTreeSet<u64> = rows
         .iter()
-        .map(|row| row.index / PARTITION * PARTITION)
+        .map(|row| row.index / PARTITION_SIZE * PARTITION_SIZE)
         .collect();
     let partitions = partitions
         .into_iter()
@@ -141,7 +141,7 @@ async fn insert_missing(
     }
 
     if has_rows {
-        check_only(transaction, range, rows).await?;
+        check_no_other_rows(transaction, range, rows).await?;
     }
 
     Ok(inserted)
@@ -185,7 +185,7 @@ fn check(
 }
 
 /// Fails if the range holds any rows but these, or one of them in two tables.
-pub(super) async fn check_only(
+pub(super) async fn check_no_other_rows(
     transaction: &Transaction<'_>,
     range: Range,
     rows: &[ArchiveRow],

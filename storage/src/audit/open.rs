@@ -139,7 +139,7 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
 
     let last = newest.head.map_or(0, |head| head.seq);
     let break_reason = match read {
-        Ok(_) => why_broken(&key, new_key_reason, head_file, &newest),
+        Ok(_) => break_cause(&key, new_key_reason, head_file, &newest),
         Err(why) => Some(format!("the head file cannot be used: {why}")),
     };
     if let Some(reason) = break_reason {
@@ -227,7 +227,7 @@ fn check_head_owner(
     )))
 }
 
-fn why_broken(
+fn break_cause(
     key: &AuditKey,
     new_key_reason: Option<String>,
     head: Option<HeadFile>,

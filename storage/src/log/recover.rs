@@ -15,7 +15,7 @@ use super::index::Location;
 use super::options::WalOptions;
 use super::record::Record;
 use super::replay::{Checkpoint, Replay};
-use super::segment::{self, FRAMES_START, SegmentHead};
+use super::segment::{self, FRAMES_START, SegmentHeader};
 use super::tail::{self, Tail};
 use super::{WalError, index::Index};
 use crate::disk::{self, Disk, DiskFile, OpenMode, TEMPORARY_EXTENSION};
@@ -152,7 +152,7 @@ fn create_first(disk: &dyn Disk, dir: &Path, size: u64) -> Result<(), WalError> 
     segment::create(
         disk,
         dir,
-        SegmentHead {
+        SegmentHeader {
             number: FIRST_SEGMENT,
             size,
             first,
@@ -170,7 +170,7 @@ fn new_nonce() -> u64 {
 }
 
 /// Where the last segment's valid part ends.
-struct End {
+struct ValidEnd {
     at: u64,
     valid: Bytes,
     torn: Option<Torn>,
@@ -190,10 +190,10 @@ impl Scan {
         dir: &Path,
         number: u64,
         is_last: bool,
-    ) -> Result<End, WalError> {
+    ) -> Result<ValidEnd, WalError> {
         let (file, bytes) =
             load(disk, dir, number).map_err(WalError::io(format!("reading segment {number}")))?;
-        let head = SegmentHead::decode(&bytes, number)?;
+        let head = SegmentHeader::decode(&bytes, number)?;
         self.check_head(&head, &bytes, is_last)?;
 
         let mut next = head.first;
@@ -240,14 +240,19 @@ impl Scan {
             }
         };
 
-        Ok(End {
+        Ok(ValidEnd {
             at: offset as u64,
             valid: bytes.slice(..offset),
             torn,
         })
     }
 
-    fn check_head(&self, head: &SegmentHead, bytes: &[u8], is_last: bool) -> Result<(), WalError> {
+    fn check_head(
+        &self,
+        head: &SegmentHeader,
+        bytes: &[u8],
+        is_last: bool,
+    ) -> Result<(), WalError> {
         let number = head.number;
         if self.next.is_some_and(|next| next != head.first) {
             return Err(WalError::Corrupt(format!(

@@ -33,7 +33,7 @@ const FILL_BYTES: usize = 1024 * 1024;
 
 /// The decoded header of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct SegmentHead {
+pub(crate) struct SegmentHeader {
     /// Number of the segment, from 1.
     pub(crate) number: u64,
     /// Size of the file, bytes.
@@ -68,7 +68,7 @@ pub(crate) fn holds_segments(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
 pub(crate) fn create(
     disk: &dyn Disk,
     dir: &Path,
-    head: SegmentHead,
+    head: SegmentHeader,
     checkpoint: &[u8],
 ) -> Result<Arc<dyn DiskFile>, WalError> {
     let name = path(dir, head.number);
@@ -121,7 +121,7 @@ fn seal_bytes(number: u64, nonce: u64) -> [u8; SECTOR] {
 
 /// Whether the segment in `bytes` is sealed. A partly written seal counts: the successor was
 /// durable before the write began.
-pub(crate) fn is_sealed(bytes: &[u8], head: &SegmentHead) -> Result<bool, WalError> {
+pub(crate) fn is_sealed(bytes: &[u8], head: &SegmentHeader) -> Result<bool, WalError> {
     let sector = bytes.get(SECTOR..2 * SECTOR).unwrap_or_default();
     let Some(last) = sector.iter().rposition(|byte| *byte != 0) else {
         return Ok(false);
@@ -143,7 +143,7 @@ fn with_crc(mut bytes: [u8; SECTOR]) -> [u8; SECTOR] {
     bytes
 }
 
-impl SegmentHead {
+impl SegmentHeader {
     fn encode(&self) -> [u8; SECTOR] {
         let mut bytes = [0; SECTOR];
         bytes[..8].copy_from_slice(&HEADER_MAGIC);
@@ -157,7 +157,7 @@ impl SegmentHead {
     }
 
     /// Decodes and checks the header of segment `number`.
-    pub(crate) fn decode(bytes: &[u8], number: u64) -> Result<SegmentHead, WalError> {
+    pub(crate) fn decode(bytes: &[u8], number: u64) -> Result<SegmentHeader, WalError> {
         let corrupt = |reason: &str| WalError::Corrupt(format!("segment {number}: {reason}"));
         let sector = bytes.get(..SECTOR).ok_or_else(|| {
             WalError::Incomplete(format!(
@@ -186,7 +186,7 @@ impl SegmentHead {
             sequence: u64_at(sector, 40),
             chain: u32_at(sector, 48),
         };
-        let head = SegmentHead {
+        let head = SegmentHeader {
             number: u64_at(sector, 16),
             size: u64_at(sector, 24),
             first,

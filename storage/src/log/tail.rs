@@ -56,7 +56,7 @@ pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
     }
 
     match frame::decode_header(tail) {
-        Some(header) => with_header(tail, used, &header, expected),
+        Some(header) => classify_with_header(tail, used, &header, expected),
         // A leading zero means an interrupted cut: the correct first byte has three bits set, too
         // many for one bit flip.
         None if tail.first() != Some(&0)
@@ -75,7 +75,12 @@ pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
     }
 }
 
-fn with_header(tail: &[u8], used: usize, header: &frame::Header, expected: Expected) -> Tail {
+fn classify_with_header(
+    tail: &[u8],
+    used: usize,
+    header: &frame::Header,
+    expected: Expected,
+) -> Tail {
     let sequence = expected.sequence;
     if header.expected != expected {
         return Tail::Corrupt(format!(

@@ -14,7 +14,7 @@ use super::queue::{Batch, Shared};
 use super::record::Record;
 use super::recover::{Segment, note_indexes};
 use super::replay::Checkpoint;
-use super::segment::{self, FRAMES_START, SegmentHead};
+use super::segment::{self, FRAMES_START, SegmentHeader};
 use super::{WalError, repair};
 
 /// State of the thread: where the next frame goes and what a new segment must repeat.
@@ -196,7 +196,7 @@ impl Writer {
             .options
             .segment_bytes
             .max(frames_start.saturating_add(extent));
-        let head = SegmentHead {
+        let head = SegmentHeader {
             number,
             size,
             first: self.next,

@@ -19,7 +19,7 @@ impl Outbox {
     pub fn fill(&self, after: u64, upto: u64, rows: Vec<Row>) -> Result<(), OutboxError> {
         check_order(&rows, after, upto)?;
 
-        let _moving = self.start_moving();
+        let _moving = self.lock_moves();
         self.compare(after, upto, &rows)?;
 
         let rows: BTreeMap<u64, Vec<u8>> = rows.into_iter().collect();
@@ -47,7 +47,7 @@ impl Outbox {
         let mut writer = self.begin_segment(after)?;
         for (index, row) in rows.range(after + 1..=upto) {
             if let Err(error) = writer.add(*index, row) {
-                writer.give_up();
+                writer.abort_segment();
                 return Err(error.into());
             }
         }
@@ -70,7 +70,7 @@ impl Outbox {
         let catalog = self.catalog();
         let mut after = after.max(catalog.floor());
         while after < upto {
-            let mut page = Page::new(after, upto, COMPARED);
+            let mut page = Page::new(after, upto, COMPARE_BATCH_ROWS);
             self.gather(&catalog, &mut page)?;
             let end = page.bound();
             let local_rows: BTreeMap<u64, Vec<u8>> = page.finish()?.into_iter().collect();
@@ -95,4 +95,4 @@ impl Outbox {
 }
 
 /// Rows compared at once.
-const COMPARED: usize = 4096;
+const COMPARE_BATCH_ROWS: usize = 4096;

@@ -34,7 +34,7 @@ pub use remove::Retention;
 pub use spill::SpillLimits;
 
 /// Rows of the store that are counted at once.
-const COUNTED: usize = 4096;
+const COUNT_BATCH_ROWS: usize = 4096;
 
 /// How large a part of the outbox is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -214,8 +214,10 @@ impl Outbox {
             size.bytes = self.store.outbox_bytes();
         } else {
             let mut from = after;
-            while let rows @ [.., (last, _)] =
-                self.store.outbox_scan(from, u64::MAX, COUNTED)?.as_slice()
+            while let rows @ [.., (last, _)] = self
+                .store
+                .outbox_scan(from, u64::MAX, COUNT_BATCH_ROWS)?
+                .as_slice()
             {
                 size.rows += rows.len() as u64;
                 size.bytes += rows
@@ -340,7 +342,7 @@ impl Outbox {
         self.catalog.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn start_moving(&self) -> MutexGuard<'_, ()> {
+    fn lock_moves(&self) -> MutexGuard<'_, ()> {
         lock(&self.moving)
     }
 }

@@ -27,7 +27,7 @@ impl Outbox {
     /// at or before it. A segment that spans it stays whole. Returns the number of segments
     /// removed.
     pub fn purge(&self, cursor: &ArchiveCursor) -> Result<usize, OutboxError> {
-        let _moving = self.start_moving();
+        let _moving = self.lock_moves();
         let confirmed: Vec<_> = {
             let mut catalog = self.catalog_mut();
             if catalog.base.is_none_or(|base| base.index < cursor.index) {
@@ -69,7 +69,7 @@ impl Outbox {
         retention: Retention,
         now_ms: u64,
     ) -> Result<usize, OutboxError> {
-        let _moving = self.start_moving();
+        let _moving = self.lock_moves();
         // No purge follows at the next start, so what an earlier one removed would look like a
         // hole.
         self.save_base()?;
@@ -85,11 +85,9 @@ impl Outbox {
                 .count(),
         );
 
-        let expired = self.too_much(&segments, retention.bytes).max(self.too_old(
-            &segments,
-            retention.age,
-            now_ms,
-        )?);
+        let expired = self
+            .count_over_size(&segments, retention.bytes)
+            .max(self.count_over_age(&segments, retention.age, now_ms)?);
         segments.truncate(expired);
         let Some(last) = segments.last() else {
             return Ok(0);
@@ -116,7 +114,7 @@ impl Outbox {
     }
 
     /// How many of the oldest segments exceed `limit`.
-    fn too_much(&self, segments: &[Arc<Segment>], limit: Option<u64>) -> usize {
+    fn count_over_size(&self, segments: &[Arc<Segment>], limit: Option<u64>) -> usize {
         let Some(limit) = limit else { return 0 };
 
         let mut bytes = self.bytes();
@@ -133,7 +131,7 @@ impl Outbox {
     }
 
     /// How many of the oldest segments are older than `age`.
-    fn too_old(
+    fn count_over_age(
         &self,
         segments: &[Arc<Segment>],
         age: Option<Duration>,
@@ -193,7 +191,7 @@ impl Outbox {
         let mut is_durable = true;
         if advances_base {
             match write_base(&*self.disk, &self.dir, &self.cluster_id, &cursor) {
-                Err(error) if is_in_state && is_full(&error) => is_durable = false,
+                Err(error) if is_in_state && is_disk_full(&error) => is_durable = false,
                 result => result?,
             }
         }
@@ -213,7 +211,7 @@ impl Outbox {
         if !is_durable {
             match write_base(&*self.disk, &self.dir, &self.cluster_id, &cursor) {
                 // The next segment writes it, or the purge at the next start.
-                Err(error) if is_full(&error) => {}
+                Err(error) if is_disk_full(&error) => {}
                 result => {
                     result?;
                     self.catalog_mut().is_base_durable = true;
@@ -245,6 +243,6 @@ impl Outbox {
     }
 }
 
-fn is_full(error: &SegmentError) -> bool {
+fn is_disk_full(error: &SegmentError) -> bool {
     matches!(error, SegmentError::Io(error) if error.source.kind() == ErrorKind::StorageFull)
 }

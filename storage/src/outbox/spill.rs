@@ -23,7 +23,7 @@ impl Outbox {
     /// Moves the store's oldest rows into one segment if it holds more than `limits`, but none
     /// after log index `upto`. Returns the number of rows moved.
     pub fn spill(&self, limits: SpillLimits, upto: u64) -> Result<u64, OutboxError> {
-        let _moving = self.start_moving();
+        let _moving = self.lock_moves();
         self.remove_duplicates()?;
 
         let rows = self.store.outbox_len();
@@ -64,7 +64,7 @@ impl Outbox {
         precedes_hole: bool,
         goal: SpillLimits,
     ) -> Result<Option<Segment>, OutboxError> {
-        let mut rows = self.scan(after, end, SCANNED)?;
+        let mut rows = self.scan(after, end, SCAN_BATCH_ROWS)?;
         if rows.first().is_none_or(|(_, row)| row.is_none()) {
             return Ok(None);
         }
@@ -81,7 +81,7 @@ impl Outbox {
                 // another segment.
                 let Some(row) = row else { break 'run };
                 if let Err(error) = writer.add(index, &row) {
-                    writer.give_up();
+                    writer.abort_segment();
                     return Err(error.into());
                 }
 
@@ -96,7 +96,7 @@ impl Outbox {
                 }
             }
 
-            rows = self.scan(upto, end, SCANNED)?;
+            rows = self.scan(upto, end, SCAN_BATCH_ROWS)?;
             is_drained = rows.is_empty();
         }
 
@@ -170,7 +170,7 @@ impl Outbox {
         upto: u64,
         covered: &Ranges,
     ) -> Result<Option<u64>, OutboxError> {
-        let rows = self.scan(after, upto, SCANNED)?;
+        let rows = self.scan(after, upto, SCAN_BATCH_ROWS)?;
         let Some(last) = rows.last().map(|(index, _)| *index) else {
             return Ok(None);
         };
@@ -226,7 +226,7 @@ impl Outbox {
 }
 
 /// Rows read from the store at once.
-const SCANNED: usize = 4096;
+const SCAN_BATCH_ROWS: usize = 4096;
 /// A segment is removed as a whole, so its size bounds how coarse purge and retention are. It is
 /// also read back before its rows leave the store.
 const SEGMENT_ROWS: u64 = 500_000;

@@ -21,7 +21,7 @@ const DEFAULT_PORT: u16 = 5432;
 
 /// The first session that `open` gets, or the most informative fault. Each server gets an equal
 /// part of the time that is left, and no address more than the URL's `connect_timeout`.
-pub(super) async fn first_that_answers<F: Future<Output = Result<Session, ConnectFault>>>(
+pub(super) async fn connect_to_first<F: Future<Output = Result<Session, ConnectFault>>>(
     config: &Config,
     deadline: Duration,
     open: impl Fn(Config) -> F,

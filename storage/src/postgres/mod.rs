@@ -109,7 +109,7 @@ pub(crate) async fn connect(target: &Target<'_>) -> Result<Session, ConnectFault
         .map_err(|_| ConnectFault::Password("reading it failed".to_owned()))??;
 
     let open = |address| open(address, target, password.as_ref(), tls.clone());
-    hosts::first_that_answers(&config, target.deadline, open).await
+    hosts::connect_to_first(&config, target.deadline, open).await
 }
 
 /// Connects to one address.
@@ -137,7 +137,7 @@ async fn open(
                     ChannelBinding::Prefer => DriverBinding::Prefer,
                 });
             let (client, connection) = config.connect(tls).await.map_err(refused)?;
-            Ok(driven(client, connection))
+            Ok(spawn_driver(client, connection))
         }
         None => {
             // Without TLS there is no channel to bind to.
@@ -145,7 +145,7 @@ async fn open(
                 .ssl_mode(SslMode::Disable)
                 .channel_binding(DriverBinding::Disable);
             let (client, connection) = config.connect(NoTls).await.map_err(refused)?;
-            Ok(driven(client, connection))
+            Ok(spawn_driver(client, connection))
         }
     }
 }
@@ -198,7 +198,7 @@ fn credentials(
     ))
 }
 
-fn driven<S, T>(client: Client, connection: Connection<S, T>) -> Session
+fn spawn_driver<S, T>(client: Client, connection: Connection<S, T>) -> Session
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,

@@ -14,7 +14,7 @@ const PASSWORD_BYTES_MAX: u64 = 4096;
 
 /// Forbidden mode bits: any access by others, and writing by the group. The group may read, because
 /// that is how orchestrators hand secrets to a non-root process.
-const LOOSE: u32 = 0o027;
+const FORBIDDEN_MODE_BITS: u32 = 0o027;
 
 /// The password, or why it cannot be used. Blocking.
 pub(super) fn password(source: &PasswordSource) -> Result<Option<Zeroizing<String>>, String> {
@@ -58,7 +58,7 @@ pub(super) fn open_private(path: &Path) -> Result<File, String> {
     }
 
     let mode = metadata.permissions().mode() & 0o777;
-    if mode & LOOSE != 0 {
+    if mode & FORBIDDEN_MODE_BITS != 0 {
         return Err(format!(
             "it has mode {mode:03o}; only its owner (and readers of its group) may have access"
         ));

@@ -194,7 +194,7 @@ fn may_issue(issuer: &X509Certificate<'_>, cas_below: usize) -> bool {
 
 /// The common name counts unless there is an alternative name of the host's kind, DNS name or
 /// address.
-fn is_for(certificate: &X509Certificate<'_>, host: &str) -> bool {
+fn matches_host(certificate: &X509Certificate<'_>, host: &str) -> bool {
     let Ok(alternatives) = certificate.subject_alternative_name() else {
         return false;
     };
@@ -269,7 +269,7 @@ impl ServerCertVerifier for Verifier {
 
         if webpki_result.is_err() {
             self.check_plain_chain(leaf, intermediates, now)?;
-            if self.mode == Verify::Full && !is_for(&parse(leaf)?, &host.to_str()) {
+            if self.mode == Verify::Full && !matches_host(&parse(leaf)?, &host.to_str()) {
                 return Err(CertificateError::NotValidForName.into());
             }
         }

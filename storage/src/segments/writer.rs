@@ -100,11 +100,11 @@ impl<'a> SegmentWriter<'a> {
     pub(crate) fn finish(mut self, upto: u64) -> Result<String, SegmentError> {
         self.write_footer(upto)
             .and_then(|()| self.publish(upto))
-            .inspect_err(|_| self.give_up())
+            .inspect_err(|_| self.abort_segment())
     }
 
     /// Removes the temporary file; if that fails, the next start does it.
-    pub(crate) fn give_up(self) {
+    pub(crate) fn abort_segment(self) {
         let _removed = self.dir.remove(&self.temporary);
     }
 

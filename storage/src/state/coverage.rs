@@ -9,7 +9,7 @@ use crate::segments::Ranges;
 
 impl StateStore {
     /// The log index after which no row is missing in this store; `None` until
-    /// [`StateStore::outbox_begins`].
+    /// [`StateStore::begin_outbox_coverage`].
     pub fn outbox_since(&self) -> Result<Option<u64>, StateError> {
         self.with_db(since)
     }
@@ -22,7 +22,7 @@ impl StateStore {
 
     /// Records that every entry after `applied` gets its rows, unless the coverage is already
     /// known, as in a store that was carried over whole.
-    pub fn outbox_begins(&self, applied: u64) -> Result<(), StateError> {
+    pub fn begin_outbox_coverage(&self, applied: u64) -> Result<(), StateError> {
         let db = self.lock_rows()?;
         if self.outbox_since()?.is_none() {
             let mut coverage = self.outbox_coverage()?;
@@ -35,7 +35,7 @@ impl StateStore {
 
     /// Records durably that the entries `(applied, upto]` have no rows here, because a snapshot
     /// replaces them.
-    pub fn outbox_misses(&self, applied: u64, upto: u64) -> Result<(), StateError> {
+    pub fn record_outbox_gap(&self, applied: u64, upto: u64) -> Result<(), StateError> {
         let db = self.lock_rows()?;
 
         let mut coverage = self.outbox_coverage()?;
@@ -150,8 +150,8 @@ mod tests {
         let (store, _) = StateStore::open(dir.path()).unwrap();
         assert_eq!(store.outbox_since().unwrap(), None);
 
-        store.outbox_begins(0).unwrap();
-        store.outbox_begins(9).unwrap();
+        store.begin_outbox_coverage(0).unwrap();
+        store.begin_outbox_coverage(9).unwrap();
         assert_eq!(
             store.outbox_since().unwrap(),
             Some(0),
@@ -163,7 +163,7 @@ mod tests {
         store.outbox_purge(1).unwrap();
         assert_eq!(store.outbox_since().unwrap(), Some(1));
 
-        store.outbox_misses(2, 40).unwrap();
+        store.record_outbox_gap(2, 40).unwrap();
         assert_eq!(store.outbox_since().unwrap(), Some(40));
         assert_eq!(
             store.outbox_coverage().unwrap().as_slice(),
@@ -171,7 +171,7 @@ mod tests {
             "row 2 is an island"
         );
 
-        store.outbox_misses(40, 30).unwrap();
+        store.record_outbox_gap(40, 30).unwrap();
         assert_eq!(
             store.outbox_since().unwrap(),
             Some(40),
@@ -188,7 +188,7 @@ mod tests {
     fn a_store_that_is_rebuilt_keeps_the_note_but_for_damaged_rows() {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = StateStore::open(dir.path()).unwrap();
-        store.outbox_begins(3).unwrap();
+        store.begin_outbox_coverage(3).unwrap();
         store.outbox_put(4, b"row").unwrap();
         store.flush_durable().unwrap();
         drop(store);

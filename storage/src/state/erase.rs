@@ -51,7 +51,7 @@ impl StateStore {
             .sync_dir(&self.dir)
             .map_err(failed("syncing the directory"))?;
 
-        open::rescued(&self.dir, 0).map_err(failed("removing the old databases"))?;
+        open::retire_rescued(&self.dir, 0).map_err(failed("removing the old databases"))?;
         *current = Some(new);
         Ok(())
     }

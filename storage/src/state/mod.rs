@@ -235,7 +235,7 @@ impl StateStore {
     pub fn set_aside(self, reason: String) -> Result<(StateStore, Opened), StateError> {
         let StateStore { dir, db, .. } = self;
         drop(db);
-        open::start_over(&dir, reason, true)
+        open::reset_store(&dir, reason, true)
     }
 }
 

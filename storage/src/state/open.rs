@@ -39,31 +39,31 @@ pub(super) fn open(dir: &Path) -> Result<(StateStore, Opened), StateError> {
         {
             Ok((fresh(dir)?, Opened::Clean(Loaded::default())))
         }
-        (false, None) => start_over(dir, "an earlier rebuild was cut off".into(), true),
-        (false, Some(_)) => start_over(
+        (false, None) => reset_store(dir, "an earlier rebuild was cut off".into(), true),
+        (false, Some(_)) => reset_store(
             dir,
             "the database is gone although the last stop was clean".into(),
             false,
         ),
-        (true, None) => start_over(dir, "the last stop was not clean".into(), true),
+        (true, None) => reset_store(dir, "the last stop was not clean".into(), true),
         (true, Some(digest)) => match load(dir) {
             Ok((store, loaded)) if loaded.digest == digest => Ok((store, Opened::Clean(loaded))),
             Ok((store, _)) => {
                 drop(store);
-                start_over(
+                reset_store(
                     dir,
                     "the database is not at the state of the last clean stop".into(),
                     true,
                 )
             }
-            Err(StateError(reason)) => start_over(dir, reason, false),
+            Err(StateError(reason)) => reset_store(dir, reason, false),
         },
     }
 }
 
 /// Opens and reads everything; any failure is a reason to start over.
 fn load(dir: &Path) -> Result<(StateStore, Loaded), StateError> {
-    supervised(|| {
+    catch_sled_panic(|| {
         let db = open_sled(&sled_dir(dir))?;
         let loaded = read_all(&db)?;
         Ok((store(dir, db)?, loaded))
@@ -71,7 +71,7 @@ fn load(dir: &Path) -> Result<(StateStore, Loaded), StateError> {
 }
 
 /// Runs `work` on sled's files, turning a panic into an error.
-fn supervised<T>(work: impl FnOnce() -> Result<T, StateError>) -> Result<T, StateError> {
+fn catch_sled_panic<T>(work: impl FnOnce() -> Result<T, StateError>) -> Result<T, StateError> {
     panic::catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
         Err(StateError(format!(
             "sled panicked: {}",
@@ -162,7 +162,7 @@ fn store(dir: &Path, db: sled::Db) -> Result<StateStore, StateError> {
 
 /// Creates an empty store.
 fn fresh(dir: &Path) -> Result<StateStore, StateError> {
-    supervised(|| store(dir, create_db(dir)?))
+    catch_sled_panic(|| store(dir, create_db(dir)?))
 }
 
 pub(super) fn create_db(dir: &Path) -> Result<sled::Db, StateError> {
@@ -178,7 +178,7 @@ pub(super) fn create_db(dir: &Path) -> Result<sled::Db, StateError> {
 /// Outbox rows of purged log entries exist nowhere else on this node. So the old store keeps its
 /// `rescue-` name until its rows are durable in the new one, and after a kill the next start copies
 /// them again.
-pub(super) fn start_over(
+pub(super) fn reset_store(
     dir: &Path,
     reason: String,
     salvage: bool,
@@ -193,7 +193,9 @@ pub(super) fn start_over(
     let mut coverages = Vec::new();
     let to_rescue = numbers(dir, RESCUE).map_err(failed("listing the directory"))?;
     for number in &to_rescue {
-        match supervised(|| outbox::copy(&open_sled(&numbered(dir, RESCUE, *number))?, &store)) {
+        match catch_sled_panic(|| {
+            outbox::copy(&open_sled(&numbered(dir, RESCUE, *number))?, &store)
+        }) {
             Ok(copied) => {
                 outbox_rows += copied.rows;
                 is_complete &= copied.whole;
@@ -217,7 +219,7 @@ pub(super) fn start_over(
     RealDisk
         .sync_dir(dir)
         .map_err(failed("syncing the directory"))?;
-    rescued(dir, ASIDES_KEPT).map_err(failed("renaming what was set aside"))?;
+    retire_rescued(dir, ASIDES_KEPT).map_err(failed("renaming what was set aside"))?;
 
     Ok((
         store,
@@ -243,7 +245,7 @@ pub(super) fn set_aside(dir: &Path, name: &str) -> io::Result<()> {
 }
 
 /// Renames rescued stores, which are now only evidence, and removes all but the newest `keep`.
-pub(super) fn rescued(dir: &Path, keep: usize) -> io::Result<()> {
+pub(super) fn retire_rescued(dir: &Path, keep: usize) -> io::Result<()> {
     for number in numbers(dir, RESCUE)? {
         RealDisk.rename(
             &numbered(dir, RESCUE, number),

@@ -323,8 +323,8 @@ fn erasing_leaves_no_record_in_any_file_and_keeps_the_outbox() {
     drop(open(dir.path()));
     close_with(open(dir.path()).0, 300);
     let (store, _) = open(dir.path());
-    store.outbox_begins(0).unwrap();
-    store.outbox_misses(299, 400).unwrap();
+    store.begin_outbox_coverage(0).unwrap();
+    store.record_outbox_gap(299, 400).unwrap();
     let rows = store.outbox_read(0, usize::MAX).unwrap();
     let coverage = store.outbox_coverage().unwrap();
     assert!(files_containing(dir.path(), b"watermark of").len() >= 2);

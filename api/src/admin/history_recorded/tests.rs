@@ -296,9 +296,9 @@ fn exits_refusals_and_other_changes_are_no_records() {
 
 #[test]
 fn a_query_is_understood_or_refused() {
-    let asked = Asked::read("after=7&upto=9").unwrap();
+    let asked = PageQuery::read("after=7&upto=9").unwrap();
     assert_eq!((asked.after, asked.upto, asked.only), (7, Some(9), None));
     for query in ["after=-1", "upto=x", "before=1", "pubkeys="] {
-        assert!(Asked::read(query).is_err(), "{query}");
+        assert!(PageQuery::read(query).is_err(), "{query}");
     }
 }

@@ -60,7 +60,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
     let version = admin
         .app
         .cluster
-        .read(|state| may_give(&admin.authorizer(), state, &params.roles));
+        .read(|state| check_may_grant(&admin.authorizer(), state, &params.roles));
     let version = version
         .inspect_err(|error| record_refusal(&admin, audit::Operation::TokenCreate, error))?;
 
@@ -116,7 +116,7 @@ pub(crate) fn read_create(body: &[u8]) -> Result<CreateToken, ApiError> {
 
 /// Checks that the caller may grant these roles, and returns the policy version that says so. A
 /// caller with `admin.policy-write` may grant any role, since it could give itself that role.
-fn may_give(
+fn check_may_grant(
     authorizer: &Authorizer<'_>,
     state: &Agreed,
     roles: &BTreeSet<String>,
@@ -137,7 +137,7 @@ fn may_give(
         .is_err()
     {
         for role in roles.iter().filter_map(|role| policy.roles.get(role)) {
-            has_all_of(authorizer, state, policy, role)?;
+            check_holds_role(authorizer, state, policy, role)?;
         }
     }
 
@@ -145,7 +145,7 @@ fn may_give(
 }
 
 /// Checks that the caller itself holds every operation of a role, on every key of the role.
-fn has_all_of(
+fn check_holds_role(
     authorizer: &Authorizer<'_>,
     state: &Agreed,
     policy: &Policy,

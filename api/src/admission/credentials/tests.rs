@@ -7,7 +7,7 @@ fn headers(values: &[&[u8]]) -> HeaderMap {
         .collect()
 }
 
-fn read(values: &[&[u8]]) -> Result<(&'static str, String), CredentialProblem> {
+fn read(values: &[&[u8]]) -> Result<(&'static str, String), CredentialError> {
     super::read(&headers(values)).map(|shown| match shown {
         Credential::Nothing => ("nothing", String::new()),
         Credential::Bearer(text) => ("bearer", text.to_string()),
@@ -52,20 +52,20 @@ fn hostile_headers_are_refused() {
     let long = [b"Bearer ".as_slice(), &vec![b'a'; 1 << 20]].concat();
     let basic = |pair: &[u8]| format!("Basic {}", STANDARD.encode(pair));
     let (spaced, no_colon, not_text) = (basic(b"vc:a b"), basic(b"vc"), basic(b"vc:\xff\xfe"));
-    let cases: &[(&[&[u8]], CredentialProblem)] = &[
-        (&[b"Bearer a", b"Bearer a"], CredentialProblem::Several),
-        (&[b"Bearer a", b""], CredentialProblem::Several),
-        (&[&long], CredentialProblem::TooLong),
-        (&[b"Bearer \xff\xfe"], CredentialProblem::Characters),
-        (&[b"Bearer a\tb"], CredentialProblem::Characters),
-        (&[b""], CredentialProblem::Scheme),
-        (&[b"cst_0011"], CredentialProblem::Scheme),
-        (&[b"Bearer a b"], CredentialProblem::Scheme),
-        (&[b"Digest username=\"a\""], CredentialProblem::Scheme),
-        (&[b"Basic !!!"], CredentialProblem::Basic),
-        (&[spaced.as_bytes()], CredentialProblem::Basic),
-        (&[no_colon.as_bytes()], CredentialProblem::Basic),
-        (&[not_text.as_bytes()], CredentialProblem::Basic),
+    let cases: &[(&[&[u8]], CredentialError)] = &[
+        (&[b"Bearer a", b"Bearer a"], CredentialError::Several),
+        (&[b"Bearer a", b""], CredentialError::Several),
+        (&[&long], CredentialError::TooLong),
+        (&[b"Bearer \xff\xfe"], CredentialError::Characters),
+        (&[b"Bearer a\tb"], CredentialError::Characters),
+        (&[b""], CredentialError::Scheme),
+        (&[b"cst_0011"], CredentialError::Scheme),
+        (&[b"Bearer a b"], CredentialError::Scheme),
+        (&[b"Digest username=\"a\""], CredentialError::Scheme),
+        (&[b"Basic !!!"], CredentialError::Basic),
+        (&[spaced.as_bytes()], CredentialError::Basic),
+        (&[no_colon.as_bytes()], CredentialError::Basic),
+        (&[not_text.as_bytes()], CredentialError::Basic),
     ];
     for (values, problem) in cases {
         assert_eq!(read(values), Err(*problem), "{values:?}");

@@ -67,7 +67,7 @@ async fn a_change_has_a_beginning_and_an_outcome() {
 async fn every_key_of_a_change_has_its_line_in_order() {
     let (sink, auditor) = auditor(Disk::Sound, 0);
     let actor = Actor::node();
-    let keys: Vec<PublicKey> = (0..TOGETHER_MAX + 1)
+    let keys: Vec<PublicKey> = (0..WRITE_BATCH_MAX + 1)
         .map(|number| PublicKey([(number % 251) as u8; 48]))
         .collect();
     let event = |key| Event::new(&actor, Operation::KeyDelete, Outcome::Done, "").about(Some(key));

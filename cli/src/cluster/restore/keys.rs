@@ -12,10 +12,10 @@ use std::time::Duration;
 const FRESH_MS: u64 = 3_600_000;
 
 /// The most keys that the confirmation lists.
-const NAMED_MAX: usize = 5;
+const LISTED_MAX: usize = 5;
 
 /// Deletes the keys that the operator names.
-pub(super) fn leave_out(combined: &mut Combined, deleted: &[PublicKey]) {
+pub(super) fn exclude_deleted(combined: &mut Combined, deleted: &[PublicKey]) {
     let (held, others): (Vec<PublicKey>, Vec<PublicKey>) =
         deleted.iter().partition(|key| combined.state.holds(key));
     for key in others {
@@ -61,10 +61,10 @@ pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
 
     let listed: Vec<String> = keys
         .iter()
-        .take(NAMED_MAX)
+        .take(LISTED_MAX)
         .map(ToString::to_string)
         .collect();
-    let more = keys.len().saturating_sub(NAMED_MAX);
+    let more = keys.len().saturating_sub(LISTED_MAX);
     let more = if more == 0 {
         String::new()
     } else {

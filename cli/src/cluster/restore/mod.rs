@@ -29,7 +29,7 @@ use consigner_raft::restore::{
 };
 use consigner_raft::{Member, ask_old_members};
 use consigner_rules::command::{ClusterIdentity, Floor};
-use consigner_rules::state::Rebirth;
+use consigner_rules::state::RestoreInput;
 use consigner_rules::timeline::Correction;
 use consigner_rules::{Command, CommandBatch, Outcome, State};
 use consigner_storage::backup::Restored;
@@ -91,7 +91,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
     let spec = network::spec(&config.network, &chain);
     let mut combined = sources::read(args, &chain, &spec, &identity).await?;
     check_clock(&combined.restored, now_ms())?;
-    keys::leave_out(&mut combined, &args.deleted);
+    keys::exclude_deleted(&mut combined, &args.deleted);
 
     let floor_at = |at, allow_future| {
         resume_floor(
@@ -153,12 +153,12 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         ..Restored::default()
     });
 
-    let input = Rebirth {
+    let input = RestoreInput {
         identity,
         data_keys: resealed.data_keys,
         keys: resealed.keys,
     };
-    let mut state = state.reborn(input);
+    let mut state = state.into_restored(input);
     let administrators = policy::settle(&mut state, args.policy.as_deref())?;
     if let Some(resumption) = &floor {
         resume(&mut state, resumption.floor)?;

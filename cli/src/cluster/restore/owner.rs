@@ -18,7 +18,7 @@ pub(super) fn chown_restored(dir: &Path) -> Option<String> {
         .filter_map(|ancestor| ancestor.metadata().ok())
         .find(|metadata| metadata.uid() != 0);
 
-    let reason = match owner.map(|owner| give(&dir, owner.uid(), owner.gid())) {
+    let reason = match owner.map(|owner| chown_recursively(&dir, owner.uid(), owner.gid())) {
         Some(Ok(())) => return None,
         Some(Err(error)) => format!(" and cannot be given away ({error})"),
         None => String::new(),
@@ -31,12 +31,12 @@ pub(super) fn chown_restored(dir: &Path) -> Option<String> {
 
 /// Changes the contents first, so that the user owns no directory while root still works in it.
 /// Does not follow links.
-fn give(path: &Path, user: u32, group: u32) -> io::Result<()> {
+fn chown_recursively(path: &Path, user: u32, group: u32) -> io::Result<()> {
     if path.symlink_metadata()?.is_dir() {
         for entry in std::fs::read_dir(path)? {
             let entry = entry?;
             if entry.file_name() != "lost+found" {
-                give(&entry.path(), user, group)?;
+                chown_recursively(&entry.path(), user, group)?;
             }
         }
     }

@@ -83,7 +83,7 @@ fn every_member_has_its_lines_and_warnings_follow() {
         endpoints: vec![],
         overview: None,
     };
-    let text = rendered(&all, 0);
+    let text = render_tables(&all, 0);
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines.len(), 4 + 1 + 4 + 1 + 3 + 5, "{text}");
     let words = |line: &str| {
@@ -193,7 +193,8 @@ fn a_watch_shows_the_overview_as_plain_text_and_says_when_a_node_has_none() {
         overview: None,
     };
     assert!(
-        watched(&all, 0).starts_with("NODE") && watched(&all, 0).contains("runs an older version")
+        render_watch(&all, 0).starts_with("NODE")
+            && render_watch(&all, 0).contains("runs an older version")
     );
     let minute = |signed, complete| Minute {
         time_ms: 0,
@@ -217,7 +218,7 @@ fn a_watch_shows_the_overview_as_plain_text_and_says_when_a_node_has_none() {
         }],
         ..Overview::default()
     });
-    let text = watched(&all, 0);
+    let text = render_watch(&all, 0);
     assert!(
         text.contains("151    ?.▁▄█") && text.contains(r"from a\u{1b}[2J\nOK"),
         "{text}"

@@ -1,7 +1,7 @@
 //! Checks of access control and the audit log.
 
 use super::listeners::allows_anybody;
-use crate::doctor::report::Verdict;
+use crate::doctor::report::CheckResult;
 use consigner_api::wire::TokenEntry;
 use consigner_net::tls::ClientAuth;
 use consigner_node::config::{ApiConfig, Config};
@@ -10,20 +10,20 @@ use consigner_storage::audit::{AuditError, Expect, VerifyReport, verify};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Checks which clients may sign and administer while no policy is applied.
-pub fn clients(api: &ApiConfig, policy: Option<u64>) -> Verdict {
-    Verdict::all([("api.clients", &api.clients), ("api.admins", &api.admins)].map(|(key, names)| match policy {
+pub fn clients(api: &ApiConfig, policy: Option<u64>) -> CheckResult {
+    CheckResult::all([("api.clients", &api.clients), ("api.admins", &api.admins)].map(|(key, names)| match policy {
         _ if *names == [consigner_api::ClientPolicy::BY_POLICY] => {
-            Verdict::pass(format!("{key}: only the policy grants access"))
+            CheckResult::pass(format!("{key}: only the policy grants access"))
         }
-        _ if *names != ["*"] => Verdict::pass(format!("{key}: {} name(s)", names.len())),
+        _ if *names != ["*"] => CheckResult::pass(format!("{key}: {} name(s)", names.len())),
         Some(version @ 1..) => {
-            Verdict::pass(format!("{key} is \"*\", but only the policy (version {version}) grants access"))
+            CheckResult::pass(format!("{key} is \"*\", but only the policy (version {version}) grants access"))
         }
-        Some(0) => Verdict::fail(
+        Some(0) => CheckResult::fail(
             format!("{key} is \"*\" and no policy is applied: every certificate of the CA may do everything there"),
             format!("name them in {key}, or `consigner policy apply`"),
         ),
-        None => Verdict::fail(
+        None => CheckResult::fail(
             format!("{key} is \"*\": without a policy every certificate of the CA may do everything there"),
             format!("name them in {key}; with --dir or --endpoint, doctor sees whether a policy is applied"),
         ),
@@ -31,48 +31,48 @@ pub fn clients(api: &ApiConfig, policy: Option<u64>) -> Verdict {
 }
 
 /// Version of the applied policy.
-pub fn policy(version: u64) -> Verdict {
+pub fn policy(version: u64) -> CheckResult {
     if version > 0 {
-        return Verdict::pass(format!(
+        return CheckResult::pass(format!(
             "version {version} is applied; what it does not grant is denied"
         ));
     }
 
-    Verdict::warn(
+    CheckResult::warn(
         "no policy is applied: every client of api.clients may sign everything for every key, or none if it is @policy",
         "write who may do what and run `consigner policy apply policy.yaml`",
     )
 }
 
 /// Reports tokens that never expire, and expired ones that were not removed.
-pub fn tokens(tokens: &[TokenEntry], now: SystemTime) -> Verdict {
+pub fn tokens(tokens: &[TokenEntry], now: SystemTime) -> CheckResult {
     let now_ms = now
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
         .as_millis();
     let check_token = |token: &TokenEntry| match token.expires_ms {
-        None => Verdict::warn(
+        None => CheckResult::warn(
             format!("token {} ({}) never ends", token.id, token.name),
             "`consigner policy token create --role .. --expires ..`, then revoke the old one",
         ),
-        Some(end) if u128::from(end) <= now_ms => Verdict::warn(
+        Some(end) if u128::from(end) <= now_ms => CheckResult::warn(
             format!("token {} ({}) has ended", token.id, token.name),
             "`consigner policy token revoke`",
         ),
-        Some(_) => Verdict::pass(""),
+        Some(_) => CheckResult::pass(""),
     };
 
     let pass_reason = match tokens.len() {
         0 => "there is no token".to_owned(),
         count => format!("{count} token(s), each with an end"),
     };
-    Verdict::worst(tokens.iter().map(check_token), pass_reason)
+    CheckResult::worst(tokens.iter().map(check_token), pass_reason)
 }
 
 /// Reports each missing protection of the key manager API.
-pub fn key_manager(config: &Config) -> Verdict {
+pub fn key_manager(config: &Config) -> CheckResult {
     let Some(keymanager) = &config.keymanager else {
-        return Verdict::pass("off");
+        return CheckResult::pass("off");
     };
 
     let listener = keymanager.listener.as_ref().unwrap_or(&config.api.listener);
@@ -80,8 +80,8 @@ pub fn key_manager(config: &Config) -> Verdict {
     let no_token = keymanager.token_file.is_none() && config.oauth.is_none();
     let no_proof = no_token && listener.tls.client_auth == ClientAuth::Optional;
 
-    let warn = |applies: bool, reason, fix| applies.then(|| Verdict::warn(reason, fix));
-    let fail = |applies: bool, reason, fix| applies.then(|| Verdict::fail(reason, fix));
+    let warn = |applies: bool, reason, fix| applies.then(|| CheckResult::warn(reason, fix));
+    let fail = |applies: bool, reason, fix| applies.then(|| CheckResult::fail(reason, fix));
     let verdicts = [
         warn(
             keymanager.listener.is_none(),
@@ -115,18 +115,20 @@ pub fn key_manager(config: &Config) -> Verdict {
         ),
     ];
 
-    Verdict::worst(
+    CheckResult::worst(
         verdicts.into_iter().flatten(),
         "on, on a narrow listener of its own, with certificate and token",
     )
 }
 
 /// Checks the rate limits per identity, and the delays after wrong tokens.
-pub fn limits(config: &Config, policy: Option<u64>) -> Verdict {
+pub fn limits(config: &Config, policy: Option<u64>) -> CheckResult {
     let rates = match (config.limits.per_identity, policy) {
-        (Some(rate), _) => Verdict::pass(format!("{} requests/s for an identity", rate.per_second)),
-        (None, Some(1..)) => Verdict::pass("rates by the policy"),
-        (None, _) => Verdict::warn(
+        (Some(rate), _) => {
+            CheckResult::pass(format!("{} requests/s for an identity", rate.per_second))
+        }
+        (None, Some(1..)) => CheckResult::pass("rates by the policy"),
+        (None, _) => CheckResult::warn(
             "an identity may ask as often as it likes",
             "limits.identity.per-second, or `rate` of the client in the policy",
         ),
@@ -137,30 +139,32 @@ pub fn limits(config: &Config, policy: Option<u64>) -> Verdict {
         .iter()
         .any(|listener| listener.tls.client_auth == ClientAuth::Optional);
     let pauses = match config.limits.failed_credentials {
-        _ if !can_guess => Verdict::pass("no listener where tokens can be guessed"),
-        Some(back_off) => Verdict::pass(format!("a pause after {} wrong tokens", back_off.free)),
-        None => Verdict::fail(
+        _ if !can_guess => CheckResult::pass("no listener where tokens can be guessed"),
+        Some(back_off) => {
+            CheckResult::pass(format!("a pause after {} wrong tokens", back_off.free))
+        }
+        None => CheckResult::fail(
             "wrong tokens cost no pause, and a listener asks for no certificate",
             "limits.failed-credentials.free: 10",
         ),
     };
 
-    Verdict::all([rates, pauses])
+    CheckResult::all([rates, pauses])
 }
 
 /// Whether decisions are recorded.
-pub fn audit(config: &Config) -> Verdict {
+pub fn audit(config: &Config) -> CheckResult {
     match config.audit {
-        Some(_) => Verdict::pass("decisions go into a hash chain with signed checkpoints"),
-        None => Verdict::fail("decisions are not recorded", "audit.enabled: true"),
+        Some(_) => CheckResult::pass("decisions go into a hash chain with signed checkpoints"),
+        None => CheckResult::fail("decisions are not recorded", "audit.enabled: true"),
     }
 }
 
 /// Verifies the whole audit log as `consigner audit verify` does, against the cluster's anchors if
 /// it was asked.
-pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> Verdict {
+pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> CheckResult {
     let Some(audit) = config.audit.clone() else {
-        return Verdict::skip("no audit log is kept");
+        return CheckResult::skip("no audit log is kept");
     };
 
     let has_anchors = anchors.is_some();
@@ -175,20 +179,20 @@ pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> Ve
 
     match tokio::task::spawn_blocking(move || verify(&audit.dir, &expect, &mut |_, _| ())).await {
         Ok(verified) => record(&verified, has_anchors),
-        Err(error) => Verdict::skip(format!("reading was interrupted: {error}")),
+        Err(error) => CheckResult::skip(format!("reading was interrupted: {error}")),
     }
 }
 
 /// Judges the verification of an audit log; `has_anchors` says whether the cluster's anchors were
 /// compared.
-pub fn record(verified: &Result<VerifyReport, AuditError>, has_anchors: bool) -> Verdict {
+pub fn record(verified: &Result<VerifyReport, AuditError>, has_anchors: bool) -> CheckResult {
     match verified {
         // A self-consistent chain proves nothing against an attacker who has the node's key.
-        Ok(VerifyReport { lines, .. }) if !has_anchors => Verdict::warn(
+        Ok(VerifyReport { lines, .. }) if !has_anchors => CheckResult::warn(
             format!("{lines} lines hold; not compared with the cluster's anchors"),
             "`consigner audit verify --config FILE --endpoint URL,URL`, with other nodes' URLs",
         ),
-        Ok(VerifyReport { lines, anchor, .. }) => Verdict::pass(match anchor {
+        Ok(VerifyReport { lines, anchor, .. }) => CheckResult::pass(match anchor {
             Some(sequence) => {
                 format!("{lines} lines hold; the cluster remembers line {sequence} of it")
             }
@@ -196,9 +200,9 @@ pub fn record(verified: &Result<VerifyReport, AuditError>, has_anchors: bool) ->
         }),
         Err(AuditError::Broken(failure)) => {
             let fix = "keep a copy of the record, find out who could write there, then `consigner audit verify --from`";
-            Verdict::fail(failure.to_string(), fix)
+            CheckResult::fail(failure.to_string(), fix)
         }
-        Err(error) => Verdict::skip(consigner_base::error::one_line(error)),
+        Err(error) => CheckResult::skip(consigner_base::error::one_line(error)),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Checks of the archive: the database connection, retention, and export lag.
 
-use crate::doctor::report::Verdict;
+use crate::doctor::report::CheckResult;
 use consigner_api::wire::{ArchiveView, ExporterState};
 use consigner_node::config::{ArchiveConfig, PostgresConfig};
 use consigner_raft::OutboxLevel;
@@ -10,20 +10,20 @@ use consigner_storage::database::{ChannelBinding, PasswordSource, ServerProof};
 const LAG_WARN_S: u64 = 300;
 
 /// Checks TLS, client certificate and channel binding of the database connection.
-pub fn connection(postgres: Option<&PostgresConfig>) -> Verdict {
+pub fn connection(postgres: Option<&PostgresConfig>) -> CheckResult {
     let Some(postgres) = postgres else {
-        return Verdict::skip("no archive in a database: nothing goes over the wire");
+        return CheckResult::skip("no archive in a database: nothing goes over the wire");
     };
     let database = &postgres.database;
     let ServerProof::Tls { identity, .. } = &database.server else {
-        return Verdict::fail(
+        return CheckResult::fail(
             "archive.postgres.insecure-no-tls: whoever is in between can read and change the archive",
             "TLS on the server, archive.postgres.ca; remove the switch",
         );
     };
 
     let certificate = identity.is_none().then(|| {
-        Verdict::warn(
+        CheckResult::warn(
             "no client certificate for the database: a stolen password is enough to write",
             "archive.postgres.cert and key, and clientcert=verify-full in pg_hba.conf",
         )
@@ -32,44 +32,46 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> Verdict {
     let is_unbound = database.password != PasswordSource::None
         && database.channel_binding == ChannelBinding::Prefer;
     let binding = is_unbound.then(|| {
-        Verdict::warn(
+        CheckResult::warn(
             "archive.postgres.channel-binding is prefer: any holder of a certificate of the CA could relay the login",
             "require, unless PgBouncer is in between, which lacks channel binding",
         )
     });
 
-    Verdict::worst(
+    CheckResult::worst(
         certificate.into_iter().chain(binding),
         "verified certificate and name; this node shows its own",
     )
 }
 
 /// Whether the records of signatures are kept for good.
-pub fn kept(archive: &ArchiveConfig) -> Verdict {
+pub fn kept(archive: &ArchiveConfig) -> CheckResult {
     if archive.postgres.is_some() {
-        return Verdict::pass("in a database; the nodes drop rows only when it has them");
+        return CheckResult::pass("in a database; the nodes drop rows only when it has them");
     }
     if archive.retention.is_none() && archive.retention_bytes.is_none() {
-        return Verdict::pass("in this node's own segments, forever");
+        return CheckResult::pass("in this node's own segments, forever");
     }
 
-    Verdict::warn(
+    CheckResult::warn(
         "records are deleted after archive.retention or archive.retention-bytes, and exist nowhere else",
         "set up archive.postgres, copy the segments away, or remove the retention",
     )
 }
 
 /// Whether the export keeps up on every node that answers; `None` for a node that reports no view.
-pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> Verdict {
+pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> CheckResult {
     if views.iter().all(|(_, view)| view.is_none()) {
-        return Verdict::skip("no node says how its archive stands");
+        return CheckResult::skip("no node says how its archive stands");
     }
 
     let check_node = |(node, view): &(String, Option<ArchiveView>)| match view {
-        Some(view) => Verdict::worst([export_of(node, view), outbox_of(node, view)], ""),
-        None => Verdict::skip(format!("{node} does not say how its archive stands")),
+        Some(view) => {
+            CheckResult::worst([check_exporter(node, view), check_outbox(node, view)], "")
+        }
+        None => CheckResult::skip(format!("{node} does not say how its archive stands")),
     };
-    let verdicts: Vec<Verdict> = views.iter().map(check_node).collect();
+    let verdicts: Vec<CheckResult> = views.iter().map(check_node).collect();
 
     let known = views.iter().filter_map(|(_, view)| view.as_ref());
     let lag = known
@@ -82,59 +84,59 @@ pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> Verdict {
         None => "each node keeps its own".to_owned(),
     };
 
-    Verdict::worst(verdicts, pass_reason)
+    CheckResult::worst(verdicts, pass_reason)
 }
 
-fn export_of(node: &str, view: &ArchiveView) -> Verdict {
+fn check_exporter(node: &str, view: &ArchiveView) -> CheckResult {
     let Some(exporter) = &view.exporter else {
-        return Verdict::pass("");
+        return CheckResult::pass("");
     };
 
     let fix =
         "`consigner archive status`; docs/concepts/archive.md has what to do about each class";
     match (&exporter.trouble, exporter.state) {
-        (Some(trouble), _) => Verdict::warn(
+        (Some(trouble), _) => CheckResult::warn(
             format!("{node}: [{}] {}", trouble.class, trouble.reason),
             fix,
         ),
         (None, ExporterState::Paused) => {
             let reason = exporter.reason.as_deref().unwrap_or("no reason given");
-            Verdict::warn(format!("{node}: the export pauses: {reason}"), fix)
+            CheckResult::warn(format!("{node}: the export pauses: {reason}"), fix)
         }
         (None, ExporterState::Following | ExporterState::Exporting | ExporterState::Waiting) => {
             if exporter.lag_seconds > LAG_WARN_S {
                 let seconds = exporter.lag_seconds;
-                return Verdict::warn(
+                return CheckResult::warn(
                     format!("{node}: the database is {seconds} seconds behind"),
                     fix,
                 );
             }
-            Verdict::pass("")
+            CheckResult::pass("")
         }
     }
 }
 
-fn outbox_of(node: &str, view: &ArchiveView) -> Verdict {
+fn check_outbox(node: &str, view: &ArchiveView) -> CheckResult {
     let fix = "bring the database back, make room, or raise archive.outbox-share-percent";
     if !view.outbox.holes.is_empty() {
-        return Verdict::warn(
+        return CheckResult::warn(
             format!("{node}: rows are missing in its outbox"),
             "leave the other nodes running",
         );
     }
 
     match view.outbox.level {
-        OutboxLevel::Full if view.exporter.is_some() => Verdict::fail(
+        OutboxLevel::Full if view.exporter.is_some() => CheckResult::fail(
             format!(
                 "{node}: its outbox has outgrown its share; signing stops when the disk is full"
             ),
             fix,
         ),
-        OutboxLevel::High | OutboxLevel::Full => Verdict::warn(
+        OutboxLevel::High | OutboxLevel::Full => CheckResult::warn(
             format!("{node}: its outbox has 80 % of its share of the disk, or more"),
             fix,
         ),
-        OutboxLevel::Half | OutboxLevel::Fine => Verdict::pass(""),
+        OutboxLevel::Half | OutboxLevel::Fine => CheckResult::pass(""),
     }
 }
 

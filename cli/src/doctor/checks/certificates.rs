@@ -1,6 +1,6 @@
 //! Certificates, CAs and revocation lists.
 
-use crate::doctor::report::Verdict;
+use crate::doctor::report::CheckResult;
 use consigner_base::error::one_line;
 use consigner_base::{pem, time};
 use consigner_net::ReloadableTls;
@@ -15,11 +15,11 @@ const DAY: i64 = 86_400;
 const RENEW_DAYS: i64 = 30;
 
 /// Less than a week leaves no time for an orderly renewal.
-const ENDS_DAYS: i64 = 7;
+const CRITICAL_DAYS: i64 = 7;
 
 /// Revocation lists are valid for only a day or a week, so one counts as overdue only when it has
 /// fewer seconds left than this.
-const LIST_LATE_S: i64 = 3600;
+const CRL_OVERDUE_S: i64 = 3600;
 
 //= CA/Browser Forum Baseline Requirements, 6.3.2: 398 days for certificates since September 2020.
 const LEAF_DAYS_MAX: i64 = 398;
@@ -29,7 +29,7 @@ const LEAF_DAYS_MAX: i64 = 398;
 const CA_DAYS_MAX: i64 = 7305;
 
 /// Checks the expiry of one certificate or revocation list.
-pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
+pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> CheckResult {
     let Expiry {
         what,
         subject,
@@ -44,12 +44,12 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
         ExpiryKind::Crl => {
             let name = format!("{listener}: revocation list {subject}");
             return match unix - now {
-                ..=0 => Verdict::fail(
+                ..=0 => CheckResult::fail(
                     format!("{name} ended {} hour(s) ago", (now - unix) / 3600),
                     fix,
                 ),
-                1..LIST_LATE_S => Verdict::warn(format!("{name} ends within an hour"), fix),
-                seconds => Verdict::pass(format!("{name} ends in {} hour(s)", seconds / 3600)),
+                1..CRL_OVERDUE_S => CheckResult::warn(format!("{name} ends within an hour"), fix),
+                seconds => CheckResult::pass(format!("{name} ends in {} hour(s)", seconds / 3600)),
             };
         }
     };
@@ -57,35 +57,35 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
     let name = format!("{listener}: {what} {subject}");
     let date = consigner_base::time::format_secs(*unix);
     match days_left {
-        ..0 => Verdict::fail(
+        ..0 => CheckResult::fail(
             format!("{name} ended {} day(s) ago, {date}", -days_left),
             fix,
         ),
-        days_left if days_left < ENDS_DAYS => {
-            Verdict::fail(format!("{name} ends in {days_left} day(s), {date}"), fix)
+        days_left if days_left < CRITICAL_DAYS => {
+            CheckResult::fail(format!("{name} ends in {days_left} day(s), {date}"), fix)
         }
         days_left if days_left < RENEW_DAYS => {
-            Verdict::warn(format!("{name} ends in {days_left} day(s), {date}"), fix)
+            CheckResult::warn(format!("{name} ends in {days_left} day(s), {date}"), fix)
         }
-        days_left => Verdict::pass(format!("{name} ends in {days_left} day(s), {date}")),
+        days_left => CheckResult::pass(format!("{name} ends in {days_left} day(s), {date}")),
     }
 }
 
 /// Checks the certificate that a listener presents: its expiry, and whether it is valid for too
 /// long.
-pub fn presented(listener: &str, certificate: &CertificateInfo) -> Verdict {
+pub fn presented(listener: &str, certificate: &CertificateInfo) -> CheckResult {
     let expiry = Expiry {
         what: ExpiryKind::Certificate,
         subject: certificate.name.clone(),
         unix: certificate.not_after,
     };
-    Verdict::all([
+    CheckResult::all([
         ends(listener, &expiry, time::now_secs().cast_signed()),
         length(listener, certificate, false),
     ])
 }
 
-fn length(listener: &str, certificate: &CertificateInfo, is_ca: bool) -> Verdict {
+fn length(listener: &str, certificate: &CertificateInfo, is_ca: bool) -> CheckResult {
     let days = (certificate.not_after - certificate.not_before) / DAY;
     let (what, max) = if is_ca {
         ("CA", CA_DAYS_MAX)
@@ -98,9 +98,9 @@ fn length(listener: &str, certificate: &CertificateInfo, is_ca: bool) -> Verdict
     );
 
     if days <= max {
-        return Verdict::pass(reason);
+        return CheckResult::pass(reason);
     }
-    Verdict::warn(
+    CheckResult::warn(
         reason,
         format!(
             "a {what} for at most {max} days: a stolen key works as long; renewing needs no restart"
@@ -128,7 +128,7 @@ fn leaf(listener: &Listener) -> Option<CertificateInfo> {
 }
 
 /// Whether the TLS files load as they do at a start, and how long they are valid.
-pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
+pub fn files_and_lifetimes(config: &Config) -> (CheckResult, CheckResult) {
     let mut files = Vec::new();
     let mut lifetimes = Vec::new();
     for listener in config.listeners() {
@@ -139,7 +139,7 @@ pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
             .any(|(_, file)| file.as_os_str().is_empty())
         {
             let fix = format!("{section}.tls: a certificate, its key, and the CAs of callers");
-            files.push(Verdict::fail(
+            files.push(CheckResult::fail(
                 format!("{section}: certificate, key or CA is not named"),
                 fix,
             ));
@@ -168,20 +168,20 @@ pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
                 files.extend(
                     unusable
                         .iter()
-                        .map(|flaw| Verdict::fail(format!("{section}: {flaw}"), fix)),
+                        .map(|flaw| CheckResult::fail(format!("{section}: {flaw}"), fix)),
                 );
                 files.extend(
                     certificate
                         .flaws
                         .iter()
-                        .map(|flaw| Verdict::warn(format!("{section}: {flaw}"), fix)),
+                        .map(|flaw| CheckResult::warn(format!("{section}: {flaw}"), fix)),
                 );
-                files.push(Verdict::pass(format!(
+                files.push(CheckResult::pass(format!(
                     "{section}: key and certificate fit, CAs and lists can be used"
                 )));
             }
             Err(error) => {
-                files.push(Verdict::fail(
+                files.push(CheckResult::fail(
                     format!("{section}: {}", one_line(&error)),
                     "mend the file; a node would refuse it",
                 ));
@@ -190,13 +190,13 @@ pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
     }
 
     (
-        Verdict::all(files),
-        Verdict::worst(lifetimes, "none ends soon, none is valid for too long"),
+        CheckResult::all(files),
+        CheckResult::worst(lifetimes, "none ends soon, none is valid for too long"),
     )
 }
 
 /// Whether the certificates name the hosts that the node advertises, and the node itself.
-pub fn names(config: &Config) -> Verdict {
+pub fn names(config: &Config) -> CheckResult {
     let mut verdicts = Vec::new();
     if let Some((url, certificate)) = config
         .api
@@ -214,9 +214,9 @@ pub fn names(config: &Config) -> Verdict {
             &certificate,
         ));
         verdicts.push(if certificate.name == config.node.name {
-            Verdict::pass("peer.tls.cert has the node's name")
+            CheckResult::pass("peer.tls.cert has the node's name")
         } else {
-            Verdict::fail(
+            CheckResult::fail(
                 format!(
                     "node.name is {}, but the common name of peer.tls.cert is {}",
                     config.node.name, certificate.name
@@ -227,15 +227,15 @@ pub fn names(config: &Config) -> Verdict {
     }
 
     if verdicts.is_empty() {
-        Verdict::skip("no certificate in PEM to look at")
+        CheckResult::skip("no certificate in PEM to look at")
     } else {
-        Verdict::all(verdicts)
+        CheckResult::all(verdicts)
     }
 }
 
-fn host(key: &str, host: &str, certificate: &CertificateInfo) -> Verdict {
+fn host(key: &str, host: &str, certificate: &CertificateInfo) -> CheckResult {
     if certificate.is_for(host) {
-        return Verdict::pass(format!("{key}: the certificate names {host}"));
+        return CheckResult::pass(format!("{key}: the certificate names {host}"));
     }
 
     let names = if certificate.hosts.is_empty() {
@@ -243,7 +243,7 @@ fn host(key: &str, host: &str, certificate: &CertificateInfo) -> Verdict {
     } else {
         certificate.hosts.join(", ")
     };
-    Verdict::fail(
+    CheckResult::fail(
         format!("{key} says {host}, but the certificate is issued for {names}"),
         format!("a certificate with {host} among its alternative names"),
     )
@@ -251,15 +251,15 @@ fn host(key: &str, host: &str, certificate: &CertificateInfo) -> Verdict {
 
 /// Whether clients and nodes have different CAs, and the API and the peer listener different
 /// certificates.
-pub fn separate_cas(config: &Config) -> Verdict {
+pub fn separate_cas(config: &Config) -> CheckResult {
     let clients = read(config.api.listener.tls.trust.ca());
     let peers = read(config.peer.listener.tls.trust.ca());
     if clients.is_empty() || peers.is_empty() {
-        return Verdict::skip("no CA in PEM to compare");
+        return CheckResult::skip("no CA in PEM to compare");
     }
 
     let shared_ca = clients.iter().find(|ca| peers.contains(ca)).map(|ca| {
-        Verdict::warn(
+        CheckResult::warn(
             format!(
                 "{} issues clients and nodes: a client's certificate gets through a peer handshake",
                 ca.name
@@ -272,21 +272,21 @@ pub fn separate_cas(config: &Config) -> Verdict {
         .filter(|api| Some(api) == leaf(&config.peer.listener).as_ref())
         .map(|_| {
             let reason = "api and peer show the same certificate: one stolen key serves for both";
-            Verdict::warn(reason, "a separate certificate and key for each listener")
+            CheckResult::warn(reason, "a separate certificate and key for each listener")
         });
 
-    Verdict::worst(
+    CheckResult::worst(
         shared_ca.into_iter().chain(shared_leaf),
         "clients and peers have separate CAs",
     )
 }
 
 /// Whether administrators have a CA of their own.
-pub fn admin_ca(config: &Config) -> Verdict {
+pub fn admin_ca(config: &Config) -> CheckResult {
     let tls = &config.api.listener.tls;
     let fix = "api.tls.admin-ca: a separate CA for administrators";
     if tls.admin_ca.is_none() {
-        return Verdict::warn(
+        return CheckResult::warn(
             "one CA issues clients and administrators: whoever gets it to sign a name gets its rights",
             fix,
         );
@@ -297,32 +297,32 @@ pub fn admin_ca(config: &Config) -> Verdict {
         .iter()
         .any(|ca| clients.contains(ca))
     {
-        return Verdict::warn(
+        return CheckResult::warn(
             "api.tls.admin-ca and api.tls.client-ca share a CA: it keeps nobody apart",
             fix,
         );
     }
 
-    Verdict::pass("a certificate of the clients' CA cannot administer")
+    CheckResult::pass("a certificate of the clients' CA cannot administer")
 }
 
 /// Whether a client's certificate can be revoked.
-pub fn revocation(config: &Config) -> Verdict {
+pub fn revocation(config: &Config) -> CheckResult {
     let configured = config.client_listeners().into_iter().map(|Listener { section, tls, .. }| match tls.crls.len() {
-        0 if tls.trust.ca().is_none() => Verdict::pass(format!("{section}: clients are pinned by fingerprint")),
-        0 => Verdict::warn(
+        0 if tls.trust.ca().is_none() => CheckResult::pass(format!("{section}: clients are pinned by fingerprint")),
+        0 => CheckResult::warn(
             format!("{section}: no revocation list; a stolen certificate is good until it ends"),
             format!(
                 "after a leak, `consigner init update --revoke`; with a CA of your own, its list in {section}.tls.crl"
             ),
         ),
-        lists => Verdict::pass(format!("{section}: {lists} file(s) of revocation lists")),
+        lists => CheckResult::pass(format!("{section}: {lists} file(s) of revocation lists")),
     });
-    Verdict::all(configured.chain(config.listeners().into_iter().flat_map(missing_lists)))
+    CheckResult::all(configured.chain(config.listeners().into_iter().flat_map(missing_lists)))
 }
 
 /// Once a listener has any list, it refuses every chain with a CA that has none.
-fn missing_lists(Listener { section, tls, .. }: &Listener) -> Vec<Verdict> {
+fn missing_lists(Listener { section, tls, .. }: &Listener) -> Vec<CheckResult> {
     if tls.crls.is_empty() {
         return Vec::new();
     }
@@ -338,12 +338,12 @@ fn missing_lists(Listener { section, tls, .. }: &Listener) -> Vec<Verdict> {
         }
         _ => false,
     };
-    judge_lists(section.as_str(), &loaded.expiries(), is_issued_like_callers)
+    check_crls(section.as_str(), &loaded.expiries(), is_issued_like_callers)
 }
 
 /// Intermediate CAs are not in any bundle, so those of the listener's own chain are the best guess
 /// at its callers' intermediates.
-fn judge_lists(section: &str, loaded: &[Expiry], is_issued_like_callers: bool) -> Vec<Verdict> {
+fn check_crls(section: &str, loaded: &[Expiry], is_issued_like_callers: bool) -> Vec<CheckResult> {
     let subjects = |kind| {
         loaded
             .iter()
@@ -358,7 +358,7 @@ fn judge_lists(section: &str, loaded: &[Expiry], is_issued_like_callers: bool) -
 
     let trusted = subjects(ExpiryKind::Ca)
         .filter(has_no_list)
-        .map(|ca| Verdict::fail(reason(ca), &fix));
+        .map(|ca| CheckResult::fail(reason(ca), &fix));
     let intermediates = subjects(ExpiryKind::Certificate)
         .skip(1)
         .filter(|_| is_issued_like_callers);
@@ -366,7 +366,7 @@ fn judge_lists(section: &str, loaded: &[Expiry], is_issued_like_callers: bool) -
         .chain(
             intermediates
                 .filter(has_no_list)
-                .map(|ca| Verdict::warn(reason(ca), &fix)),
+                .map(|ca| CheckResult::warn(reason(ca), &fix)),
         )
         .collect()
 }
@@ -401,7 +401,7 @@ mod tests {
                 })
                 .collect();
 
-            let statuses: Vec<_> = judge_lists("api", &loaded, true)
+            let statuses: Vec<_> = check_crls("api", &loaded, true)
                 .iter()
                 .map(|verdict| verdict.status)
                 .collect();

@@ -1,6 +1,6 @@
 //! Checks across the nodes of a cluster.
 
-use crate::doctor::report::Verdict;
+use crate::doctor::report::CheckResult;
 use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::wire::MemberStatus;
 use consigner_node::config::Config;
@@ -15,15 +15,15 @@ const CLOCK_FAIL_S: f64 = 4.0;
 const CLOCK_WARN_S: f64 = 1.0;
 
 /// Whether all endpoints lead to one cluster: two that hold the same keys would both sign.
-pub fn one(endpoints: &[Endpoint]) -> Verdict {
+pub fn one(endpoints: &[Endpoint]) -> CheckResult {
     let ids: Vec<String> = endpoints
         .iter()
         .filter_map(|endpoint| Some(format!("{} {}", endpoint.url, endpoint.ids()?)))
         .collect();
     match (admin::are_one_cluster(endpoints), ids.first()) {
-        (_, None) => Verdict::skip("no endpoint says its cluster"),
-        (true, Some(first)) => Verdict::pass(format!("{} endpoint(s): {first}", ids.len())),
-        (false, Some(_)) => Verdict::fail(
+        (_, None) => CheckResult::skip("no endpoint says its cluster"),
+        (true, Some(first)) => CheckResult::pass(format!("{} endpoint(s): {first}", ids.len())),
+        (false, Some(_)) => CheckResult::fail(
             format!(
                 "the endpoints belong to different clusters: {}",
                 ids.join("; ")
@@ -34,85 +34,89 @@ pub fn one(endpoints: &[Endpoint]) -> Verdict {
 }
 
 /// How many nodes vote.
-pub fn size(voters: usize, answering: usize) -> Verdict {
+pub fn size(voters: usize, answering: usize) -> CheckResult {
     let quorum = voters / 2 + 1;
     let spare = answering.saturating_sub(quorum);
 
     match voters {
-        0 => Verdict::fail("there is no cluster yet", "`consigner cluster init`"),
-        1 => Verdict::warn(
+        0 => CheckResult::fail("there is no cluster yet", "`consigner cluster init`"),
+        1 => CheckResult::warn(
             "one node: nothing is lost when it dies but every duty until it is back; its disk is the only record, and if \
              it is restored from an older copy, only its clock keeps it from signing twice",
             "three nodes on three machines; until then never start it on a restored disk, use `consigner cluster restore`",
         ),
-        _ if answering < quorum => Verdict::fail(
+        _ if answering < quorum => CheckResult::fail(
             format!(
                 "{answering} of {voters} nodes answer; {quorum} are needed to sign what can be slashed"
             ),
             "bring the others back",
         ),
-        _ if answering < voters => Verdict::warn(
+        _ if answering < voters => CheckResult::warn(
             format!("{answering} of {voters} nodes answer; {spare} more may fail"),
             "bring the others back",
         ),
-        even if even % 2 == 0 => Verdict::warn(
+        even if even % 2 == 0 => CheckResult::warn(
             format!(
                 "{even} nodes bear no more failures than {}, but need one more for a quorum",
                 even - 1
             ),
             "an odd number of nodes",
         ),
-        odd => Verdict::pass(format!("{odd} nodes, quorum {quorum}; {spare} may fail")),
+        odd => CheckResult::pass(format!("{odd} nodes, quorum {quorum}; {spare} may fail")),
     }
 }
 
 /// Whether each node serves.
-pub fn ready(nodes: &[MemberStatus]) -> Verdict {
+pub fn ready(nodes: &[MemberStatus]) -> CheckResult {
     let check_node = |node: &MemberStatus| match &node.status {
-        Some(status) if status.ready && status.description.not_ready.is_none() => Verdict::pass(""),
+        Some(status) if status.ready && status.description.not_ready.is_none() => {
+            CheckResult::pass("")
+        }
         Some(status) => {
             let reason = status
                 .not_ready
                 .as_deref()
                 .or(status.description.not_ready.as_deref());
             let reason = reason.unwrap_or("no reason given");
-            Verdict::fail(
+            CheckResult::fail(
                 format!("node {} is not ready: {reason}", node.id),
                 "see its log",
             )
         }
         None => {
             let reason = node.error.as_deref().unwrap_or("no answer");
-            Verdict::fail(
+            CheckResult::fail(
                 format!("node {} does not answer the others: {reason}", node.id),
                 "see its log",
             )
         }
     };
 
-    Verdict::worst(nodes.iter().map(check_node), "all are ready")
+    CheckResult::worst(nodes.iter().map(check_node), "all are ready")
 }
 
 /// Whether all nodes report the same value: old and new rules in one cluster could decide
 /// differently.
-pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> Verdict {
+pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> CheckResult {
     let values: BTreeSet<&String> = by_node.values().collect();
     match (values.len(), values.first()) {
-        (0, _) | (_, None) => Verdict::skip(format!("no node says its {what}")),
-        (1, Some(value)) if by_node.len() > 1 => Verdict::pass(format!("{what} {value} on all")),
-        (1, Some(value)) => Verdict::pass(format!("{what} {value}")),
+        (0, _) | (_, None) => CheckResult::skip(format!("no node says its {what}")),
+        (1, Some(value)) if by_node.len() > 1 => {
+            CheckResult::pass(format!("{what} {value} on all"))
+        }
+        (1, Some(value)) => CheckResult::pass(format!("{what} {value}")),
         _ => {
             let each: Vec<String> = by_node
                 .iter()
                 .map(|(node, value)| format!("{node} {value}"))
                 .collect();
-            Verdict::fail(format!("{what} differs: {}", each.join(", ")), fix)
+            CheckResult::fail(format!("{what} differs: {}", each.join(", ")), fix)
         }
     }
 }
 
 /// Whether nodes at the same index have the same state.
-pub fn state(nodes: &[MemberStatus]) -> Verdict {
+pub fn state(nodes: &[MemberStatus]) -> CheckResult {
     let mut digests: BTreeMap<u64, BTreeMap<u64, &str>> = BTreeMap::new();
     for status in nodes.iter().filter_map(|node| node.status.as_ref()) {
         if let Some(index) = status.applied_index {
@@ -136,7 +140,7 @@ pub fn state(nodes: &[MemberStatus]) -> Verdict {
             .map(|(node, digest)| format!("node {node} {digest:.10}"))
             .collect();
         let reason = format!("nodes differ at log index {index}: {}", each.join(", "));
-        return Verdict::fail(
+        return CheckResult::fail(
             reason,
             "stop the node that differs from the majority, and report it",
         );
@@ -144,59 +148,59 @@ pub fn state(nodes: &[MemberStatus]) -> Verdict {
 
     match compared.last() {
         Some((index, nodes)) => {
-            Verdict::pass(format!("{} nodes agree at log index {index}", nodes.len()))
+            CheckResult::pass(format!("{} nodes agree at log index {index}", nodes.len()))
         }
-        None => Verdict::skip("no two nodes stood at the same log index"),
+        None => CheckResult::skip("no two nodes stood at the same log index"),
     }
 }
 
 /// Whether the ceiling and the gap rule protect the cluster, whichever of these nodes leads.
-pub fn clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> Verdict {
+pub fn clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> CheckResult {
     const RISK: &str =
         "a restored disk can sign twice, and one request from the future can silence a validator";
     let judge = |node: TimeStatus| match node {
         TimeStatus {
             floor_alert: Some(alert),
             ..
-        } => Verdict::fail(alert, "`consigner cluster resume`"),
+        } => CheckResult::fail(alert, "`consigner cluster resume`"),
         TimeStatus {
             is_enabled: false, ..
-        } => Verdict::warn(
+        } => CheckResult::warn(
             format!("turned off: {RISK}"),
             "in production, remove cluster.clock-protection and keys.import.interop-count",
         ),
         TimeStatus {
             has_genesis_time: false,
             ..
-        } => Verdict::warn(
+        } => CheckResult::warn(
             format!("the genesis time is not known, so there is no ceiling and no floor: {RISK}"),
             "set genesis-time (`curl BEACON-NODE/eth/v1/beacon/genesis`)",
         ),
         TimeStatus {
             is_in_force: false, ..
-        } => Verdict::warn(
+        } => CheckResult::warn(
             format!("not in force yet: {RISK}"),
             "upgrade every member, remove raft.rules-max, and synchronise the clocks",
         ),
-        TimeStatus { pauses: false, .. } => Verdict::warn(
+        TimeStatus { pauses: false, .. } => CheckResult::warn(
             "after an outage of over an hour the cluster signs without `cluster resume`, even keys that were moved",
             "set cluster.pause-after-outage: true on all nodes",
         ),
-        TimeStatus { .. } => Verdict::pass(""),
+        TimeStatus { .. } => CheckResult::pass(""),
     };
 
-    let verdicts: Vec<Verdict> = nodes.into_iter().map(judge).collect();
+    let verdicts: Vec<CheckResult> = nodes.into_iter().map(judge).collect();
     if verdicts.is_empty() {
-        Verdict::skip("no node reports it")
+        CheckResult::skip("no node reports it")
     } else {
-        Verdict::worst(verdicts, "on")
+        CheckResult::worst(verdicts, "on")
     }
 }
 
 /// As much of [`clock_protection`] as a configuration shows.
-pub fn configured_clock_protection(config: &Config) -> Verdict {
+pub fn configured_clock_protection(config: &Config) -> CheckResult {
     let Ok((network, _)) = network::load(&config.network) else {
-        return Verdict::skip("the network cannot be loaded");
+        return CheckResult::skip("the network cannot be loaded");
     };
 
     let settings = network::time_settings(config, &network);
@@ -230,9 +234,9 @@ impl ClockOffset {
 }
 
 /// Judges the largest certain difference between any two clocks, this machine's included.
-pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> Verdict {
+pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> CheckResult {
     if offsets.is_empty() {
-        return Verdict::skip("no node reported its time");
+        return CheckResult::skip("no node reported its time");
     }
 
     let local = [(
@@ -262,9 +266,9 @@ pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> Verdict {
 
     let fix = "synchronise the clocks (chrony, systemd-timesyncd)";
     match worst {
-        (apart, reason) if apart >= CLOCK_FAIL_S => Verdict::fail(reason, fix),
-        (apart, reason) if apart >= CLOCK_WARN_S => Verdict::warn(reason, fix),
-        _ => Verdict::pass(format!(
+        (apart, reason) if apart >= CLOCK_FAIL_S => CheckResult::fail(reason, fix),
+        (apart, reason) if apart >= CLOCK_WARN_S => CheckResult::warn(reason, fix),
+        _ => CheckResult::pass(format!(
             "{} node(s) and this machine agree, as far as Date headers (1 s) show",
             offsets.len()
         )),

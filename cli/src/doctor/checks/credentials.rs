@@ -1,6 +1,6 @@
 //! How a node logs in to vaults and key services, and how it reaches them.
 
-use crate::doctor::report::Verdict;
+use crate::doctor::report::CheckResult;
 use crate::doctor::setup::NodeSetup;
 use consigner_base::error::one_line;
 use consigner_keys::remote::{ClientSecret, VaultAuth};
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Long-lived credentials in files, in URLs and in key configuration documents.
-pub fn logins(node: &NodeSetup) -> Verdict {
+pub fn logins(node: &NodeSetup) -> CheckResult {
     let KeysConfig { sealer, source, .. } = &node.config.keys;
     let setting = |key: &str| node.settings.text(key).unwrap_or_default();
 
@@ -22,9 +22,9 @@ pub fn logins(node: &NodeSetup) -> Verdict {
             let fix = format!(
                 "{section}.auth: approle, kubernetes or cert, whose logins expire and renew themselves"
             );
-            return Verdict::warn(format!("{section} has a token in a file"), fix);
+            return CheckResult::warn(format!("{section} has a token in a file"), fix);
         }
-        Verdict::pass(format!(
+        CheckResult::pass(format!(
             "{section} logs in by {}",
             setting(&format!("{section}.auth"))
         ))
@@ -33,9 +33,9 @@ pub fn logins(node: &NodeSetup) -> Verdict {
     let azure = |secret: Option<&ClientSecret>| {
         if let Some(ClientSecret::File(_)) = secret {
             let fix = "a managed or workload identity as auth-mode needs no secret on the disk";
-            return Verdict::warn("keys.source.azure-vault has a client secret in a file", fix);
+            return CheckResult::warn("keys.source.azure-vault has a client secret in a file", fix);
         }
-        Verdict::pass(format!(
+        CheckResult::pass(format!(
             "keys.source.azure-vault logs in by {}",
             setting("keys.source.azure-vault.auth-mode")
         ))
@@ -65,11 +65,11 @@ pub fn logins(node: &NodeSetup) -> Verdict {
         source
             .gcp_secrets
             .as_ref()
-            .map(|_| Verdict::pass("keys.source.gcp-secrets uses the default credentials")),
+            .map(|_| CheckResult::pass("keys.source.gcp-secrets uses the default credentials")),
         source.key_config.as_deref().map(literals),
     ];
 
-    let mut verdicts: Vec<Verdict> = services.into_iter().flatten().collect();
+    let mut verdicts: Vec<CheckResult> = services.into_iter().flatten().collect();
     for key in KEYS.iter() {
         verdicts.extend(
             node.settings
@@ -80,27 +80,27 @@ pub fn logins(node: &NodeSetup) -> Verdict {
     }
 
     if verdicts.is_empty() {
-        Verdict::pass("no vault, no cloud, no literal")
+        CheckResult::pass("no vault, no cloud, no literal")
     } else {
-        Verdict::all(verdicts)
+        CheckResult::all(verdicts)
     }
 }
 
-fn aws(section: &str, profile: Option<&str>) -> Verdict {
+fn aws(section: &str, profile: Option<&str>) -> CheckResult {
     match profile {
-        Some(profile) => Verdict::warn(
+        Some(profile) => CheckResult::warn(
             format!(
                 "{section} uses the profile {profile} of the AWS files, which often hold long-lived keys"
             ),
             "leave profile out: an instance role, a task role or web identity needs no key on the disk",
         ),
-        None => Verdict::pass(format!(
+        None => CheckResult::pass(format!(
             "{section} uses the standard chain: environment or role"
         )),
     }
 }
 
-fn password_in_url(key: &str, text: &str) -> Option<Verdict> {
+fn password_in_url(key: &str, text: &str) -> Option<CheckResult> {
     let authority = text.split_once("://")?.1.split(['/', '?', '#']).next()?;
     let user = authority.rsplit_once('@')?.0;
 
@@ -108,12 +108,13 @@ fn password_in_url(key: &str, text: &str) -> Option<Verdict> {
     let is_secret = key != "archive.postgres.url" || user.contains(':');
     let fix =
         format!("take it out of {key}: name a file, or leave it to the environment or a role");
-    is_secret.then(|| Verdict::fail(format!("{key} has a user or a password inside a URL"), fix))
+    is_secret
+        .then(|| CheckResult::fail(format!("{key} has a user or a password inside a URL"), fix))
 }
 
 /// Secrets written into key configuration files. They are read as a node reads them, and erased
 /// when dropped.
-fn literals(directory: &Path) -> Verdict {
+fn literals(directory: &Path) -> CheckResult {
     let candidates = match (KeyConfigSource {
         directory: directory.to_owned(),
     })
@@ -121,7 +122,7 @@ fn literals(directory: &Path) -> Verdict {
     {
         Ok(candidates) => candidates,
         Err(SourceError::NoKeystores { .. }) => Vec::new(),
-        Err(error) => return Verdict::skip(one_line(&error)),
+        Err(error) => return CheckResult::skip(one_line(&error)),
     };
 
     let mut counts = BTreeMap::<_, usize>::new();
@@ -155,12 +156,12 @@ fn literals(directory: &Path) -> Verdict {
     }
 
     let fail = |((what, fix), count)| {
-        Verdict::fail(
+        CheckResult::fail(
             format!("{count} key configuration document(s) with {what}"),
             fix,
         )
     };
-    Verdict::worst(
+    CheckResult::worst(
         counts.into_iter().map(fail),
         "no key configuration file holds a secret",
     )
@@ -168,12 +169,12 @@ fn literals(directory: &Path) -> Verdict {
 
 /// Whether every service is reached over TLS. The configuration accepts `http://` for loopback
 /// only.
-pub fn services(settings: &Settings) -> Verdict {
+pub fn services(settings: &Settings) -> CheckResult {
     let plain = KEYS.iter().filter(|key| matches!(key.form, Form::Url | Form::Link)).filter_map(|key| {
         let address = settings.text(key.path).filter(|address| !address.starts_with("https://"))?;
         let reason =
             format!("{}: {address} is plain HTTP; every user of this machine may listen in or pose as it", key.path);
-        Some(Verdict::warn(reason, "https:// and the CA of the server"))
+        Some(CheckResult::warn(reason, "https:// and the CA of the server"))
     });
-    Verdict::worst(plain, "every configured service is reached over TLS")
+    CheckResult::worst(plain, "every configured service is reached over TLS")
 }

@@ -1,7 +1,7 @@
 //! Permissions and owners of the configuration, the secrets, the key sources and the data
 //! directory.
 
-use crate::doctor::report::Verdict;
+use crate::doctor::report::CheckResult;
 use crate::doctor::setup::NodeSetup;
 use consigner_keys::FileUser;
 use consigner_keys::source::Passwords;
@@ -42,18 +42,18 @@ fn inspect(
     node: &NodeSetup,
     what: &str,
     path: &Path,
-    judge: impl FnOnce(&Metadata, String) -> Verdict,
-) -> Verdict {
+    judge: impl FnOnce(&Metadata, String) -> CheckResult,
+) -> CheckResult {
     let label = format!("{what}: {}", path.display());
     match (path.metadata(), node.user.obstacle(path, user::READ)) {
-        (Err(error), _) if error.kind() == ErrorKind::PermissionDenied => Verdict::skip(format!(
-            "{label} cannot be looked at: {error} (run doctor as the node's user)"
-        )),
-        (Err(error), _) => Verdict::fail(
+        (Err(error), _) if error.kind() == ErrorKind::PermissionDenied => CheckResult::skip(
+            format!("{label} cannot be looked at: {error} (run doctor as the node's user)"),
+        ),
+        (Err(error), _) => CheckResult::fail(
             format!("{label} cannot be looked at: {error}"),
             "name a file that is there",
         ),
-        (Ok(_), Some(obstacle)) => Verdict::fail(
+        (Ok(_), Some(obstacle)) => CheckResult::fail(
             format!("{label} cannot be read {obstacle}"),
             "let the node's user read it",
         ),
@@ -65,25 +65,25 @@ fn inspect(
 }
 
 /// Judges a secret by the rule that applies at startup, see [`FileUser::loose_mode`].
-fn secret(node: &NodeSetup, what: &str, path: &Path, reader: &FileUser) -> Verdict {
+fn secret(node: &NodeSetup, what: &str, path: &Path, reader: &FileUser) -> CheckResult {
     inspect(node, what, path, |metadata, mode| {
         match reader.loose_mode(path, metadata) {
-            Some(_) => Verdict::fail(
+            Some(_) => CheckResult::fail(
                 format!("{mode}; others can read or change it"),
                 format!("chmod 600 {}", path.display()),
             ),
-            None => Verdict::pass(mode),
+            None => CheckResult::pass(mode),
         }
     })
 }
 
 /// Whether others can change the configuration file.
-pub fn configuration(node: &NodeSetup) -> Verdict {
+pub fn configuration(node: &NodeSetup) -> CheckResult {
     let path = &node.settings.file;
     inspect(node, "configuration", path, |metadata, mode| {
         match metadata.mode() & FOREIGN_WRITE_BITS {
-            0 => Verdict::pass("others cannot change it"),
-            _ => Verdict::fail(
+            0 => CheckResult::pass("others cannot change it"),
+            _ => CheckResult::fail(
                 format!("{mode}; others can change it"),
                 format!("chmod go-w {}", path.display()),
             ),
@@ -92,17 +92,17 @@ pub fn configuration(node: &NodeSetup) -> Verdict {
 }
 
 /// Private keys, key files, tokens and passwords.
-pub fn secrets(node: &NodeSetup) -> Verdict {
+pub fn secrets(node: &NodeSetup) -> CheckResult {
     let reader = node_user(node);
     let files = node.secrets();
     let verdicts = files
         .iter()
         .map(|file| secret(node, &file.key, &file.path, &reader));
-    Verdict::worst(verdicts, format!("{} file(s), all private", files.len()))
+    CheckResult::worst(verdicts, format!("{} file(s), all private", files.len()))
 }
 
 /// Keystores, their passwords and key configuration files.
-pub fn sources(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
+pub fn sources(node: &NodeSetup, sources: &SourceFiles) -> CheckResult {
     let reader = node_user(node);
     let verdicts = sources
         .files
@@ -112,29 +112,29 @@ pub fn sources(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
         0 => "no key source in files".to_owned(),
         count => format!("{count} file(s), all private"),
     };
-    Verdict::worst(
-        verdicts.chain(sources.unread.iter().map(Verdict::skip)),
+    CheckResult::worst(
+        verdicts.chain(sources.unread.iter().map(CheckResult::skip)),
         pass_reason,
     )
 }
 
 /// Whether other users can read or change the data directory.
-pub fn data_dir(node: &NodeSetup) -> Verdict {
+pub fn data_dir(node: &NodeSetup) -> CheckResult {
     let Some(dir) = node.data_dir() else {
-        return Verdict::skip("node.data-dir is not set");
+        return CheckResult::skip("node.data-dir is not set");
     };
     if !dir.exists() {
-        return Verdict::skip(format!("{} is not there yet", dir.display()));
+        return CheckResult::skip(format!("{} is not there yet", dir.display()));
     }
 
     let fix = format!("chmod 700 {}", dir.display());
     inspect(node, "node.data-dir", dir, |metadata, mode| {
         match metadata.mode() & FOREIGN_MODE_BITS {
-            0 => Verdict::pass(mode),
+            0 => CheckResult::pass(mode),
             bits if bits & FOREIGN_WRITE_BITS != 0 => {
-                Verdict::fail(format!("{mode}; others can replace files in it"), fix)
+                CheckResult::fail(format!("{mode}; others can replace files in it"), fix)
             }
-            _ => Verdict::warn(
+            _ => CheckResult::warn(
                 format!("{mode}; others may be able to read histories, public keys and addresses"),
                 fix,
             ),
@@ -143,7 +143,7 @@ pub fn data_dir(node: &NodeSetup) -> Verdict {
 }
 
 /// Whether all files belong to the node's user or to root: any other owner could replace them.
-pub fn owners(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
+pub fn owners(node: &NodeSetup, sources: &SourceFiles) -> CheckResult {
     let uid = node_user(node).uid;
     let secrets = node.secrets();
     let mut paths: Vec<&Path> = secrets.iter().map(|file| file.path.as_path()).collect();
@@ -162,12 +162,12 @@ pub fn owners(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
         let reason = format!(
             "{path} belongs to user {owner}, the node runs as {uid}: that user can replace it"
         );
-        Some(Verdict::fail(
+        Some(CheckResult::fail(
             reason,
             format!("chown root or {uid}: {path}"),
         ))
     });
-    Verdict::worst(foreign, format!("all belong to root or to user {uid}"))
+    CheckResult::worst(foreign, format!("all belong to root or to user {uid}"))
 }
 
 /// Files of the key sources.

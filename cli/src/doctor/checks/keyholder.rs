@@ -1,8 +1,8 @@
 //! Checks of the keyholder: what a configuration asks for, and what a running node can prove.
 
-use crate::doctor::report::Verdict;
-use crate::enclave::{Accepted, Doubt, Trust, measured};
-use consigner_api::client::keyholder::Shown;
+use crate::doctor::report::CheckResult;
+use crate::enclave::{Accepted, Trust, TrustError, measured};
+use consigner_api::client::keyholder::KeyholderEvidence;
 use consigner_api::wire::KeyholderStatus;
 use consigner_node::config::Config;
 use consigner_node::config::keyholder::{KeyholderAddress, Measurements};
@@ -12,7 +12,7 @@ const IN_THE_NODE: &str =
     "keys are decrypted in the memory of the node; keys.keyholder.address moves them out";
 const HOST_HAS_KEY: &str =
     "its host has the key file or passphrase, so root there can open the keys without the enclave";
-const TAKE_KEY_AWAY: &str =
+const REMOVE_HOST_KEY: &str =
     "remove keys.sealer.local.* and the files from the host, and use `consigner keyholder unlock`";
 
 /// The enclave that a configuration accepts.
@@ -21,32 +21,36 @@ fn accepted(config: &Config) -> Option<&Measurements> {
 }
 
 /// Whether the configuration asks for an enclave.
-pub fn enclave(config: &Config) -> Verdict {
+pub fn enclave(config: &Config) -> CheckResult {
     match (accepted(config), &config.keys.keyholder) {
-        (Some(_), _) => Verdict::pass("the node takes only a keyholder that attests an enclave"),
-        (None, Some(_)) => Verdict::skip("the keyholder is a process, whose memory root can read"),
-        (None, None) => Verdict::skip(IN_THE_NODE),
+        (Some(_), _) => {
+            CheckResult::pass("the node takes only a keyholder that attests an enclave")
+        }
+        (None, Some(_)) => {
+            CheckResult::skip("the keyholder is a process, whose memory root can read")
+        }
+        (None, None) => CheckResult::skip(IN_THE_NODE),
     }
 }
 
 /// The keyholder of a configuration. `expected` is what the operator expects.
-pub fn configured(config: &Config, expected: &Measurements) -> Verdict {
+pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
     let is_expected = *expected != Measurements::default();
     let (keyholder, accepted) = match (&config.keys.keyholder, accepted(config)) {
         (Some(keyholder), Some(accepted)) => (keyholder, accepted),
         _ if is_expected => {
             let fix = "set keys.keyholder.address, and keys.keyholder.pcr0 or keys.keyholder.pcr8";
-            return Verdict::fail(
+            return CheckResult::fail(
                 "an enclave is expected, but the configuration asks for none",
                 fix,
             );
         }
-        (None, _) => return Verdict::skip(IN_THE_NODE),
+        (None, _) => return CheckResult::skip(IN_THE_NODE),
         (Some(keyholder), None) if keyholder.address == KeyholderAddress::Child => {
-            return Verdict::pass("the keys are in a sandboxed child process");
+            return CheckResult::pass("the keys are in a sandboxed child process");
         }
         (Some(keyholder), None) => {
-            return Verdict::pass(format!(
+            return CheckResult::pass(format!(
                 "the keys are in a process at {}",
                 keyholder.address
             ));
@@ -66,25 +70,25 @@ pub fn configured(config: &Config, expected: &Measurements) -> Verdict {
     {
         let fix =
             "make keys.keyholder.pcr0 and keys.keyholder.pcr8 say the same as --pcr0 and --pcr8";
-        verdicts.push(Verdict::fail(
+        verdicts.push(CheckResult::fail(
             "the configuration accepts other enclaves than those that are named",
             fix,
         ));
     }
 
     if config.keys.sealer.local.is_some() {
-        verdicts.push(Verdict::warn(HOST_HAS_KEY, TAKE_KEY_AWAY));
+        verdicts.push(CheckResult::warn(HOST_HAS_KEY, REMOVE_HOST_KEY));
     }
 
     if config.keys.sealer.in_use == SealerKind::VaultTransit {
         let reason = "Vault gives the data keys to the node, so root there can open the keys without the enclave";
-        verdicts.push(Verdict::warn(
+        verdicts.push(CheckResult::warn(
             reason,
             "use aws-kms, or a key file that only `consigner keyholder unlock` reads",
         ));
     }
 
-    Verdict::worst(
+    CheckResult::worst(
         verdicts,
         format!(
             "the keys are in an enclave at {}, whose measurements are named",
@@ -94,7 +98,7 @@ pub fn configured(config: &Config, expected: &Measurements) -> Verdict {
 }
 
 /// Checks the keyholder of a running node against an attestation document made for this run.
-pub fn running(trust: &Trust, evidence: &Shown) -> Verdict {
+pub fn running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
     let status = evidence
         .report
         .as_ref()
@@ -102,28 +106,31 @@ pub fn running(trust: &Trust, evidence: &Shown) -> Verdict {
 
     let mut weaknesses = Vec::new();
     let (form, is_enclave) = match trust.judge(evidence) {
-        Ok(Accepted::Node) => return Verdict::skip(IN_THE_NODE),
+        Ok(Accepted::Node) => return CheckResult::skip(IN_THE_NODE),
         Ok(Accepted::Process(_)) => ("a process, not attested".to_owned(), false),
         Ok(Accepted::Enclave(_, document)) => (
             format!("an enclave with {}, verified", measured(&document)),
             true,
         ),
-        Err(Doubt::Unnamed(document)) => {
+        Err(TrustError::Unnamed(document)) => {
             let fix = "name your image with --pcr0, or its signer with --pcr8";
-            weaknesses.push(Verdict::warn("nobody has named these measurements", fix));
+            weaknesses.push(CheckResult::warn(
+                "nobody has named these measurements",
+                fix,
+            ));
             (
                 format!("an enclave with {}, not verified", measured(&document)),
                 true,
             )
         }
-        Err(Doubt::Down(reason)) => {
-            return Verdict::fail(
+        Err(TrustError::Down(reason)) => {
+            return CheckResult::fail(
                 reason,
                 "start the keyholder, or mend what the node refuses of it",
             );
         }
-        Err(doubt @ (Doubt::NoKeyholder | Doubt::Distrusted(_))) => {
-            return Verdict::fail(
+        Err(doubt @ (TrustError::NoKeyholder | TrustError::Distrusted(_))) => {
+            return CheckResult::fail(
                 doubt.to_string(),
                 "send this node no secret until it runs the expected enclave",
             );
@@ -151,31 +158,31 @@ pub fn running(trust: &Trust, evidence: &Shown) -> Verdict {
         ""
     };
 
-    let verdict = Verdict::worst(weaknesses, format!("{sandbox}, locked memory{caveat}"));
-    Verdict {
+    let verdict = CheckResult::worst(weaknesses, format!("{sandbox}, locked memory{caveat}"));
+    CheckResult {
         reason: format!("{form}{keys}: {}", verdict.reason),
         ..verdict
     }
 }
 
-fn weaknesses_of(status: &KeyholderStatus, is_enclave: bool) -> Vec<Verdict> {
+fn weaknesses_of(status: &KeyholderStatus, is_enclave: bool) -> Vec<CheckResult> {
     let unlock = "`consigner keyholder unlock`, or mend the sealer";
     let weaknesses = [
         status
             .why_closed
             .as_ref()
-            .map(|reason| Verdict::fail(reason, unlock)),
+            .map(|reason| CheckResult::fail(reason, unlock)),
         (is_enclave && status.node_has_master_key)
-            .then(|| Verdict::warn(HOST_HAS_KEY, TAKE_KEY_AWAY)),
+            .then(|| CheckResult::warn(HOST_HAS_KEY, REMOVE_HOST_KEY)),
         (!status.memory_locked).then(|| {
-            Verdict::warn(
+            CheckResult::warn(
                 "its memory is not locked, so keys may reach swap",
                 "raise its LimitMEMLOCK (ulimit -l)",
             )
         }),
         // An enclave has no files to protect.
         (!status.landlock && !is_enclave).then(|| {
-            Verdict::warn(
+            CheckResult::warn(
                 "its kernel has no Landlock, only seccomp",
                 "run it on Linux 5.13 or later, with Landlock on",
             )

@@ -1,6 +1,6 @@
 //! Checks of validator keys and their sealers.
 
-use crate::doctor::report::Verdict;
+use crate::doctor::report::CheckResult;
 use crate::doctor::setup::NodeSetup;
 use consigner_api::wire::DataKeyEntry;
 use consigner_node::config::Config;
@@ -12,23 +12,25 @@ use consigner_raft::{NodeStatus, Sealing};
 const MASTER_KEY_DAYS_MAX: u64 = 365;
 
 /// Checks the sealer that wraps the data keys.
-pub fn sealer(config: &Config) -> Verdict {
+pub fn sealer(config: &Config) -> CheckResult {
     let sealer = &config.keys.sealer;
     if sealer.in_use != SealerKind::Local {
-        return Verdict::pass(format!(
+        return CheckResult::pass(format!(
             "{} wraps the data keys; a copied disk is useless without it",
             sealer.in_use.word()
         ));
     }
     if sealer.local.is_none() && config.keys.keyholder.is_some() {
-        return Verdict::pass("the node has no key file: only its keyholder gets the master key");
+        return CheckResult::pass(
+            "the node has no key file: only its keyholder gets the master key",
+        );
     }
 
     let is_passphrase = sealer
         .local
         .as_ref()
         .is_some_and(|local| matches!(local.secret, LocalSecret::PassphraseFile(_)));
-    Verdict::warn(
+    CheckResult::warn(
         format!(
             "a {} file on the node opens all keys of a copied disk",
             if is_passphrase { "passphrase" } else { "key" }
@@ -39,9 +41,9 @@ pub fn sealer(config: &Config) -> Verdict {
 }
 
 /// Whether a copy of the data directory would hold the key that opens it.
-pub fn at_rest(node: &NodeSetup) -> Verdict {
+pub fn at_rest(node: &NodeSetup) -> CheckResult {
     let Some(data_dir) = node.data_dir() else {
-        return Verdict::skip("node.data-dir is not set");
+        return CheckResult::skip("node.data-dir is not set");
     };
 
     let secrets = node.secrets();
@@ -49,7 +51,7 @@ pub fn at_rest(node: &NodeSetup) -> Verdict {
         .iter()
         .find(|file| file.is_master_key && file.path.starts_with(data_dir))
     {
-        return Verdict::fail(
+        return CheckResult::fail(
             format!(
                 "{} lies in the data directory: every copy of it holds the key as well",
                 file.path.display()
@@ -59,13 +61,13 @@ pub fn at_rest(node: &NodeSetup) -> Verdict {
     }
 
     let kind = node.config.keys.sealer.in_use.word();
-    Verdict::pass(format!(
+    CheckResult::pass(format!(
         "keys lie in the data directory under AES-256-GCM only, wrapped by {kind}"
     ))
 }
 
 /// Reports publicly known keys, and keys stored in the clear.
-pub fn development(config: &Config) -> Verdict {
+pub fn development(config: &Config) -> CheckResult {
     let fix = "remove keys.import; bring real keys with `consigner keys import`";
     let is_local = config
         .addresses()
@@ -76,32 +78,34 @@ pub fn development(config: &Config) -> Verdict {
         config.keys.import.interop_count,
         &config.keys.import.raw_keys_file,
     ) {
-        (_, Some(file)) => Verdict::fail(
+        (_, Some(file)) => CheckResult::fail(
             format!("{} holds validator keys in the clear", file.display()),
             fix,
         ),
-        (0, None) => Verdict::pass("no key of keys.import"),
-        (count, None) if is_local => Verdict::warn(
+        (0, None) => CheckResult::pass("no key of keys.import"),
+        (count, None) if is_local => CheckResult::warn(
             format!("{count} interop keys, which everybody knows (a development node on loopback)"),
             fix,
         ),
-        (count, None) => Verdict::fail(format!("{count} interop keys, which everybody knows"), fix),
+        (count, None) => {
+            CheckResult::fail(format!("{count} interop keys, which everybody knows"), fix)
+        }
     }
 }
 
 /// How keys were generated.
-pub fn generation(config: &Config) -> Verdict {
+pub fn generation(config: &Config) -> CheckResult {
     if config.keys.import.interop_count > 0 || config.keys.import.raw_keys_file.is_some() {
         let fix = "generate keys offline with `consigner keys generate`";
-        return Verdict::warn("keys of keys.import were not generated in secret", fix);
+        return CheckResult::warn("keys of keys.import were not generated in secret", fix);
     }
-    Verdict::skip(
+    CheckResult::skip(
         "a key does not show how it was generated; `consigner keys generate` uses the system's randomness",
     )
 }
 
 /// Earlier master keys that are still configured, and the age of the key file.
-pub fn rotation(node: &NodeSetup) -> Verdict {
+pub fn rotation(node: &NodeSetup) -> CheckResult {
     let sealer = &node.config.keys.sealer;
     let local = sealer.local.as_ref();
     let previous = node
@@ -114,20 +118,20 @@ pub fn rotation(node: &NodeSetup) -> Verdict {
             .len();
 
     if previous > 0 {
-        return Verdict::warn(
+        return CheckResult::warn(
             format!("{previous} earlier key files or passphrases still open keys"),
             "finish with `consigner keys rewrap`, then remove keys.sealer.local.previous-*",
         );
     }
 
     if sealer.in_use != SealerKind::Local {
-        return Verdict::skip(format!(
+        return CheckResult::skip(format!(
             "{} rotates its master key by its own rules",
             sealer.in_use.word()
         ));
     }
     if local.is_none() && node.config.keys.keyholder.is_some() {
-        return Verdict::skip("the key file is not the node's, so its age is unknown");
+        return CheckResult::skip("the key file is not the node's, so its age is unknown");
     }
 
     let age = local.and_then(|local| {
@@ -135,59 +139,59 @@ pub fn rotation(node: &NodeSetup) -> Verdict {
         file.metadata().ok()?.modified().ok()?.elapsed().ok()
     });
     match age.map(|age| age.as_secs() / 86_400) {
-        Some(days) if days > MASTER_KEY_DAYS_MAX => Verdict::warn(
+        Some(days) if days > MASTER_KEY_DAYS_MAX => CheckResult::warn(
             format!("the local key file is {days} days old"),
             "set a new key-file, move the old one to previous-key-files, restart, `consigner keys rewrap`",
         ),
-        Some(days) => Verdict::pass(format!(
+        Some(days) => CheckResult::pass(format!(
             "the local key file is {days} days old, and no earlier one is left"
         )),
-        None => Verdict::skip("the age of the local key is unknown"),
+        None => CheckResult::skip("the age of the local key is unknown"),
     }
 }
 
 /// Whether every data key is open on the asked node and wrapped by the sealer in use. The cluster
 /// does not record the age of a data key.
-pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> Verdict {
+pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
     let fix = "`consigner keys rewrap`";
     let check_key = |key: &DataKeyEntry| {
         let id: String = key.id.chars().take(8).collect();
         if !key.open {
             let error = key.error.as_deref().unwrap_or("no reason given");
-            return Verdict::fail(
+            return CheckResult::fail(
                 format!("data key {id} is not open: {error}"),
                 "mend the sealer that it names",
             );
         }
         if let Some(error) = &key.error {
             let reason = format!("data key {id} would not open after a restart: {error}");
-            return Verdict::fail(reason, "mend the sealer that it names");
+            return CheckResult::fail(reason, "mend the sealer that it names");
         }
         if key.sealer != in_use {
             let reason = format!(
                 "data key {id} is wrapped by {}, but {in_use} is in use",
                 key.sealer
             );
-            return Verdict::warn(reason, fix);
+            return CheckResult::warn(reason, fix);
         }
         if !key.current {
-            return Verdict::warn(
+            return CheckResult::warn(
                 format!("data key {id} is not under the current master key of {in_use}"),
                 fix,
             );
         }
-        Verdict::pass("")
+        CheckResult::pass("")
     };
 
     let count = keys.len();
     let pass_reason = format!(
         "{count} data key(s), all under the current master key of {in_use}; their age is not recorded"
     );
-    Verdict::worst(keys.iter().map(check_key), pass_reason)
+    CheckResult::worst(keys.iter().map(check_key), pass_reason)
 }
 
 /// Whether each node has all keys open, and its sealers worked when it last tried them.
-pub fn opening(nodes: &[&NodeStatus]) -> Verdict {
+pub fn opening(nodes: &[&NodeStatus]) -> CheckResult {
     let mut verdicts = Vec::new();
     for NodeStatus {
         id,
@@ -202,8 +206,9 @@ pub fn opening(nodes: &[&NodeStatus]) -> Verdict {
                 .as_ref()
                 .map(|error| format!("node {id}, sealer {}: {error}", sealer.kind));
             verdicts.extend(
-                reason
-                    .map(|reason| Verdict::fail(reason, "mend the sealer before a node restarts")),
+                reason.map(|reason| {
+                    CheckResult::fail(reason, "mend the sealer before a node restarts")
+                }),
             );
         }
         if description.keys_waiting > 0 {
@@ -211,29 +216,29 @@ pub fn opening(nodes: &[&NodeStatus]) -> Verdict {
                 "node {id}: {} of {keys} keys are closed",
                 description.keys_waiting
             );
-            verdicts.push(Verdict::fail(reason, "see the log of that node"));
+            verdicts.push(CheckResult::fail(reason, "see the log of that node"));
         }
         if description.sealing.is_none() {
-            verdicts.push(Verdict::skip(format!(
+            verdicts.push(CheckResult::skip(format!(
                 "node {id} has an earlier version, which does not try its sealers"
             )));
         }
     }
 
-    Verdict::worst(
+    CheckResult::worst(
         verdicts,
         "all keys are open, and the sealers worked when each node last tried them",
     )
 }
 
 /// Whether all nodes wrap under the same master key.
-pub fn master_key(nodes: &[&NodeStatus]) -> Verdict {
+pub fn master_key(nodes: &[&NodeStatus]) -> CheckResult {
     let sealings: Vec<_> = nodes
         .iter()
         .filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)))
         .collect();
     if let Some(what) = Sealing::disagreement(sealings.iter().copied()) {
-        return Verdict::fail(
+        return CheckResult::fail(
             what,
             "give all the same keys.sealer and restart those that change; then `consigner keys rewrap`",
         );
@@ -243,8 +248,10 @@ pub fn master_key(nodes: &[&NodeStatus]) -> Verdict {
         Some(format!("{} {}", sealing.in_use, sealing.master.as_ref()?))
     });
     match master_keys.collect::<Vec<_>>().as_slice() {
-        all @ [master, ..] if all.len() == nodes.len() => Verdict::pass(format!("{master} on all")),
-        _ => Verdict::skip("not every node names its master key"),
+        all @ [master, ..] if all.len() == nodes.len() => {
+            CheckResult::pass(format!("{master} on all"))
+        }
+        _ => CheckResult::skip("not every node names its master key"),
     }
 }
 

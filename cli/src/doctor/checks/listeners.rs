@@ -1,6 +1,6 @@
 //! Listeners: addresses, host allowlists, client certificates, TLS versions.
 
-use crate::doctor::report::Verdict;
+use crate::doctor::report::CheckResult;
 use crate::doctor::setup::NodeSetup;
 use consigner_net::IpAllowlist;
 use consigner_net::tls::{CipherSuites, ClientAuth, TlsVersion};
@@ -18,7 +18,7 @@ pub fn allows_anybody(list: &IpAllowlist) -> bool {
 }
 
 /// Where the node listens, and who may connect.
-pub fn bind(node: &NodeSetup) -> Verdict {
+pub fn bind(node: &NodeSetup) -> CheckResult {
     let judge = |section: ListenerName, listen: SocketAddr, allowlist: &IpAllowlist| {
         let fix = format!(
             "{section}.listen: an internal address; {section}.ip-allowlist: the networks that need it"
@@ -29,23 +29,23 @@ pub fn bind(node: &NodeSetup) -> Verdict {
             .join(", ");
         match (listen.ip().is_unspecified(), allows_anybody(allowlist)) {
             _ if listen.ip().is_loopback() => {
-                Verdict::pass(format!("{section} listens on this machine only"))
+                CheckResult::pass(format!("{section} listens on this machine only"))
             }
-            (true, true) => Verdict::fail(
+            (true, true) => CheckResult::fail(
                 format!("{section} listens on every address ({listen}) for everybody"),
                 fix,
             ),
-            (true, false) => Verdict::warn(
+            (true, false) => CheckResult::warn(
                 format!(
                     "{section} listens on every address ({listen}); only its allowlist narrows it: {list}"
                 ),
                 format!("{section}.listen: an internal address"),
             ),
-            (false, true) => Verdict::warn(
+            (false, true) => CheckResult::warn(
                 format!("{section} on {listen} accepts connections from anywhere"),
                 fix,
             ),
-            (false, false) => Verdict::pass(format!("{section} on {listen}, from {list}")),
+            (false, false) => CheckResult::pass(format!("{section} on {listen}, from {list}")),
         }
     };
 
@@ -60,11 +60,11 @@ pub fn bind(node: &NodeSetup) -> Verdict {
         .iter()
         .map(|metrics| judge(ListenerName::Metrics, metrics.listen, &metrics.ip_allowlist));
 
-    Verdict::all(listeners.chain(metrics))
+    CheckResult::all(listeners.chain(metrics))
 }
 
 /// Which Host headers are served.
-pub fn hosts(node: &NodeSetup) -> Verdict {
+pub fn hosts(node: &NodeSetup) -> CheckResult {
     let listeners = node
         .config
         .client_listeners()
@@ -76,27 +76,27 @@ pub fn hosts(node: &NodeSetup) -> Verdict {
         .iter()
         .map(|metrics| (ListenerName::Metrics, &metrics.host_allowlist));
 
-    Verdict::all(listeners.chain(metrics).map(|(section, allowlist)| {
+    CheckResult::all(listeners.chain(metrics).map(|(section, allowlist)| {
         let key = format!("{section}.host-allowlist");
         // Only a wildcard matches a host name with a space.
         if allowlist.allows("any host") {
             let reason =
                 format!("{section} serves any Host: a web page in an operator's browser can reach it by DNS rebinding");
-            return Verdict::fail(reason, format!("{key}: the names and addresses by which clients call it"));
+            return CheckResult::fail(reason, format!("{key}: the names and addresses by which clients call it"));
         }
-        Verdict::pass(format!("{section} serves {}", node.settings.texts(&key).join(", ")))
+        CheckResult::pass(format!("{section} serves {}", node.settings.texts(&key).join(", ")))
     }))
 }
 
 /// Whether callers need a certificate.
-pub fn mutual_tls(config: &Config) -> Verdict {
+pub fn mutual_tls(config: &Config) -> CheckResult {
     let listeners = config.listeners().into_iter().map(|Listener { section, tls, .. }| match tls.client_auth {
-        ClientAuth::Required => Verdict::pass(format!("{section} asks every caller for a certificate")),
-        ClientAuth::Optional if *section == ListenerName::Token => Verdict::warn(
+        ClientAuth::Required => CheckResult::pass(format!("{section} asks every caller for a certificate")),
+        ClientAuth::Optional if *section == ListenerName::Token => CheckResult::warn(
             format!("{section} is for callers without a certificate: whoever has a copy of a token may sign"),
             "run `consigner connect` beside the client to add a certificate, then remove token-door.listen",
         ),
-        ClientAuth::Optional => Verdict::warn(
+        ClientAuth::Optional => CheckResult::warn(
             format!("{section} accepts callers who have a token and no certificate"),
             format!("{section}.tls.client-certificate: required"),
         ),
@@ -104,9 +104,9 @@ pub fn mutual_tls(config: &Config) -> Verdict {
 
     let metrics = config.metrics.iter().map(|metrics| {
         if metrics.listen.ip().is_loopback() {
-            return Verdict::pass("metrics is plain HTTP on this machine; it shows no secret");
+            return CheckResult::pass("metrics is plain HTTP on this machine; it shows no secret");
         }
-        Verdict::warn(
+        CheckResult::warn(
             format!(
                 "metrics is plain HTTP on {}: names of keys and clients are readable in transit",
                 metrics.listen
@@ -115,12 +115,12 @@ pub fn mutual_tls(config: &Config) -> Verdict {
         )
     });
 
-    Verdict::all(listeners.chain(metrics))
+    CheckResult::all(listeners.chain(metrics))
 }
 
 /// The oldest TLS version of each listener, and its cipher suites.
-pub fn versions(config: &Config) -> Verdict {
-    Verdict::all(
+pub fn versions(config: &Config) -> CheckResult {
+    CheckResult::all(
         config
             .listeners()
             .into_iter()
@@ -132,15 +132,15 @@ pub fn versions(config: &Config) -> Verdict {
                     tls.suites.names().join(", ")
                 };
                 match tls.versions.min {
-                    TlsVersion::Tls12 if *section == ListenerName::Peer => Verdict::warn(
+                    TlsVersion::Tls12 if *section == ListenerName::Peer => CheckResult::warn(
                         "peer accepts TLS 1.2, although every node speaks 1.3",
                         "peer.tls.min-version: \"1.3\"",
                     ),
-                    TlsVersion::Tls12 => Verdict::pass(format!(
+                    TlsVersion::Tls12 => CheckResult::pass(format!(
                         "{section}: TLS 1.2 (Teku and Nimbus need it) and 1.3, {suites}"
                     )),
                     TlsVersion::Tls13 => {
-                        Verdict::pass(format!("{section}: TLS 1.3 only, {suites}"))
+                        CheckResult::pass(format!("{section}: TLS 1.3 only, {suites}"))
                     }
                 }
             }),

@@ -1,6 +1,6 @@
 //! The machine: volumes, swap, clock.
 
-use crate::doctor::report::Verdict;
+use crate::doctor::report::CheckResult;
 
 /// The volume that holds a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct Volume {
 }
 
 /// Encryption below the file system.
-pub fn volume(directory: &str, volume: Option<&Volume>) -> Verdict {
+pub fn volume(directory: &str, volume: Option<&Volume>) -> CheckResult {
     let fix = "dm-crypt (LUKS) below the data directory, or a volume that its provider encrypts";
     let Some(Volume {
         file_system,
@@ -22,25 +22,25 @@ pub fn volume(directory: &str, volume: Option<&Volume>) -> Verdict {
         dm_uuids,
     }) = volume
     else {
-        return Verdict::warn(
+        return CheckResult::warn(
             format!("what lies below {directory} cannot be determined"),
             fix,
         );
     };
     if dm_uuids.iter().any(|uuid| uuid.starts_with("CRYPT-")) {
-        return Verdict::pass(format!("{directory} lies on dm-crypt ({source})"));
+        return CheckResult::pass(format!("{directory} lies on dm-crypt ({source})"));
     }
 
     let reason = format!(
         "no dm-crypt below {directory} ({file_system} on {source}); encryption by a provider is not seen from here"
     );
-    Verdict::warn(reason, fix)
+    CheckResult::warn(reason, fix)
 }
 
 /// Checks the swap areas in `/proc/swaps`; `encrypted` returns whether a device is encrypted.
-pub fn swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> Verdict {
+pub fn swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> CheckResult {
     let Some(swaps) = swaps else {
-        return Verdict::skip("/proc/swaps cannot be read");
+        return CheckResult::skip("/proc/swaps cannot be read");
     };
 
     let areas = swaps
@@ -52,13 +52,13 @@ pub fn swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> Verdict {
         .collect();
 
     if unencrypted.is_empty() {
-        return Verdict::pass("no swap on an unencrypted disk");
+        return CheckResult::pass("no swap on an unencrypted disk");
     }
     let reason = format!(
         "swap on {}: what is not locked in memory may be written there",
         unencrypted.join(", ")
     );
-    Verdict::warn(reason, "swapoff, zram, or swap on dm-crypt")
+    CheckResult::warn(reason, "swapoff, zram, or swap on dm-crypt")
 }
 
 /// Whether the clock is synchronised.
@@ -74,12 +74,12 @@ pub enum ClockSync {
 
 /// Clock synchronisation. No slashable signature depends on a clock; certificates, tokens and
 /// `future-slots` do.
-pub fn clock(sync: &ClockSync) -> Verdict {
+pub fn clock(sync: &ClockSync) -> CheckResult {
     let fix = "run chrony or systemd-timesyncd";
     match sync {
-        ClockSync::Yes(who) => Verdict::pass(format!("synchronised, says {who}")),
-        ClockSync::No(who) => Verdict::fail(format!("not synchronised, says {who}"), fix),
-        ClockSync::Unknown => Verdict::warn(
+        ClockSync::Yes(who) => CheckResult::pass(format!("synchronised, says {who}")),
+        ClockSync::No(who) => CheckResult::fail(format!("not synchronised, says {who}"), fix),
+        ClockSync::Unknown => CheckResult::warn(
             "neither chrony nor systemd says whether the clock is synchronised",
             fix,
         ),

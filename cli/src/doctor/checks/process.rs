@@ -1,6 +1,6 @@
 //! Checks of the running process, from `/proc/PID`.
 
-use crate::doctor::report::Verdict;
+use crate::doctor::report::CheckResult;
 use consigner_keys::locked_bytes;
 
 /// The limit of locked memory that a node should have, 4 MiB: for 100,000 keys, and the data keys
@@ -54,55 +54,59 @@ pub fn parse(limits: &str, status: &str) -> Process {
 }
 
 /// Core dumps: the limit, the flag of the process, and where the kernel sends dumps.
-pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> Verdict {
+pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> CheckResult {
     let fix = "LimitCORE=0 (systemd), ulimit -c 0; a node also sets both itself at its start";
     match (process.core_max, process.undumpable) {
-        (Some(0), Some(true)) => Verdict::pass("the limit is 0 and the process is not dumpable"),
+        (Some(0), Some(true)) => {
+            CheckResult::pass("the limit is 0 and the process is not dumpable")
+        }
         (_, Some(true)) => {
-            Verdict::pass("the process is not dumpable: no core, whatever the limit")
+            CheckResult::pass("the process is not dumpable: no core, whatever the limit")
         }
         // A pipe handler gets the core even with a limit of 0, unless the process is not dumpable.
         (Some(0), _) if core_pattern.is_some_and(|pattern| pattern.starts_with('|')) => {
-            Verdict::warn(
+            CheckResult::warn(
                 "the limit is 0, but kernel.core_pattern hands cores to a program, which may not look at limits",
                 fix,
             )
         }
-        (Some(0), _) => Verdict::pass("the limit is 0"),
-        (Some(_), _) => Verdict::fail("a crash would write keys into a core file", fix),
-        (None, _) => Verdict::skip("/proc/PID/limits cannot be read"),
+        (Some(0), _) => CheckResult::pass("the limit is 0"),
+        (Some(_), _) => CheckResult::fail("a crash would write keys into a core file", fix),
+        (None, _) => CheckResult::skip("/proc/PID/limits cannot be read"),
     }
 }
 
 /// Locked memory of a process that has keys.
-pub fn memory_lock(process: Process, holds_keys: bool) -> Verdict {
+pub fn memory_lock(process: Process, holds_keys: bool) -> CheckResult {
     let fix = "LimitMEMLOCK=infinity (systemd), ulimit -l unlimited, or CAP_IPC_LOCK";
     let Some(limit) = process.memlock_max else {
-        return Verdict::skip("/proc/PID/limits cannot be read");
+        return CheckResult::skip("/proc/PID/limits cannot be read");
     };
 
     let limit_kib = limit >> 10;
     match process.locked_kib.map(|kib| kib << 10) {
         Some(0) if holds_keys => {
-            Verdict::fail("no memory is locked: keys may be written to swap", fix)
+            CheckResult::fail("no memory is locked: keys may be written to swap", fix)
         }
         // Only a process with CAP_IPC_LOCK gets past its limit.
-        Some(locked) if locked > limit => Verdict::pass(format!("{} KiB are locked", locked >> 10)),
-        Some(locked @ 1..) if locked + locked_bytes(1, 0) > limit => Verdict::warn(
+        Some(locked) if locked > limit => {
+            CheckResult::pass(format!("{} KiB are locked", locked >> 10))
+        }
+        Some(locked @ 1..) if locked + locked_bytes(1, 0) > limit => CheckResult::warn(
             format!(
                 "the limit of {limit_kib} KiB is used up: further keys are not locked, and may be written to swap"
             ),
             fix,
         ),
-        _ if limit < MEMLOCK_BYTES => Verdict::warn(
+        _ if limit < MEMLOCK_BYTES => CheckResult::warn(
             format!(
                 "only {limit_kib} KiB may be locked; allow {} KiB for 100,000 keys",
                 MEMLOCK_BYTES >> 10
             ),
             fix,
         ),
-        Some(locked @ 1..) => Verdict::pass(format!("{} KiB are locked", locked >> 10)),
-        _ => Verdict::pass("enough memory may be locked"),
+        Some(locked @ 1..) => CheckResult::pass(format!("{} KiB are locked", locked >> 10)),
+        _ => CheckResult::pass("enough memory may be locked"),
     }
 }
 

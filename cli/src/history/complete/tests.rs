@@ -36,7 +36,12 @@ fn file(data: Vec<Validator>) -> File {
     }
 }
 
-fn written(gathered: &mut Gathered, pages: Vec<File>, minimal: File, limit: usize) -> Interchange {
+fn written(
+    gathered: &mut RecordBuffer,
+    pages: Vec<File>,
+    minimal: File,
+    limit: usize,
+) -> Interchange {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("history.json");
     let mut sink = Sink::new(Some(&path), &metadata()).unwrap();
@@ -67,7 +72,7 @@ fn pages_are_joined_and_what_they_lack_is_covered() {
             validator(2, &[7], &[(4, 5)]),
             validator(3, &[9], &[(1, 9)]),
         ]);
-        let mut gathered = Gathered::default();
+        let mut gathered = RecordBuffer::default();
         let whole = written(&mut gathered, pages, minimal.clone(), limit);
         let of = |number: u8| &whole.validators()[&key(number).parse().unwrap()];
         assert_eq!(
@@ -98,10 +103,10 @@ fn pages_are_joined_and_what_they_lack_is_covered() {
 
 #[test]
 fn a_gap_is_told_and_a_full_log_is_not() {
-    let exported = |from: Option<&str>| Exported {
+    let exported = |from: Option<&str>| ExportSummary {
         complete_from: from.map(str::to_owned),
         node: 2,
-        ..Exported::default()
+        ..ExportSummary::default()
     };
     assert_eq!(exported(Some("1")).gap(), None);
     assert_eq!(exported(None).gap(), None);

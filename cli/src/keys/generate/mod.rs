@@ -25,7 +25,7 @@ use consigner_rules::PublicKey;
 pub(super) use flags::GenerateArgs;
 use flags::Plan;
 use futures::StreamExt as _;
-use passphrase::Earlier;
+use passphrase::EarlierKeys;
 use serde::Serialize;
 use std::fs::{DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -142,18 +142,18 @@ fn print_json(report: &GenerateReport, mnemonic: Option<&Zeroizing<String>>) {
 }
 
 /// The keys, the report, and a new mnemonic if it is to be printed.
-type Made = (
+type GenerateOutput = (
     Vec<Arc<ValidatorKeys>>,
     GenerateReport,
     Option<Zeroizing<String>>,
 );
 
 /// Generates the keys and writes all files.
-async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made> {
+async fn make(args: &GenerateArgs, plan: &Plan) -> Result<GenerateOutput> {
     let mnemonic = words::obtain(args)?;
 
     // A new mnemonic has no earlier keys that could show how its passphrase was read.
-    let earlier = args.mnemonic_file.is_some().then(|| Earlier {
+    let earlier = args.mnemonic_file.is_some().then(|| EarlierKeys {
         out: &args.out,
         cluster: (args.import || args.access.flags_name_cluster()).then_some(&args.access),
     });
@@ -170,7 +170,7 @@ async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made> {
         keys.push(Arc::new(validator));
     }
 
-    make_directory(&args.out).with_context(|| args.out.display().to_string())?;
+    create_private_dir(&args.out).with_context(|| args.out.display().to_string())?;
     let mut time = now_secs();
     // The time is in every file's name, and a script can run twice in a second.
     while args.out.join(deposit_data_file_name(time)).exists() {
@@ -194,7 +194,7 @@ async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made> {
 }
 
 /// Creates a directory that only its owner can access, and syncs its name to disk.
-fn make_directory(path: &Path) -> std::io::Result<()> {
+fn create_private_dir(path: &Path) -> std::io::Result<()> {
     if !path.is_dir() {
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
         let parent = path

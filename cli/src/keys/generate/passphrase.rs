@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 /// How many keys of each reading are searched for: from index 0, and on either side of the run's
 /// first index.
-const LOOKED_FOR: u32 = 16;
+const SEARCH_WINDOW: u32 = 16;
 
 const CHOOSE: &str = "choose with --mnemonic-passphrase-as typed or saved";
 
@@ -45,7 +45,7 @@ pub(super) struct Passphrase {
 }
 
 /// Where keys of the same mnemonic may be.
-pub(super) struct Earlier<'a> {
+pub(super) struct EarlierKeys<'a> {
     pub(super) out: &'a Path,
     pub(super) cluster: Option<&'a AccessArgs>,
 }
@@ -101,7 +101,7 @@ impl Passphrase {
         &self,
         words: &Mnemonic,
         start: u32,
-        earlier: Option<Earlier<'_>>,
+        earlier: Option<EarlierKeys<'_>>,
     ) -> Result<Seed> {
         let typed = words.seed(&self.text);
         let Some(saved) = self.saved.as_ref().map(|saved| words.seed(saved)) else {
@@ -126,8 +126,8 @@ impl Passphrase {
         };
 
         let (seed, reading) = match (
-            has_made(&typed, start, &known),
-            has_made(&saved, start, &known),
+            derives_known_key(&typed, start, &known),
+            derives_known_key(&saved, start, &known),
         ) {
             (true, true) => bail!("{explanation}; keys of both exist: {CHOOSE}"),
             (false, true) => (saved, "saved, like the keys that exist"),
@@ -147,7 +147,7 @@ impl Passphrase {
         words: &Mnemonic,
         typed: &Seed,
         start: u32,
-        earlier: Option<Earlier<'_>>,
+        earlier: Option<EarlierKeys<'_>>,
     ) -> Result<()> {
         let Some((marked, earlier)) = self.marked.as_ref().zip(earlier) else {
             return Ok(());
@@ -158,7 +158,9 @@ impl Passphrase {
             .keys()
             .await
             .unwrap_or_else(|_| earlier.keys_in_out());
-        if !has_made(&words.seed(marked), start, &known) || has_made(typed, start, &known) {
+        if !derives_known_key(&words.seed(marked), start, &known)
+            || derives_known_key(typed, start, &known)
+        {
             return Ok(());
         }
 
@@ -170,7 +172,7 @@ impl Passphrase {
     }
 }
 
-impl Earlier<'_> {
+impl EarlierKeys<'_> {
     fn keys_in_out(&self) -> BTreeSet<PublicKey> {
         let paths = std::fs::read_dir(self.out)
             .into_iter()
@@ -202,13 +204,14 @@ impl Earlier<'_> {
     }
 }
 
-fn has_made(seed: &Seed, start: u32, known: &BTreeSet<PublicKey>) -> bool {
-    let around = start.saturating_sub(LOOKED_FOR).max(LOOKED_FOR)..start.saturating_add(LOOKED_FOR);
+fn derives_known_key(seed: &Seed, start: u32, known: &BTreeSet<PublicKey>) -> bool {
+    let around =
+        start.saturating_sub(SEARCH_WINDOW).max(SEARCH_WINDOW)..start.saturating_add(SEARCH_WINDOW);
     let is_known = |index| {
         seed.validator(index)
             .is_ok_and(|keys| known.contains(&keys.public_key()))
     };
-    !known.is_empty() && (0..LOOKED_FOR).chain(around).any(is_known)
+    !known.is_empty() && (0..SEARCH_WINDOW).chain(around).any(is_known)
 }
 
 /// Shortened, so that scripts that pick public keys from the output find only the generated ones.

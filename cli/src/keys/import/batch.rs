@@ -47,7 +47,7 @@ pub(super) async fn send_all(
                     .zip(statuses)
                     .map(|(key, status)| outcome(key, status)),
             ),
-            Err(reason) => outcomes.extend(batch.into_iter().map(|key| not_known(key, reason))),
+            Err(reason) => outcomes.extend(batch.into_iter().map(|key| unconfirmed(key, reason))),
         }
     }
     outcomes
@@ -83,7 +83,7 @@ fn outcome(key: OpenedKey, result: KeyStatus) -> KeyOutcome {
     }
 }
 
-fn not_known(key: OpenedKey, reason: &str) -> KeyOutcome {
+fn unconfirmed(key: OpenedKey, reason: &str) -> KeyOutcome {
     KeyOutcome::failed(
         key.origin,
         Some(key.public_key),

@@ -53,7 +53,7 @@ impl History {
     }
 
     /// The keys that ran on two signers, except the accepted ones.
-    pub(super) fn doubted(&self, accepted: &[PublicKey]) -> BTreeSet<PublicKey> {
+    pub(super) fn conflicting_keys(&self, accepted: &[PublicKey]) -> BTreeSet<PublicKey> {
         self.two_signers
             .iter()
             .filter(|key| !accepted.contains(key))

@@ -1,9 +1,9 @@
 //! Finds a node that may be sent secrets, anew for each call: after a failover, behind a load
 //! balancer or after a keyholder's restart, a different process may answer.
 
-use crate::enclave::{Accepted, Doubt, Encryption, Trust};
+use crate::enclave::{Accepted, Encryption, Trust, TrustError};
 use crate::output;
-use consigner_api::client::keyholder::{self, BALANCER_TRIES, Shown};
+use consigner_api::client::keyholder::{self, BALANCER_TRIES, KeyholderEvidence};
 use consigner_api::client::{CallError, ClusterClient, RETRY_TIMEOUT, admin, keys, retry};
 use consigner_api::wire::KeyStatus;
 use consigner_base::bail;
@@ -20,7 +20,7 @@ use std::time::Duration;
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the first attestation waits for a keyholder that is starting.
-const FIRST_LOOK_TIMEOUT: Duration = Duration::from_secs(10);
+const FIRST_ATTESTATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why no node accepted a call.
 #[derive(Debug)]
@@ -104,7 +104,7 @@ impl Importer {
         for (node, shown) in self.nodes.iter().zip(shown) {
             let encryption = shown.and_then(|shown| match self.trust.judge(&shown) {
                 Ok(accepted) => Some(accepted.encryption()),
-                Err(Doubt::Down(_)) => None,
+                Err(TrustError::Down(_)) => None,
                 Err(rejection) => {
                     reasons.insert(explain(node, &shown, &rejection));
                     None
@@ -126,7 +126,7 @@ impl Importer {
         let is_starting = |error: &SendError| {
             error.may_pass() && !matches!(error, SendError::Call(CallError::Unreachable(_)))
         };
-        retry(FIRST_LOOK_TIMEOUT, is_starting, || {
+        retry(FIRST_ATTESTATION_TIMEOUT, is_starting, || {
             self.once(async |_, _| Ok(()))
         })
         .await?;
@@ -239,7 +239,7 @@ impl Importer {
                     .map(|shown| (self.trust.judge(&shown), shown))
                 {
                     Ok((Ok(accepted), _)) => Some(call(node, &accepted).await),
-                    Ok((Err(rejection @ Doubt::Down(_)), shown)) => {
+                    Ok((Err(rejection @ TrustError::Down(_)), shown)) => {
                         down = Some(explain(node, &shown, &rejection));
                         None
                     }
@@ -293,7 +293,7 @@ fn give_up(failure: CallError, down: Option<String>, mut reasons: BTreeSet<Strin
     SendError::Refused { reasons, may_pass }
 }
 
-fn explain(node: &ClusterClient, shown: &Shown, rejection: &Doubt) -> String {
+fn explain(node: &ClusterClient, shown: &KeyholderEvidence, rejection: &TrustError) -> String {
     let url = node.endpoints().concat();
     match &shown.report {
         Some(report) => format!("node {} at {url}: {rejection}", report.node),

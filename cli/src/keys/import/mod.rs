@@ -129,7 +129,7 @@ async fn import(
     }
 
     let mut conflicting = history
-        .map(|history| history.doubted(&args.accept))
+        .map(|history| history.conflicting_keys(&args.accept))
         .unwrap_or_default();
     let mut merged = BTreeSet::new();
     if let Some(history) = history {

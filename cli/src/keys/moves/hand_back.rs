@@ -3,7 +3,7 @@
 use super::preflight;
 use super::report::{ERROR, LEFT, MOVED, MOVES, MoveOutcome, UNCHANGED, move_all};
 use super::sides::{Sides, SidesArgs, signed_here};
-use super::signers::Verdict;
+use super::signers::MoveDecision;
 use crate::confirm::confirmed;
 use crate::exit::{CommandResult, usage};
 use crate::history::validators;
@@ -51,9 +51,9 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     let mut arrived = Vec::new();
     for key in selected {
         match sides.signers.to_web3signer(&key) {
-            Verdict::Moves => leaving.push(key),
-            Verdict::Unchanged => arrived.push(key),
-            Verdict::Left(reason) => report.add(MoveOutcome::new(key, LEFT, Some(reason))),
+            MoveDecision::Moves => leaving.push(key),
+            MoveDecision::Unchanged => arrived.push(key),
+            MoveDecision::Left(reason) => report.add(MoveOutcome::new(key, LEFT, Some(reason))),
         }
     }
 

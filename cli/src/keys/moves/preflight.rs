@@ -78,7 +78,7 @@ pub(super) async fn check(
         // Unlike the export, watermarks distinguish records from floors.
         let marks =
             records::watermarks(&sides.client, &KeySelection::These(batch.to_vec())).await?;
-        Maxima::of_lines(&marks.data)?
+        Maxima::from_watermarks(&marks.data)?
             .iter()
             .for_each(|(key, marks)| cluster.signed.raise(key, marks));
         if let Some(limit) = marks.high_watermark {

@@ -1,6 +1,6 @@
 //! Moves keys batch by batch, and reports what happened to each.
 
-use super::signers::Verdict;
+use super::signers::MoveDecision;
 use crate::enclave::Encryption;
 use crate::exit::Exit;
 use crate::keys::import::BATCH;
@@ -60,11 +60,11 @@ impl MoveOutcome {
     }
 
     /// The outcome of a key that does not move; `None` if it moves.
-    pub(super) fn of_verdict(pubkey: PublicKey, verdict: Verdict) -> Option<Self> {
+    pub(super) fn from_decision(pubkey: PublicKey, verdict: MoveDecision) -> Option<Self> {
         match verdict {
-            Verdict::Moves => None,
-            Verdict::Unchanged => Some(Self::new(pubkey, UNCHANGED, None)),
-            Verdict::Left(reason) => Some(Self::new(pubkey, LEFT, Some(reason))),
+            MoveDecision::Moves => None,
+            MoveDecision::Unchanged => Some(Self::new(pubkey, UNCHANGED, None)),
+            MoveDecision::Left(reason) => Some(Self::new(pubkey, LEFT, Some(reason))),
         }
     }
 

@@ -25,7 +25,7 @@ pub(super) struct Signers {
 
 /// The decision about one key.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum MoveDecision {
     /// The key moves, or its interrupted move continues.
     Moves,
     /// The key already signs on the target side, which may still lack its history.
@@ -56,27 +56,27 @@ impl Signers {
     }
 
     /// Decides about a key that is to sign in the cluster.
-    pub(super) fn to_cluster(&self, key: &PublicKey) -> Verdict {
+    pub(super) fn to_cluster(&self, key: &PublicKey) -> MoveDecision {
         if let Some(reason) = self
             .moves_elsewhere(key)
             .or_else(|| self.unreadable_row(key))
         {
-            return Verdict::Left(reason);
+            return MoveDecision::Left(reason);
         }
 
         let is_held = self.here.contains(key);
         match self.there.get(key) {
-            Some(true) => Verdict::Moves,
-            Some(false) if self.is_moving(key) => Verdict::Moves,
-            Some(false) if is_held => Verdict::Unchanged,
-            Some(false) => Verdict::Left(
+            Some(true) => MoveDecision::Moves,
+            Some(false) if self.is_moving(key) => MoveDecision::Moves,
+            Some(false) if is_held => MoveDecision::Unchanged,
+            Some(false) => MoveDecision::Left(
                 "it is switched off in Web3Signer's database, and no move of the last hour did that: it may sign \
                  elsewhere. If it does not, bring it with `consigner history import --web3signer-db`, then `consigner \
                  keys import`"
                     .to_owned(),
             ),
-            None if is_held => Verdict::Unchanged,
-            None => Verdict::Left(
+            None if is_held => MoveDecision::Unchanged,
+            None => MoveDecision::Left(
                 "Web3Signer's database does not know it; if nobody else has it, `consigner keys import` brings it"
                     .to_owned(),
             ),
@@ -84,30 +84,30 @@ impl Signers {
     }
 
     /// Decides about a key that is to sign in Web3Signer.
-    pub(super) fn to_web3signer(&self, key: &PublicKey) -> Verdict {
+    pub(super) fn to_web3signer(&self, key: &PublicKey) -> MoveDecision {
         if let Some(reason) = self
             .moves_elsewhere(key)
             .or_else(|| self.unreadable_row(key))
         {
-            return Verdict::Left(reason);
+            return MoveDecision::Left(reason);
         }
 
         let arrives_for = self.moves.get(key).map_or(0, |known| {
             known.import_arrives_for.as_millis().div_ceil(1000)
         });
         if arrives_for > 0 {
-            return Verdict::Left(format!(
+            return MoveDecision::Left(format!(
                 "a `take-over` that was broken off may still bring it to the cluster: repeat this in {arrives_for} s"
             ));
         }
 
         if self.is_held(key) || self.is_moving(key) {
-            return Verdict::Moves;
+            return MoveDecision::Moves;
         }
         if self.there.get(key) == Some(&true) {
-            return Verdict::Unchanged;
+            return MoveDecision::Unchanged;
         }
-        Verdict::Left(
+        MoveDecision::Left(
             "the cluster does not hold it, and no move of it was broken off in the last hour: it may sign elsewhere. If \
              it does not, Web3Signer needs the history that `consigner keys delete` wrote, and the keystore by its key \
              manager API"
@@ -220,21 +220,26 @@ mod tests {
         )
     }
 
-    fn is_left(verdict: &Verdict) -> bool {
-        matches!(verdict, Verdict::Left(_))
+    fn is_left(verdict: &MoveDecision) -> bool {
+        matches!(verdict, MoveDecision::Left(_))
     }
 
     #[test]
     fn a_key_comes_over_only_from_where_it_signed_or_was_on_its_way() {
         for (there, moved, held, verdict) in [
-            (Some(true), None, false, Verdict::Moves),
-            (Some(true), None, true, Verdict::Moves),
-            (Some(false), Some((Some(1), 0)), false, Verdict::Moves),
-            (Some(false), Some((Some(1), 9)), true, Verdict::Moves),
-            (Some(false), Some((None, 9)), true, Verdict::Unchanged),
-            (Some(false), None, true, Verdict::Unchanged),
-            (Some(false), Some((Some(61), 0)), true, Verdict::Unchanged),
-            (None, None, true, Verdict::Unchanged),
+            (Some(true), None, false, MoveDecision::Moves),
+            (Some(true), None, true, MoveDecision::Moves),
+            (Some(false), Some((Some(1), 0)), false, MoveDecision::Moves),
+            (Some(false), Some((Some(1), 9)), true, MoveDecision::Moves),
+            (Some(false), Some((None, 9)), true, MoveDecision::Unchanged),
+            (Some(false), None, true, MoveDecision::Unchanged),
+            (
+                Some(false),
+                Some((Some(61), 0)),
+                true,
+                MoveDecision::Unchanged,
+            ),
+            (None, None, true, MoveDecision::Unchanged),
         ] {
             assert_eq!(
                 signers(there, moved, held).to_cluster(&KEY),
@@ -284,17 +289,17 @@ mod tests {
             cluster: "other".to_owned(),
             ..signers(Some(true), Some((Some(61), 0)), false)
         };
-        assert_eq!(over.to_cluster(&KEY), Verdict::Moves);
+        assert_eq!(over.to_cluster(&KEY), MoveDecision::Moves);
     }
 
     #[test]
     fn a_key_goes_back_once_nothing_can_bring_it_here_again() {
         for (there, moved, held, verdict) in [
-            (Some(false), None, true, Verdict::Moves),
-            (None, None, true, Verdict::Moves),
-            (Some(true), None, true, Verdict::Moves),
-            (Some(false), Some((Some(1), 0)), false, Verdict::Moves),
-            (Some(true), None, false, Verdict::Unchanged),
+            (Some(false), None, true, MoveDecision::Moves),
+            (None, None, true, MoveDecision::Moves),
+            (Some(true), None, true, MoveDecision::Moves),
+            (Some(false), Some((Some(1), 0)), false, MoveDecision::Moves),
+            (Some(true), None, false, MoveDecision::Unchanged),
         ] {
             assert_eq!(
                 signers(there, moved, held).to_web3signer(&KEY),

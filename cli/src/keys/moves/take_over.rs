@@ -3,7 +3,7 @@
 use super::preflight::{self, Preflight};
 use super::report::{ERROR, LEFT, MOVES, MoveOutcome, MoveReport, UNCHANGED, move_all};
 use super::sides::{Sides, SidesArgs};
-use super::signers::{Signers, Verdict};
+use super::signers::{MoveDecision, Signers};
 use super::transfer::{REFUSED, Transfer};
 use crate::confirm::confirmed;
 use crate::enclave::EnclaveArgs;
@@ -269,7 +269,7 @@ async fn open(
     let mut ready: Vec<OpenedKey> = Vec::new();
 
     let known = Arc::clone(signers);
-    let stays = move |key: &PublicKey| known.to_cluster(key) != Verdict::Moves;
+    let stays = move |key: &PublicKey| known.to_cluster(key) != MoveDecision::Moves;
     let mut loading = Loading::new(gathered.candidates, pool, Some(fetcher()), stays);
     let mut progress = Progress::new("opened", "keys", 0);
 
@@ -277,7 +277,10 @@ async fn open(
         match opened {
             // The public key of a wallet or vault entry is known only after decryption.
             Ok(key) => {
-                match MoveOutcome::of_verdict(key.public_key, signers.to_cluster(&key.public_key)) {
+                match MoveOutcome::from_decision(
+                    key.public_key,
+                    signers.to_cluster(&key.public_key),
+                ) {
                     Some(line) => lines.push(line),
                     None => ready.push(key),
                 }
@@ -293,7 +296,7 @@ async fn open(
             Err(line) => {
                 let stays = line
                     .pubkey
-                    .and_then(|key| MoveOutcome::of_verdict(key, signers.to_cluster(&key)));
+                    .and_then(|key| MoveOutcome::from_decision(key, signers.to_cluster(&key)));
                 lines.extend(stays);
             }
         }

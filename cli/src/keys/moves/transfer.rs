@@ -85,7 +85,9 @@ impl Transfer<'_> {
         let (moving, others): (Vec<&OpenedKey>, Vec<&OpenedKey>) = batch
             .iter()
             .partition(|ready| validators.contains(&ready.public_key));
-        let mut lines = self.bring(moving, &history, import_arrives).await;
+        let mut lines = self
+            .import_with_retry(moving, &history, import_arrives)
+            .await;
 
         let reason = "somebody else has switched it off in Web3Signer's database meanwhile: it may sign elsewhere";
         lines.extend(
@@ -112,7 +114,7 @@ impl Transfer<'_> {
     }
 
     /// Retries the import until the cluster has all keys, or the time is up.
-    async fn bring(
+    async fn import_with_retry(
         &self,
         mut moving: Vec<&OpenedKey>,
         history: &str,
@@ -135,15 +137,15 @@ impl Transfer<'_> {
                     };
                     moving
                         .iter()
-                        .map(|ready| Answer::Again(line(ready)))
+                        .map(|ready| AttemptResult::Again(line(ready)))
                         .collect()
                 });
 
             let mut failed = Vec::new();
             for answer in answers {
                 match answer {
-                    Answer::Final(line) => outcomes.push(line),
-                    Answer::Again(line) => failed.push(line),
+                    AttemptResult::Final(line) => outcomes.push(line),
+                    AttemptResult::Again(line) => failed.push(line),
                 }
             }
 
@@ -168,7 +170,7 @@ impl Transfer<'_> {
         moving: &[&OpenedKey],
         history: &str,
         import_arrives: bool,
-    ) -> Result<Vec<Answer>, String> {
+    ) -> Result<Vec<AttemptResult>, String> {
         let keys: Vec<PublicKey> = moving.iter().map(|ready| ready.public_key).collect();
         let still_off = moves::ask(self.database, self.cluster, &keys)
             .await
@@ -206,11 +208,15 @@ impl Transfer<'_> {
         let results = to_import.iter().zip(answers).map(|(ready, answer)| {
             let key = ready.public_key;
             if finished.doubled.contains(&key) {
-                return Answer::Final(MoveOutcome::new(key, ERROR, Some(DOUBLED.to_owned())));
+                return AttemptResult::Final(MoveOutcome::new(
+                    key,
+                    ERROR,
+                    Some(DOUBLED.to_owned()),
+                ));
             }
             if !is_held(&answer.status) {
                 let reason = answer.message.unwrap_or(answer.status);
-                return Answer::Again(MoveOutcome::new(
+                return AttemptResult::Again(MoveOutcome::new(
                     key,
                     ERROR,
                     Some(format!("{REFUSED}: {reason}")),
@@ -222,7 +228,7 @@ impl Transfer<'_> {
                 .without_signer
                 .get(&key)
                 .filter(|_| answer.status == "imported");
-            Answer::Final(MoveOutcome::moved(key, gap.copied(), answer.message))
+            AttemptResult::Final(MoveOutcome::moved(key, gap.copied(), answer.message))
         });
 
         let cancelled = keys
@@ -236,7 +242,7 @@ impl Transfer<'_> {
                         "it was switched on again in Web3Signer meanwhile, and is left there";
                     MoveOutcome::new(*key, LEFT, Some(reason.to_owned()))
                 };
-                Answer::Final(line)
+                AttemptResult::Final(line)
             });
 
         Ok(results.chain(cancelled).collect())
@@ -244,7 +250,7 @@ impl Transfer<'_> {
 }
 
 /// The result of one import call for one key.
-enum Answer {
+enum AttemptResult {
     Final(MoveOutcome),
     /// A retry may succeed.
     Again(MoveOutcome),

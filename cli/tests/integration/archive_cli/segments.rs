@@ -6,7 +6,7 @@ use consigner_raft::Member;
 use consigner_raft::restore::{NewNode, Source, write};
 use consigner_rules::command::{ClusterIdentity, Floor};
 use consigner_rules::primitives::ClusterId;
-use consigner_rules::state::Rebirth;
+use consigner_rules::state::RestoreInput;
 use consigner_rules::{CommandBatch, PublicKey, State};
 use consigner_storage::backup::Restored;
 use consigner_storage::outbox::SpillLimits;
@@ -199,7 +199,7 @@ fn restored(data: &Path, work: &Path, key: PublicKey, newest: u64) {
         cluster_id: ClusterId([0x5a; 16]),
         ..old.identity
     };
-    let mut state = old.state.reborn(Rebirth {
+    let mut state = old.state.into_restored(RestoreInput {
         identity,
         data_keys: Vec::new(),
         keys: Vec::new(),

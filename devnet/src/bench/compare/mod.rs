@@ -262,7 +262,7 @@ async fn compare(
         ..options.clone()
     };
     let report = |side: &Side, kills| {
-        report::put_together(&single, validators, &side.measured, &plain_us, None, kills)
+        report::build_report(&single, validators, &side.measured, &plain_us, None, kills)
     };
     let column = |side: &Side| {
         let column = Column::new(&side.name, &side.title, &report(side, None), &side.measured);

@@ -51,7 +51,9 @@ impl Scratch {
     pub fn create() -> Result<Self> {
         let parent = std::path::absolute(std::env::temp_dir())?;
         let parent = match Path::new("/var/tmp") {
-            other if parent.is_dir() && !suits(&parent) && suits(other) => other.to_owned(),
+            other if parent.is_dir() && !suits_database(&parent) && suits_database(other) => {
+                other.to_owned()
+            }
             _ => parent,
         };
 
@@ -216,7 +218,7 @@ pub fn is_in_memory(dir: &Path) -> bool {
 }
 
 /// Whether a directory is on a disk, and the user of Postgres can reach it.
-fn suits(dir: &Path) -> bool {
+fn suits_database(dir: &Path) -> bool {
     let is_open = |dir: &Path| {
         dir.metadata()
             .is_ok_and(|found| found.permissions().mode() & 0o001 != 0)

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 
 /// The most bytes from KMS in one request to the keyholder.
-const PIECE_BYTES: usize = 16 * 1024;
+const CHUNK_BYTES: usize = 16 * 1024;
 
 /// A signed request of the SDK, and where its response goes.
 type Exchange = (
@@ -36,7 +36,7 @@ pub(crate) async fn through<F: Future>(
     // The SDK's client cannot borrow the keyholder, so it hands its request over.
     let (connector, mut exchanges) = mpsc::channel(1);
     let mut sdk_call = Box::pin(send(http_client_fn(move |_, _| {
-        SharedHttpConnector::new(Handing(connector.clone()))
+        SharedHttpConnector::new(ChannelConnector(connector.clone()))
     })));
     let (request, respond) = tokio::select! {
         outcome = &mut sdk_call => return Ok(outcome),
@@ -56,8 +56,8 @@ pub(crate) async fn through<F: Future>(
 
     let response = match relay(keyholder, request.uri(), signed).await {
         Ok(response) => Ok(response),
-        Err(Broken::Network(error)) => Err(ConnectorError::io(error.into())),
-        Err(Broken::Keyholder(error)) => return Err(error),
+        Err(RelayError::Network(error)) => Err(ConnectorError::io(error.into())),
+        Err(RelayError::Keyholder(error)) => return Err(error),
     };
 
     drop(respond.send(response));
@@ -66,9 +66,9 @@ pub(crate) async fn through<F: Future>(
 }
 
 #[derive(Debug)]
-struct Handing(mpsc::Sender<Exchange>);
+struct ChannelConnector(mpsc::Sender<Exchange>);
 
-impl HttpConnector for Handing {
+impl HttpConnector for ChannelConnector {
     fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
         let (respond, response) = oneshot::channel();
         // If the request is not received, the wait below fails.
@@ -82,7 +82,7 @@ impl HttpConnector for Handing {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Broken {
+enum RelayError {
     #[error(transparent)]
     Network(#[from] io::Error),
     #[error(transparent)]
@@ -94,7 +94,7 @@ async fn relay(
     keyholder: &Keyholder,
     url: &str,
     signed: SignedDecrypt,
-) -> Result<HttpResponse, Broken> {
+) -> Result<HttpResponse, RelayError> {
     let mut socket = connect(url, &Matcher::from_env()).await?;
     let mut request = Request::CallKms(signed);
 
@@ -109,7 +109,7 @@ async fn relay(
         };
 
         socket.write_all(&bytes).await?;
-        let mut chunk = Vec::with_capacity(PIECE_BYTES);
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
         if socket.read_buf(&mut chunk).await? == 0 {
             return Err(io::Error::other("the connection was closed before the response").into());
         }
@@ -118,7 +118,7 @@ async fn relay(
     }
 }
 
-fn response(status: u16, body: String) -> Result<HttpResponse, Broken> {
+fn response(status: u16, body: String) -> Result<HttpResponse, RelayError> {
     Ok(HttpResponse::new(
         status.try_into().map_err(io::Error::other)?,
         body.into(),
@@ -159,7 +159,7 @@ async fn connect(url: &str, proxies: &Matcher) -> io::Result<TcpStream> {
         .await?;
 
     let mut head = Vec::new();
-    while !head.ends_with(b"\r\n\r\n") && head.len() < PIECE_BYTES {
+    while !head.ends_with(b"\r\n\r\n") && head.len() < CHUNK_BYTES {
         head.push(socket.read_u8().await?);
     }
 

@@ -47,7 +47,7 @@ pub(crate) fn service(project: &GcpProject, variables: Variables<'_>) -> Result<
             }
             credentials.login(&path)?
         }
-        None => of_machine(variables)?,
+        None => metadata_login(variables)?,
     };
 
     Ok(Service {
@@ -69,7 +69,7 @@ fn gcloud_file(variables: Variables<'_>) -> Option<PathBuf> {
     Some(folder.join("application_default_credentials.json")).filter(|path| path.exists())
 }
 
-fn of_machine(variables: Variables<'_>) -> Result<Login, Error> {
+fn metadata_login(variables: Variables<'_>) -> Result<Login, Error> {
     let what = "GCE_METADATA_HOST";
     let host = variables(what).unwrap_or_else(|| GOOGLE_METADATA_HOST.to_owned());
     let server = request::metadata_address(

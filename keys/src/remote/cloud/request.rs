@@ -1,7 +1,7 @@
 //! Checks which addresses may receive cloud credentials, and classifies the clouds' errors.
 
 use crate::remote::failure::Failure;
-use crate::remote::http::{self, Refusal, RequestError};
+use crate::remote::http::{self, ErrorResponse, RequestError};
 use crate::remote::transport::Transport;
 use crate::remote::{SecretText, files};
 use consigner_base::error::Error;
@@ -133,8 +133,8 @@ pub(super) async fn send<T: DeserializeOwned>(
 }
 
 /// Understands the error formats of Azure, Google and OAuth.
-fn classify(refusal: &Refusal, secret: Option<&SecretText>) -> RequestError {
-    let Refusal { status, body, .. } = refusal;
+fn classify(refusal: &ErrorResponse, secret: Option<&SecretText>) -> RequestError {
+    let ErrorResponse { status, body, .. } = refusal;
     let fields = [
         "/error",
         "/error/code",

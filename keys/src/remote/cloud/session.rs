@@ -25,7 +25,7 @@ const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
 /// Also assumed for a token that states no lifetime.
 const LIFETIME_MAX: Duration = Duration::from_secs(3600);
 /// How long a refused login is not repeated, so that a wrong secret is not tried once for each key.
-const REFUSAL_KEPT: Duration = Duration::from_secs(30);
+const LOGIN_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The header that Azure's Instance Metadata Service asks for.
 pub(super) const AZURE_METADATA_HEADER: &str = "metadata";
 
@@ -239,7 +239,7 @@ impl Session {
             {
                 return Ok(Arc::clone(token));
             }
-            LoginState::Refused(error, at) if at.elapsed() < REFUSAL_KEPT => error.clone(),
+            LoginState::Refused(error, at) if at.elapsed() < LOGIN_RETRY_DELAY => error.clone(),
             LoginState::LoggedOut | LoginState::LoggedIn(_) | LoginState::Refused(..) => {
                 match self.log_in(rejected.is_some()).await {
                     Ok(token) => {

@@ -9,7 +9,7 @@ use super::pinned::Pins;
 use super::tls::{self, Trust};
 use crate::remote::failure::{CallError, Failure};
 use crate::remote::guard::Call;
-use crate::remote::http::{self, Refusal, RequestError};
+use crate::remote::http::{self, ErrorResponse, RequestError};
 use crate::remote::transport::Transport;
 use crate::remote::{VaultAuth, VaultConfig};
 use consigner_base::bail;
@@ -112,7 +112,7 @@ impl Client {
         &self,
         call: Call<'_>,
         endpoint: impl Endpoint,
-    ) -> Result<Result<T, Refusal>, CallError> {
+    ) -> Result<Result<T, ErrorResponse>, CallError> {
         let request = self.request(endpoint);
         let request = request.map_err(|error| {
             RequestError::new(Failure::Refused, &error.to_string()).for_call(call, String::new())
@@ -152,7 +152,7 @@ impl Client {
         &self,
         call: Call<'_>,
         permission: Permission<'_>,
-        refusal: &Refusal,
+        refusal: &ErrorResponse,
     ) -> CallError {
         let (path, capability) = permission.path_and_capability();
         let error = errors::classify(refusal);

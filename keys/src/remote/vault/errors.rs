@@ -1,7 +1,7 @@
 //! Classifies Vault's errors, and gives hints for the operator.
 
 use super::super::failure::Failure;
-use super::super::http::{Refusal, RequestError};
+use super::super::http::{ErrorResponse, RequestError};
 use serde::Deserialize as _;
 
 /// The transit engine's messages for a missing key and for one that can be restored.
@@ -9,12 +9,12 @@ const NO_KEY: &[&str] = &["key not found"];
 const SOFT_DELETED: &[&str] = &["soft-deleted"];
 
 /// `None` if the body has no list of errors, like a proxy's error page.
-fn messages(refusal: &Refusal) -> Option<Vec<&str>> {
+fn messages(refusal: &ErrorResponse) -> Option<Vec<&str>> {
     Vec::deserialize(&refusal.body["errors"]).ok()
 }
 
 /// Whether an error message contains one of these phrases.
-pub(crate) fn mentions(refusal: &Refusal, phrases: &[&str]) -> bool {
+pub(crate) fn mentions(refusal: &ErrorResponse, phrases: &[&str]) -> bool {
     messages(refusal)
         .into_iter()
         .flatten()
@@ -22,21 +22,21 @@ pub(crate) fn mentions(refusal: &Refusal, phrases: &[&str]) -> bool {
 }
 
 /// Whether the latest version of a KV secret was deleted: a 404 with that version's metadata.
-pub(crate) fn is_deleted(refusal: &Refusal) -> bool {
+pub(crate) fn is_deleted(refusal: &ErrorResponse) -> bool {
     refusal.status == 404 && refusal.body["data"]["metadata"]["version"].is_u64()
 }
 
 /// Whether the engine has nothing at the path. A missing engine is a 404 too, but with a message.
-pub(crate) fn is_empty(refusal: &Refusal) -> bool {
+pub(crate) fn is_empty(refusal: &ErrorResponse) -> bool {
     refusal.status == 404 && messages(refusal).is_some_and(|messages| messages.is_empty())
 }
 
 /// Whether the server's transit key is older than the ciphertext.
-pub(crate) fn is_lagging(refusal: &Refusal) -> bool {
+pub(crate) fn is_lagging(refusal: &ErrorResponse) -> bool {
     mentions(refusal, &["version is too new"])
 }
 
-pub(super) fn classify(refusal: &Refusal) -> RequestError {
+pub(super) fn classify(refusal: &ErrorResponse) -> RequestError {
     let failure = match refusal.status {
         503 if mentions(refusal, &["sealed"]) => Failure::Sealed,
         400 | 500 if is_lagging(refusal) => Failure::Lagging,
@@ -59,7 +59,7 @@ pub(super) fn classify(refusal: &Refusal) -> RequestError {
 /// `path` and `capability` are what a policy would have to grant.
 pub(super) fn hint(
     failure: Failure,
-    refusal: &Refusal,
+    refusal: &ErrorResponse,
     address: &str,
     path: &str,
     capability: &str,

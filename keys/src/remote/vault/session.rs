@@ -9,7 +9,7 @@ use super::login::{CertificateLogin, Grant, GrantedToken, Lease, Login, Lookup};
 use super::pinned::Pins;
 use crate::remote::failure::{CallError, Failure};
 use crate::remote::guard::{Call, Guard, Workload};
-use crate::remote::http::Refusal;
+use crate::remote::http::ErrorResponse;
 use crate::remote::{VaultAuth, VaultConfig, files};
 use consigner_base::backoff::{Backoff, jitter};
 use consigner_base::error::Error;
@@ -79,7 +79,7 @@ impl Session {
         call: Call<'_>,
         permission: Permission<'_>,
         request: impl Fn() -> E,
-        is_absent: fn(&Refusal) -> bool,
+        is_absent: fn(&ErrorResponse) -> bool,
     ) -> Result<Option<T>, CallError> {
         let request = &request;
         let attempt = |client: Arc<Client>| async move {

@@ -1,6 +1,6 @@
 use std::time::{Duration, Instant};
 
-use super::{Activity, Timeouts, Verdict};
+use super::{Activity, TimeoutAction, Timeouts};
 use crate::listener::ListenerLimits;
 
 struct Case {
@@ -21,7 +21,7 @@ impl Case {
         }
     }
 
-    fn after(&mut self, seconds: u64) -> Verdict {
+    fn after(&mut self, seconds: u64) -> TimeoutAction {
         self.now += Duration::from_secs(seconds);
         self.timeouts.check(self.now, &self.activity, &self.limits)
     }
@@ -38,24 +38,24 @@ impl Case {
 fn an_idle_connection_outlives_the_pools_of_clients() {
     let mut case = Case::new();
     case.request(300);
-    assert_eq!(case.after(1), Verdict::Keep);
+    assert_eq!(case.after(1), TimeoutAction::Keep);
     assert_eq!(
         case.after(90),
-        Verdict::Keep,
+        TimeoutAction::Keep,
         "clients reuse connections for up to 90 s"
     );
-    assert_eq!(case.after(10), Verdict::Close);
+    assert_eq!(case.after(10), TimeoutAction::Close);
 }
 
 #[test]
 fn each_request_restarts_the_idle_time() {
     let mut case = Case::new();
     for _ in 0..10 {
-        assert_eq!(case.after(60), Verdict::Keep);
+        assert_eq!(case.after(60), TimeoutAction::Keep);
         case.request(300);
     }
-    assert_eq!(case.after(1), Verdict::Keep);
-    assert_eq!(case.after(100), Verdict::Close);
+    assert_eq!(case.after(1), TimeoutAction::Keep);
+    assert_eq!(case.after(100), TimeoutAction::Close);
 }
 
 #[test]
@@ -65,13 +65,16 @@ fn a_dripped_head_is_cut() {
         for _ in 0..earlier_requests {
             case.request(300);
         }
-        assert_eq!(case.after(1), Verdict::Keep);
+        assert_eq!(case.after(1), TimeoutAction::Keep);
         for _ in 0..10 {
             case.activity.read(1);
-            assert_eq!(case.after(1), Verdict::Keep);
+            assert_eq!(case.after(1), TimeoutAction::Keep);
         }
         case.activity.read(1);
-        assert_eq!(case.after(1), Verdict::Cut("request head took too long"));
+        assert_eq!(
+            case.after(1),
+            TimeoutAction::Cut("request head took too long")
+        );
     }
 }
 
@@ -81,10 +84,10 @@ fn http2_pings_are_neither_a_head_nor_a_request() {
     case.activity.set_http2();
     for _ in 0..9 {
         case.activity.read(17);
-        assert_eq!(case.after(10), Verdict::Keep);
+        assert_eq!(case.after(10), TimeoutAction::Keep);
     }
     case.activity.read(17);
-    assert_eq!(case.after(10), Verdict::Close);
+    assert_eq!(case.after(10), TimeoutAction::Close);
 }
 
 #[test]
@@ -94,12 +97,12 @@ fn a_request_in_flight_may_take_long_but_not_without_a_byte_for_ever() {
     case.activity.request_began();
     for _ in 0..50 {
         case.activity.read(1);
-        assert_eq!(case.after(10), Verdict::Keep);
+        assert_eq!(case.after(10), TimeoutAction::Keep);
     }
-    assert_eq!(case.after(119), Verdict::Keep);
+    assert_eq!(case.after(119), TimeoutAction::Keep);
     assert_eq!(
         case.after(1),
-        Verdict::Cut("no byte moved while a request was in flight")
+        TimeoutAction::Cut("no byte moved while a request was in flight")
     );
 }
 
@@ -112,15 +115,15 @@ fn an_answer_that_nobody_takes_is_cut_though_bytes_move() {
         case.activity.answer_began();
     }
     for _ in 0..3 {
-        assert_eq!(case.after(60), Verdict::Keep, "it takes some of it");
+        assert_eq!(case.after(60), TimeoutAction::Keep, "it takes some of it");
         case.activity.read(17);
         case.activity.answer_moved();
     }
-    assert_eq!(case.after(1), Verdict::Keep);
+    assert_eq!(case.after(1), TimeoutAction::Keep);
     case.activity.read(17);
-    assert_eq!(case.after(119), Verdict::Keep);
+    assert_eq!(case.after(119), TimeoutAction::Keep);
     case.activity.read(17);
-    assert_eq!(case.after(1), Verdict::Cut("no answer was taken"));
+    assert_eq!(case.after(1), TimeoutAction::Cut("no answer was taken"));
 }
 
 #[test]
@@ -131,10 +134,10 @@ fn a_long_computation_is_no_answer_that_nobody_takes() {
     for _ in 0..20 {
         // The pings of HTTP/2.
         case.activity.read(17);
-        assert_eq!(case.after(60), Verdict::Keep);
+        assert_eq!(case.after(60), TimeoutAction::Keep);
     }
     case.activity.answer_began();
     case.activity.answer_ended();
     case.activity.request_ended();
-    assert_eq!(case.after(60), Verdict::Keep);
+    assert_eq!(case.after(60), TimeoutAction::Keep);
 }

@@ -18,13 +18,13 @@ pub(super) const MODE: &str = "eth2";
 
 /// An option with its value.
 #[derive(Clone)]
-pub(super) struct Given {
+pub(super) struct OptionValue {
     pub(super) option: &'static Opt,
     pub(super) text: Zeroizing<String>,
     pub(super) origin: Origin,
 }
 
-impl Given {
+impl OptionValue {
     fn new(option: &'static Opt, text: &str, origin: Origin) -> Self {
         Self {
             option,
@@ -34,7 +34,7 @@ impl Given {
     }
 }
 
-impl fmt::Debug for Given {
+impl fmt::Debug for OptionValue {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}: {:?}", self.origin, self.option.meaning)
     }
@@ -43,7 +43,7 @@ impl fmt::Debug for Given {
 /// Web3Signer's part of a command line.
 #[derive(Debug, Clone, Default)]
 pub struct CommandLine {
-    pub(super) given: Vec<Given>,
+    pub(super) given: Vec<OptionValue>,
     pub(super) problems: Vec<Problem>,
     /// Whether the word `eth2` is there.
     pub is_eth2: bool,
@@ -107,7 +107,7 @@ impl CommandLine {
                     None if word == "help" && ours("help").is_some() => {
                         our_words.push("--help".into())
                     }
-                    None => line.complain_of_word(&position),
+                    None => line.report_stray_word(&position),
                 }
                 continue;
             };
@@ -162,7 +162,7 @@ impl CommandLine {
         (line, our_words)
     }
 
-    fn complain_of_word(&mut self, position: &str) {
+    fn report_stray_word(&mut self, position: &str) {
         let what = format!(
             "a word {position} belongs to no option: remove it, or put a value with spaces in quotes"
         );
@@ -186,7 +186,7 @@ impl CommandLine {
             self.given.iter_mut().find(|given| given.option == option),
             option.shape,
         ) {
-            (None, _) => self.given.push(Given::new(option, value, origin)),
+            (None, _) => self.given.push(OptionValue::new(option, value, origin)),
             (Some(earlier), Shape::List(separator)) => earlier.text.extend([separator, value]),
             (Some(earlier), _) if earlier.origin == origin && *earlier.text != value => {
                 self.problems.push(Problem::new(
@@ -195,7 +195,7 @@ impl CommandLine {
                     "is given twice: keep one".to_owned(),
                 ));
             }
-            (Some(earlier), _) => *earlier = Given::new(option, value, origin),
+            (Some(earlier), _) => *earlier = OptionValue::new(option, value, origin),
         }
     }
 
@@ -213,7 +213,7 @@ impl CommandLine {
     }
 }
 
-pub(super) fn config_file(given: &[Given]) -> Option<PathBuf> {
+pub(super) fn config_file(given: &[OptionValue]) -> Option<PathBuf> {
     given
         .iter()
         .find(|given| given.option.meaning == Meaning::File)
@@ -252,7 +252,7 @@ fn unknown_flag(name: &str) -> String {
 }
 
 /// The options that variables set, and a remark on each `WEB3SIGNER_` variable that sets none.
-pub(super) fn variables(environment: &[(String, String)]) -> (Vec<Given>, Vec<String>) {
+pub(super) fn variables(environment: &[(String, String)]) -> (Vec<OptionValue>, Vec<String>) {
     let mut given = Vec::new();
     let mut remarks = Vec::new();
 
@@ -267,7 +267,11 @@ pub(super) fn variables(environment: &[(String, String)]) -> (Vec<Given>, Vec<St
 
         match options::all().find(|option| option.variables().any(|known| known == *name)) {
             _ if is_of_service => {}
-            Some(option) => given.push(Given::new(option, text, Origin::Variable(name.clone()))),
+            Some(option) => given.push(OptionValue::new(
+                option,
+                text,
+                Origin::Variable(name.clone()),
+            )),
             None => {
                 let known: Vec<String> = options::all().flat_map(Opt::variables).collect();
                 let near = nearest(name, known.iter().map(String::as_str));
@@ -310,7 +314,7 @@ pub(super) fn is_web3signers(tree: &Tree) -> bool {
 }
 
 /// The options in Web3Signer's file. Like Web3Signer, it ignores those of other commands.
-pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec<Given> {
+pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec<OptionValue> {
     let at = |line| Origin::File {
         file: file.to_owned(),
         line,
@@ -348,7 +352,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
 
         match option.map(|option| (option, text(&entry.value, option.shape))) {
             _ if is_other || (option.is_some() && entry.value == Value::Null) => {}
-            Some((option, Some(text))) => given.push(Given {
+            Some((option, Some(text))) => given.push(OptionValue {
                 option,
                 text,
                 origin: at(entry.line),

@@ -16,7 +16,7 @@ use super::error::{Origin, Problem};
 use super::keys::{self, KEYS};
 use super::settings::{FlagValue, Settings};
 use super::tree::Tree;
-use given::{Given, is_web3signers};
+use given::{OptionValue, is_web3signers};
 use launcher::Launch;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -56,7 +56,7 @@ pub fn gather(
         .take_if(is_ours)
         .or_else(|| config.map(Path::to_owned).map(read))
     {
-        settings.take_read(&file, unless_theirs(&file, tree));
+        settings.take_read(&file, reject_web3signer_file(&file, tree));
     }
 
     settings.take_environment(environment.iter().cloned());
@@ -64,7 +64,7 @@ pub fn gather(
     settings.problems.extend(line.problems.iter().cloned());
 
     if !line.is_eth2 && web3signer_file.is_none() {
-        let unread = |given: &Given| {
+        let unread = |given: &OptionValue| {
             format!(
                 "{} is not read: only a command line with `eth2` reads it",
                 given.origin
@@ -102,7 +102,10 @@ pub fn gather(
 }
 
 /// Refuses Web3Signer's file where ours is expected, in one message instead of one for each key.
-pub(super) fn unless_theirs(file: &Path, read: Result<Tree, Problem>) -> Result<Tree, Problem> {
+pub(super) fn reject_web3signer_file(
+    file: &Path,
+    read: Result<Tree, Problem>,
+) -> Result<Tree, Problem> {
     if !read.as_ref().is_ok_and(is_web3signers) {
         return read;
     }
@@ -191,10 +194,10 @@ fn read(file: PathBuf) -> File {
 /// Each option once, with Web3Signer's precedence: flag, then variable, then file.
 fn merged(
     line: &CommandLine,
-    variables: Vec<Given>,
+    variables: Vec<OptionValue>,
     file: Option<File>,
     problems: &mut Vec<Problem>,
-) -> Vec<Given> {
+) -> Vec<OptionValue> {
     let mut given = line.given.clone();
     add(&mut given, variables);
     match file {
@@ -213,7 +216,7 @@ fn merged(
     given
 }
 
-fn add(given: &mut Vec<Given>, weaker: Vec<Given>) {
+fn add(given: &mut Vec<OptionValue>, weaker: Vec<OptionValue>) {
     for value in weaker {
         if !given.iter().any(|known| known.option == value.option) {
             given.push(value);

@@ -1,6 +1,6 @@
 //! From Web3Signer's options to our keys, notes and refusals.
 
-use super::given::{self, Given};
+use super::given::{self, OptionValue};
 use super::options::{Login, Meaning, Part, Shape};
 use crate::config::error::{Origin, Problem};
 use crate::config::keys::{self, Form, Key};
@@ -29,7 +29,7 @@ struct Translation<'s> {
     settings: &'s mut Settings,
     /// The settings from our own file, variables and flags.
     own: Settings,
-    given: &'s [Given],
+    given: &'s [OptionValue],
     purpose: Purpose,
     /// Each with the options that it is about.
     notes: Vec<(String, Vec<String>)>,
@@ -37,7 +37,7 @@ struct Translation<'s> {
 
 /// Applies the options to the settings. Flags override our configuration; Web3Signer's variables
 /// and file only add to it.
-pub(super) fn apply(settings: &mut Settings, given: &[Given], purpose: Purpose) {
+pub(super) fn apply(settings: &mut Settings, given: &[OptionValue], purpose: Purpose) {
     let own = settings.clone();
     let mut translation = Translation {
         settings,
@@ -61,7 +61,7 @@ pub(super) fn apply(settings: &mut Settings, given: &[Given], purpose: Purpose) 
 }
 
 impl<'s> Translation<'s> {
-    fn take(&mut self, given: &Given) {
+    fn take(&mut self, given: &OptionValue) {
         let switch = given::switch(&given.text).filter(|_| given.option.shape == Shape::Switch);
         if given.option.shape == Shape::Switch && switch.is_none() {
             return self.complain(given, "must be true or false");
@@ -84,7 +84,7 @@ impl<'s> Translation<'s> {
         }
     }
 
-    fn set(&mut self, given: &Given, path: &str, part: Part, text: String) {
+    fn set(&mut self, given: &OptionValue, path: &str, part: Part, text: String) {
         let Some(key) = keys::find(path) else {
             return self.complain(given, "is not known to this build");
         };
@@ -176,7 +176,7 @@ impl<'s> Translation<'s> {
         }
     }
 
-    fn data_path(&mut self, given: &Given) {
+    fn data_path(&mut self, given: &OptionValue) {
         const KEY: &str = "node.data-dir";
         const WHY: &str = "Web3Signer keeps temporary files there, but a node's data directory holds the slashing \
                            protection and must last";
@@ -205,7 +205,7 @@ impl<'s> Translation<'s> {
         }
     }
 
-    fn database(&mut self, given: &Given) {
+    fn database(&mut self, given: &OptionValue) {
         if !is_protected(self.given) {
             return self.note(
                 given,
@@ -224,7 +224,7 @@ impl<'s> Translation<'s> {
         self.warn(given, &what);
     }
 
-    fn credential(&self, login: Login) -> Option<&'s Given> {
+    fn credential(&self, login: Login) -> Option<&'s OptionValue> {
         self.given
             .iter()
             .find(|given| given.option.meaning == Meaning::Credential(login))
@@ -238,7 +238,7 @@ impl<'s> Translation<'s> {
             self.complain(mode, "must be SPECIFIED or ENVIRONMENT");
         }
 
-        let secret = |given: &Given| SecretText::from(given.text.as_str().to_owned());
+        let secret = |given: &OptionValue| SecretText::from(given.text.as_str().to_owned());
         match (
             self.credential(Login::AwsKeyId),
             self.credential(Login::AwsSecret),
@@ -270,7 +270,7 @@ impl<'s> Translation<'s> {
         }
     }
 
-    fn note_secret(&mut self, given: &Given, ours: &str) {
+    fn note_secret(&mut self, given: &OptionValue, ours: &str) {
         if self.purpose == Purpose::Conversion {
             self.note(
                 given,
@@ -327,20 +327,20 @@ impl<'s> Translation<'s> {
         }
     }
 
-    fn note(&mut self, given: &Given, note: &str) {
+    fn note(&mut self, given: &OptionValue, note: &str) {
         match self.notes.iter_mut().find(|(known, _)| known == note) {
             Some((_, about)) => about.push(named(given)),
             None => self.notes.push((note.to_owned(), vec![named(given)])),
         }
     }
 
-    fn warn(&mut self, given: &Given, what: &str) {
+    fn warn(&mut self, given: &OptionValue, what: &str) {
         self.settings
             .warnings
             .push(format!("{}: {what}", named(given)));
     }
 
-    fn refuse(&mut self, given: &Given, reason: &str) {
+    fn refuse(&mut self, given: &OptionValue, reason: &str) {
         if self.purpose == Purpose::Conversion {
             self.note(given, reason)
         } else {
@@ -348,14 +348,14 @@ impl<'s> Translation<'s> {
         }
     }
 
-    fn complain(&mut self, given: &Given, what: &str) {
+    fn complain(&mut self, given: &OptionValue, what: &str) {
         self.settings.problems.push(problem(given, what));
     }
 }
 
 /// Whether Web3Signer asks its database before it signs. If not, switching a validator off there
 /// stops nothing.
-fn is_protected(given: &[Given]) -> bool {
+fn is_protected(given: &[OptionValue]) -> bool {
     !given.iter().any(|given| {
         given
             .option
@@ -366,7 +366,7 @@ fn is_protected(given: &[Given]) -> bool {
 }
 
 /// A problem in a file names its key.
-fn problem(given: &Given, what: &str) -> Problem {
+fn problem(given: &OptionValue, what: &str) -> Problem {
     let key = given
         .option
         .file_keys()
@@ -379,7 +379,7 @@ fn problem(given: &Given, what: &str) -> Problem {
     )
 }
 
-fn named(given: &Given) -> String {
+fn named(given: &OptionValue) -> String {
     problem(given, "")
         .to_string()
         .trim_end_matches(": ")
@@ -388,7 +388,7 @@ fn named(given: &Given) -> String {
 
 /// Web3Signer's database as `--web3signer-db` takes it, if one is named. Only plain names get into
 /// it: a JDBC URL can hold the password in several places.
-pub(super) fn import_url(given: &[Given]) -> Option<String> {
+pub(super) fn import_url(given: &[OptionValue]) -> Option<String> {
     let url = given
         .iter()
         .find(|given| given.option.meaning == Meaning::Database)?;

@@ -20,12 +20,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_FIRST: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
 /// Answers other members' requests for keys.
-pub(in crate::serve) fn giving(keyholder: Arc<Keyholder>, audit: Auditor) -> OnKeyholderCall {
+pub(in crate::serve) fn request_handler(
+    keyholder: Arc<Keyholder>,
+    audit: Auditor,
+) -> OnKeyholderCall {
     Arc::new(move |caller, document| {
         let keyholder = Arc::clone(&keyholder);
         let audit = audit.clone();
@@ -110,7 +113,7 @@ pub(super) async fn keep_asking(
         while tokio::time::Instant::now() < pause
             && keyholder.recipient().ok().filter(|_| enclave.is_some()) == enclave
         {
-            tokio::time::sleep(until_next_multiple(LOOK_EVERY)).await;
+            tokio::time::sleep(until_next_multiple(POLL_INTERVAL)).await;
         }
     }
 }

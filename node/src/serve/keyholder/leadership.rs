@@ -5,11 +5,11 @@ use consigner_keys::KeyLoader;
 use consigner_raft::{Cluster, Leadership};
 use std::time::Duration;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Consecutive checks without keys before leadership moves. A keyholder that merely restarts is
 /// back sooner.
-const LOOKS: u32 = 4;
+const FAILED_CHECKS_MAX: u32 = 4;
 
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(2);
 
@@ -20,11 +20,11 @@ pub(super) async fn give_way_without_keys(cluster: &Cluster, key_loader: &KeyLoa
         if failed_checks == 0 {
             key_loader.until_keys_are_missing().await;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
 
         let is_unfit = cluster.leadership() == Leadership::This && key_loader.not_ready().is_some();
         failed_checks = if is_unfit { failed_checks + 1 } else { 0 };
-        if failed_checks < LOOKS {
+        if failed_checks < FAILED_CHECKS_MAX {
             continue;
         }
 

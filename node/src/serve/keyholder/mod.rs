@@ -4,7 +4,7 @@
 mod hand_over;
 mod leadership;
 
-pub(super) use hand_over::giving;
+pub(super) use hand_over::request_handler;
 
 use crate::config::keyholder::{KeyholderAddress, KeyholderConfig};
 use crate::files;
@@ -41,10 +41,10 @@ const RETRY_FIRST: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
 /// A connection that lasts this long was healthy, so the backoff is reset.
-const SOUND_AFTER: Duration = Duration::from_secs(1);
+const HEALTHY_AFTER: Duration = Duration::from_secs(1);
 
 /// How long to wait for a child's stderr after it has closed its connection.
-const LAST_WORDS: Duration = Duration::from_millis(200);
+const STDERR_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A keyholder's configuration, as loaded by the preflight check.
 pub(super) struct Configured {
@@ -144,7 +144,7 @@ impl Link {
                     .as_ref()
                     .map_or_else(ToString::to_string, Clone::clone)
             );
-            if let Some(output) = last_words(child).await {
+            if let Some(output) = kill_and_read_stderr(child).await {
                 why = format!("{why}; it said: {output}");
             }
 
@@ -162,7 +162,7 @@ impl Link {
 
             self.configured.keyholder.disconnect(why.clone());
             last_reason = Some(why);
-            if started.elapsed() >= SOUND_AFTER {
+            if started.elapsed() >= HEALTHY_AFTER {
                 backoff.reset();
             }
             tokio::time::sleep(backoff.next_pause()).await;
@@ -225,12 +225,12 @@ impl Link {
 }
 
 /// Kills a child and returns its stderr, which may say why it could not start.
-async fn last_words(child: Option<Child>) -> Option<String> {
+async fn kill_and_read_stderr(child: Option<Child>) -> Option<String> {
     let mut child = child?;
 
     let mut output = String::new();
     let mut stderr = child.stderr.take()?.take(4096);
-    let _silent = tokio::time::timeout(LAST_WORDS, stderr.read_to_string(&mut output)).await;
+    let _silent = tokio::time::timeout(STDERR_TIMEOUT, stderr.read_to_string(&mut output)).await;
     let _ended_already = child.kill().await;
 
     Some(output.split_whitespace().collect::<Vec<_>>().join(" "))

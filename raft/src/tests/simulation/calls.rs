@@ -10,7 +10,7 @@ use crate::election::messages::{Input, Now, PreVote};
 use crate::peer::network::CALL_TIMEOUT_MIN;
 use crate::peer::wire::{self, Hello, Pong, Voted};
 use crate::rejoin::handshake::HELLO_DEADLINE;
-use crate::rejoin::incarnations::{self, BootOrder, BootRefusal, is_put_back};
+use crate::rejoin::incarnations::{self, BootOrder, BootRefusal, is_rolled_back};
 use consigner_rules::{SignIntent, Verdict};
 use consigner_safety::witness::Report;
 use consigner_storage::{Boot, LogPosition};
@@ -159,7 +159,7 @@ impl Node {
         self.peers[peer as usize].log_term = header.log_term;
         let stops = header
             .seen
-            .is_some_and(|seen| is_put_back(seen, (self.disk.boot, self.sequence)))
+            .is_some_and(|seen| is_rolled_back(seen, (self.disk.boot, self.sequence)))
             && self.believes(peer);
         if stops {
             self.stop("a peer has seen later calls".to_owned());
@@ -230,7 +230,7 @@ impl Node {
             } else if call
                 .header
                 .seen
-                .is_some_and(|seen| is_put_back(seen, (header.boot, header.sequence)))
+                .is_some_and(|seen| is_rolled_back(seen, (header.boot, header.sequence)))
             {
                 reply = Reply::Refused;
             } else if matches!(

@@ -34,7 +34,7 @@ mod tests;
 mod time;
 
 use crate::clock::SIMULATED;
-use crate::election::driver::LOOK;
+use crate::election::driver::POLL_URGENT;
 use crate::election::messages::Now;
 use calls::Reply;
 use log::Disk;
@@ -111,7 +111,7 @@ impl Sim {
         let mut sim = Self {
             now: time::START,
             latency: ms(1),
-            look: LOOK,
+            look: POLL_URGENT,
             random,
             ..Self::default()
         };

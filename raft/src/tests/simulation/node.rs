@@ -8,7 +8,7 @@ use super::time::true_wall;
 use super::{LEASE, X, ms};
 use crate::clock::{Instant, SIMULATED, millis};
 use crate::consensus::raft_types::{Entry, Vote};
-use crate::election::driver::{Driver, LOOK_AT_EASE};
+use crate::election::driver::{Driver, POLL_IDLE};
 use crate::election::messages::{Action, Input, Now, RaftView, Settings};
 use crate::liveness::lease::Lease;
 use crate::peer::guard::Appends;
@@ -285,8 +285,8 @@ impl Node {
             }
         }
 
-        let longest = if self.driver.is_at_ease(self.now) {
-            self.look.max(LOOK_AT_EASE)
+        let longest = if self.driver.is_idle(self.now) {
+            self.look.max(POLL_IDLE)
         } else {
             self.look
         };

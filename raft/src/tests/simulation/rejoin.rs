@@ -8,9 +8,9 @@ use super::node::{Event, IDS, Node, Output};
 use crate::clock::Instant;
 use crate::election::messages::Now;
 use crate::peer::wire::Hello;
-use crate::rejoin::completeness::{LOOKS_PER_LEASE, voter_state};
+use crate::rejoin::completeness::{POLLS_PER_LEASE, voter_state};
 use crate::rejoin::handshake::{ANNOUNCE_EVERY, HELLO_DEADLINE, PAUSE_MAX, PAUSE_MIN};
-use crate::rejoin::incarnations::is_news;
+use crate::rejoin::incarnations::is_newer_start;
 use consigner_safety::admission::LogStatus;
 use consigner_safety::admission::acked::Behind;
 use consigner_safety::admission::completeness::VoterState;
@@ -137,7 +137,7 @@ impl Node {
     fn learn(&mut self, boots: [Option<Boot>; IDS]) -> Answer {
         for node in self.others() {
             let (told, known) = (boots[node as usize], &mut self.disk.boots[node as usize]);
-            if told.is_some_and(|told| is_news(node, &told, known.as_ref())) {
+            if told.is_some_and(|told| is_newer_start(node, &told, known.as_ref())) {
                 *known = told;
             }
         }
@@ -207,7 +207,7 @@ impl Node {
                 self.call(node, Question::Watch);
             }
         }
-        self.after((X / LOOKS_PER_LEASE).max(self.pace * 3 / 2), Event::Watch);
+        self.after((X / POLLS_PER_LEASE).max(self.pace * 3 / 2), Event::Watch);
     }
 
     pub fn sighted(&mut self, call: &Call, reply: &Reply) {

@@ -93,7 +93,7 @@ impl Node {
         }
 
         match entries.iter().find(|entry| !check_name(&entry.name)) {
-            Some(entry) => Err(entry.at.error(no_name(&entry.name))),
+            Some(entry) => Err(entry.at.error(invalid_name(&entry.name))),
             None => Ok(entries),
         }
     }
@@ -207,7 +207,7 @@ impl Node {
         if check_name(name) {
             Ok(name.to_owned())
         } else {
-            Err(self.at.error(no_name(name)))
+            Err(self.at.error(invalid_name(name)))
         }
     }
 
@@ -270,7 +270,7 @@ pub(super) fn unknown<'a>(
     )
 }
 
-fn no_name(text: &str) -> String {
+fn invalid_name(text: &str) -> String {
     format!(
         "{} is not a valid name: use 1 to 64 letters, digits and . _ - @ /",
         quoted(text)

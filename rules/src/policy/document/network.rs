@@ -38,7 +38,7 @@ pub(super) fn network(text: &str) -> Result<String, String> {
         Some((address, prefix)) => (address, Some(prefix)),
         None => (text, None),
     };
-    let address: IpAddr = address.parse().map_err(|_| no_network())?;
+    let address: IpAddr = address.parse().map_err(|_| invalid_network())?;
     if address.to_canonical() != address {
         return Err("is an IPv4 address written as IPv6; write it as IPv4".to_owned());
     }
@@ -64,7 +64,7 @@ pub(super) fn network(text: &str) -> Result<String, String> {
     }
 }
 
-fn no_network() -> String {
+fn invalid_network() -> String {
     "is neither an IP address nor a network like 10.0.0.0/8".to_owned()
 }
 

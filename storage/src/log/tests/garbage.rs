@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::log::frame::{self, Expected};
 use crate::log::record::Record;
-use crate::log::segment::SegmentHead;
+use crate::log::segment::SegmentHeader;
 use crate::log::tail;
 
 fn record() -> impl Strategy<Value = Record> {
@@ -41,7 +41,7 @@ proptest! {
         let bytes = Bytes::from(bytes);
         prop_assert!(Record::decode(&bytes).is_err());
         prop_assert!(frame::decode_header(&bytes).is_none());
-        prop_assert!(SegmentHead::decode(&bytes, 1).is_err());
+        prop_assert!(SegmentHeader::decode(&bytes, 1).is_err());
         let _ = tail::classify(&bytes, expected);
     }
 

@@ -113,7 +113,7 @@ fn a_reader_beside_a_spill_misses_nothing() {
 fn a_hole_behind_a_snapshot_is_filled_in_parts() {
     let mut bench = Bench::with(1..=20);
     bench.spill(10);
-    bench.store.outbox_misses(20, 60).unwrap();
+    bench.store.record_outbox_gap(20, 60).unwrap();
     bench.apply(61..=70);
     assert_eq!(
         (bench.since(), bench.outbox.holes().unwrap()),
@@ -173,7 +173,7 @@ fn a_hole_behind_a_snapshot_is_filled_in_parts() {
 #[test]
 fn a_hole_without_any_row_is_filled_too() {
     let bench = Bench::with(1..=5);
-    bench.store.outbox_misses(5, 9).unwrap();
+    bench.store.record_outbox_gap(5, 9).unwrap();
     bench.outbox.fill(5, 9, Vec::new()).unwrap();
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (0, vec![]));
     bench.spill(9);
@@ -189,7 +189,7 @@ fn a_hole_without_any_row_is_filled_too() {
 fn a_node_that_contradicts_is_not_believed() {
     let bench = Bench::with(1..=20);
     bench.spill(10);
-    bench.store.outbox_misses(20, 60).unwrap();
+    bench.store.record_outbox_gap(20, 60).unwrap();
     let conflict = |rows: Vec<Row>| match bench.outbox.fill(0, 60, rows) {
         Err(OutboxError::Segment(SegmentError::Conflict(index))) => index,
         other => panic!("{other:?}"),
@@ -221,7 +221,7 @@ fn a_node_that_contradicts_is_not_believed() {
         "one less"
     );
     let bench = Bench::with((1..=20).filter(|index| *index != 9));
-    bench.store.outbox_misses(20, 60).unwrap();
+    bench.store.record_outbox_gap(20, 60).unwrap();
     let more = bench.outbox.fill(0, 60, theirs);
     assert!(
         matches!(more, Err(OutboxError::Segment(SegmentError::Conflict(9)))),
@@ -237,7 +237,7 @@ fn a_node_that_contradicts_is_not_believed() {
 #[test]
 fn rows_that_do_not_belong_are_refused() {
     let bench = Bench::with(1..=5);
-    bench.store.outbox_misses(5, 20).unwrap();
+    bench.store.record_outbox_gap(5, 20).unwrap();
     for rows in [
         vec![(7, row(7)), (7, row(7))],
         vec![(5, row(5))],

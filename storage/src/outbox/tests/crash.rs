@@ -143,7 +143,7 @@ fn a_rebuilt_store_and_its_segments_still_have_everything() {
     let commit = |store: &StateStore, index: u64| store.outbox_put(index, &row(index)).unwrap();
     {
         let store = Arc::new(StateStore::open(home.path()).unwrap().0);
-        store.outbox_begins(0).unwrap();
+        store.begin_outbox_coverage(0).unwrap();
         (1..=20).for_each(|index| commit(&store, index));
         store.flush_durable().unwrap();
         let outbox = open(&sim, &store).unwrap();
@@ -152,7 +152,7 @@ fn a_rebuilt_store_and_its_segments_still_have_everything() {
     }
     let store = Arc::new(StateStore::open(home.path()).unwrap().0);
     // From a snapshot at 10 on everything is applied again.
-    store.outbox_begins(10).unwrap();
+    store.begin_outbox_coverage(10).unwrap();
     (11..=25).for_each(|index| commit(&store, index));
     let outbox = open(&sim, &store).unwrap();
     assert_eq!(
@@ -231,7 +231,7 @@ proptest! {
                     bench.outbox.purge(&mark).unwrap();
                 }
                 Step::Snapshot(count) => {
-                    bench.store.outbox_misses(applied, applied + count).unwrap();
+                    bench.store.record_outbox_gap(applied, applied + count).unwrap();
                     jumps.add(applied, applied + count);
                     applied += count;
                 }

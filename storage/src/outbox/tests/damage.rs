@@ -237,7 +237,7 @@ fn a_damaged_row_of_the_store_is_a_hole_that_can_be_filled() {
 #[test]
 fn damaged_rows_do_not_make_a_page_pass_over_good_ones() {
     let bench = Bench::with(1..=10);
-    bench.store.outbox_misses(10, 20).unwrap();
+    bench.store.record_outbox_gap(10, 20).unwrap();
     bench
         .outbox
         .fill(10, 20, (11..=20).map(|index| (index, row(index))).collect())

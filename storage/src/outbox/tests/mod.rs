@@ -41,7 +41,7 @@ impl Bench {
     fn new(seed: u64) -> Self {
         let home = tempfile::tempdir().unwrap();
         let (store, _) = StateStore::open(home.path()).unwrap();
-        store.outbox_begins(0).unwrap();
+        store.begin_outbox_coverage(0).unwrap();
         let (sim, store) = (SimDisk::new(seed), Arc::new(store));
         let outbox = open(&sim, &store).unwrap();
         Self {

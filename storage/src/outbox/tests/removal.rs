@@ -77,7 +77,7 @@ fn a_mark_that_is_known_already_changes_nothing() {
 fn rows_of_a_member_that_lie_behind_the_mark_are_not_taken_back() {
     let bench = Bench::with(1..=20);
     bench.outbox.purge(&chain(begin(), 1..=20)).unwrap();
-    bench.store.outbox_misses(20, 40).unwrap();
+    bench.store.record_outbox_gap(20, 40).unwrap();
     bench
         .outbox
         .fill(0, 30, (1..=30).map(|index| (index, row(index))).collect())
