@@ -39,7 +39,7 @@ pub(crate) enum ApiError {
     /// The reason names the identity that was seen.
     #[error("{0}")]
     Forbidden(String),
-    #[error("{exhausted}; come again in {seconds} s")]
+    #[error("{exhausted}; retry in {seconds} s")]
     TooMany { seconds: u64, exhausted: Exhausted },
     #[error("no such path")]
     NoSuchPath,
@@ -94,7 +94,7 @@ pub(crate) enum ApiError {
 /// The limit that a caller has reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Exhausted {
-    #[error("too many calls of this identity")]
+    #[error("too many calls from this identity")]
     Identity,
     #[error("too many calls on this listener")]
     Listener,

@@ -138,7 +138,7 @@ pub(crate) async fn merge(
                 Err(error) if results.is_empty() => return Err(error),
                 Err(error) => {
                     stopped = Some(format!(
-                        "not known to be merged, import the file again: {}",
+                        "could not confirm the merge; import the file again: {}",
                         one_line(&error)
                     ))
                 }

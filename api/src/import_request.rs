@@ -213,7 +213,7 @@ impl Protection {
             }
             if let Err(reason) = check_future(&admin.app, [history]) {
                 let advice =
-                    "if that is meant, merge it first: consigner history import --allow-future";
+                    "if this is intended, merge it first: consigner history import --allow-future";
                 not_merged.insert(history.public_key, format!("{reason}; {advice}"));
             } else {
                 rising.insert(history.public_key);
@@ -229,8 +229,8 @@ impl Protection {
         );
         permitted.extend(history_import.among(held.clone()));
 
-        let reason = "it is held already, and signs on without what it has signed elsewhere: merging that needs the right \
-                   admin.history-import";
+        let reason = "it is held already, and keeps signing without its history from elsewhere: merging \
+             that history requires admin.history-import";
         not_merged.extend(
             held.into_iter()
                 .filter(|key| !permitted.contains(key))

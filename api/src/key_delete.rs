@@ -141,8 +141,8 @@ async fn disable_and_export(
     // that are present never go missing.
     if let Some(reason) = cluster.lacks_records() {
         return Err(ApiError::Conflict(format!(
-            "the keys are disabled on all nodes, but what they have signed is not known: {reason}; then repeat the call, and let \
-             nobody sign with them before"
+            "the keys are disabled on all nodes, but what they have signed is not known: \
+             {reason}; then repeat the call, and do not sign with them anywhere until it succeeds"
         )));
     }
 
@@ -173,7 +173,7 @@ async fn disable(cluster: &Cluster, keys: &[PublicKey]) -> Result<Disabled, ApiE
             .map_err(|error| {
                 let error = one_line(&error);
                 ApiError::Unavailable(format!(
-                    "whether all keys are disabled is not known, repeat the call: {error}"
+                    "could not confirm that all keys are disabled; repeat the call: {error}"
                 ))
             })?;
         for (key, logged) in batch.iter().zip(answers) {

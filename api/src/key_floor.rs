@@ -292,7 +292,7 @@ impl KeyFloor {
         tracing::warn!(
             keys = keys.len(),
             why = reason,
-            "keys without a history are imported without what the archive knows"
+            "could not read the archive; importing keys that lack a history without its records"
         );
         Vec::new()
     }
@@ -302,7 +302,8 @@ impl KeyFloor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct NoGenesisTime;
 
-const NO_GENESIS_TIME: &str = "signs at once, for the genesis time of the network is not known; set genesis-time in the configuration";
+const NO_GENESIS_TIME: &str = "signs at once, because the genesis time of the network is not known; set genesis-time in \
+     the configuration";
 
 const NOT_JUSTIFYING: &str = ", but attests only once the chain justifies again, or after `consigner cluster resume \
                               --justified-epoch EPOCH`";

@@ -168,7 +168,10 @@ pub async fn import_keys(
                     answers =
                         attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
                 }
-                Err(reason) => tracing::warn!(error = reason, "no other data key for an import"),
+                Err(reason) => tracing::warn!(
+                    error = reason,
+                    "could not get a replacement data key for an import"
+                ),
             }
         }
 
@@ -285,7 +288,7 @@ async fn attempt(
         .unwrap_or_default();
     let unknown = || {
         KeyAttempt::Unknown(format!(
-            "not known to be imported, import it again: {error}"
+            "could not confirm the import; import it again: {error}"
         ))
     };
     let mut answers = committed

@@ -24,7 +24,7 @@ pub(crate) async fn run_to_completion<T: Send + 'static>(
 }
 
 fn internal(panic: &JoinError) -> ApiError {
-    tracing::error!(error = %panic, "the work of a request panicked");
+    tracing::error!(error = %panic, "a request's background task panicked");
     ApiError::Internal
 }
 

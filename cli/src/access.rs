@@ -40,8 +40,9 @@ pub struct AccessArgs {
     pub json: bool,
 }
 
-const NO_CLUSTER_NAMED: &str = "say which cluster: --endpoint with --ca, --cert and --key (or CONSIGNER_ENDPOINT, \
-    CONSIGNER_CA, CONSIGNER_CERT and CONSIGNER_KEY), --profile, or --dir of `consigner init` or `consigner dev`";
+const NO_CLUSTER_NAMED: &str = "no cluster specified: use --endpoint with --ca, --cert and --key (or CONSIGNER_ENDPOINT, \
+     CONSIGNER_CA, CONSIGNER_CERT and CONSIGNER_KEY), --profile, or --dir of `consigner init` or \
+     `consigner dev`";
 
 impl AccessArgs {
     /// A client with the operator's certificate.

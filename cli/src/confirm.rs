@@ -20,7 +20,7 @@ pub(crate) fn confirmed(yes: bool, question: &str) -> CommandResult<()> {
         Some(word) if word.trim() == "yes" => Ok(()),
         Some(_) => Err(failed("nothing was changed")),
         None => Err(usage(
-            "nobody can be asked here, and nothing was changed: give --yes",
+            "cannot ask for confirmation, so nothing was changed: give --yes",
         )),
     }
 }

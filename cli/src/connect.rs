@@ -147,7 +147,7 @@ fn level(text: &str) -> Result<String, String> {
     let known = values::word(text, &["error", "warn", "info", "debug", "trace"]);
     known
         .map(str::to_owned)
-        .ok_or_else(|| "none of error, warn, info, debug, trace".to_owned())
+        .ok_or_else(|| "expected one of error, warn, info, debug, trace".to_owned())
 }
 
 impl ConnectArgs {
@@ -313,7 +313,7 @@ pub async fn main(args: ConnectArgs) -> CommandResult {
         // Standard output may be the same stalled pipe as the log, and this task must keep handling
         // signals.
         if let Err(error) = std::thread::Builder::new().spawn(move || output::line(&text)) {
-            tracing::warn!(%error, "the address is not announced on standard output");
+            tracing::warn!(%error, "cannot print the listen address to standard output");
         }
     };
 

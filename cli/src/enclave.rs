@@ -137,7 +137,8 @@ impl std::fmt::Display for TrustError {
         match self {
             Self::Down(reason) => formatter.write_str(reason),
             Self::NoKeyholder => formatter.write_str(
-                "an enclave is expected, but the node has no keyholder; set keys.keyholder.address there, or expect none",
+                "an enclave is expected, but the node has no keyholder; set \
+                 keys.keyholder.address there, or do not require an enclave",
             ),
             Self::Unnamed(document) => write!(
                 formatter,

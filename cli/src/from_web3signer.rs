@@ -103,7 +103,7 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
         .map(|_| config::gather(&file, [], &[]));
     let cluster_id = match saved.as_ref().and_then(|saved| saved.text("cluster.id")) {
         Some(id) => id,
-        None => random_id().context("no random bytes")?,
+        None => random_id().context("cannot generate random bytes")?,
     };
 
     let node = Node::new(converted, &cluster_id);
@@ -113,7 +113,7 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
         .is_some_and(|saved| tree(saved) != tree(&node.settings))
     {
         let message = format!(
-            "{} is there already and says something else: name another directory in --to",
+            "{} already exists with different settings: name another directory in --to",
             file.display()
         );
         return Err(usage(message));
@@ -139,7 +139,7 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
         let result = preflight::check(&config::gather(&file, [], &[]), &User::this_process());
         let problems = result.err().into_iter().flat_map(|error| error.0);
         problems.for_each(|problem| {
-            output::complain(&format!("before the node starts, mend this: {problem}"))
+            output::complain(&format!("fix this before starting the node: {problem}"))
         });
     }
 

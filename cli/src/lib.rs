@@ -51,14 +51,14 @@ pub struct Cli {
 
 const EXAMPLES: &str = "Examples:
   consigner dev                          a cluster of three nodes on this machine
-  consigner dev --tour                   the same, shown working, then stopped
+  consigner dev --tour                   the same with a guided demonstration, then stop
   consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3
   consigner run --config consigner.yaml  one node
   consigner config from-web3signer --to DIR -- web3signer .. eth2 ..
   consigner cluster status --dir cluster
   consigner keys import --dir cluster --from ./validator_keys --passwords ./passwords
   consigner policy apply --dir cluster policy.yaml --dry-run
-  consigner doctor --dir cluster         point by point beside the security guidelines
+  consigner doctor --dir cluster         check a cluster against the security guidelines
   consigner history explain --dir cluster --pubkey 0x93247f.. --slot 13100007
   consigner history export --dir cluster --to history.json
   consigner archive status --dir cluster

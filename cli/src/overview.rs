@@ -75,7 +75,7 @@ pub fn facts(overview: &Overview) -> String {
     ]);
     lines.extend(overview.certificates.first().map(|first| {
         format!(
-            "first certificate to end: {} ({}), {}",
+            "first certificate to expire: {} ({}), {}",
             first.owner,
             first.what,
             format_ms(first.not_after_ms)

@@ -84,7 +84,7 @@ pub(crate) fn keep_newest<T>(items: &mut VecDeque<T>, item: T, max: usize) {
 /// Parses a time or an age such as `2h` into milliseconds since 1970.
 pub(crate) fn time_or_age(text: &str) -> Result<u64, &'static str> {
     let time = time::parse(text).or_else(|| Some(time::now_ms().saturating_sub(age_ms(text)?)));
-    time.ok_or("a time (2026-01-31T12:00:00Z, 2026-01-31) or how long ago (90s, 15min, 2h, 7d) is expected")
+    time.ok_or("expected a time (2026-01-31T12:00:00Z, 2026-01-31) or an age (90s, 15min, 2h, 7d)")
 }
 
 fn age_ms(text: &str) -> Option<u64> {

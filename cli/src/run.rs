@@ -96,13 +96,13 @@ const EXAMPLES: &str = "Examples:
 
 Flags override CONSIGNER_* variables, which override the file.
 
-Exit codes: 0 stopped in order, 1 failed and worth another try (a file, mount or address may come later),
-2 the configuration cannot become right by itself.";
+Exit codes: 0 clean shutdown, 1 failed but worth retrying (a file, mount or address may become available),
+2 the configuration is invalid and must be fixed.";
 
-const WEB3SIGNER: &str = "Web3Signer's command line is taken too, with or without the word `run`:
+const WEB3SIGNER: &str = "Web3Signer's command line is accepted too, with or without the word `run`:
   consigner --config consigner.yaml --key-store-path=/keys eth2 --network=hoodi
 With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration leaves open. Options that are
-not listed here are taken with a note or refused with the reason (docs/getting-started/migration.md):";
+not listed here are accepted with a note or refused with the reason (docs/getting-started/migration.md):";
 
 /// Loads a configuration, overridden by the environment, for commands that start no node. Its
 /// problems are usage errors.

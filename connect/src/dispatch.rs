@@ -285,7 +285,7 @@ impl Dispatch<'_> {
                 if nodes.prefer(node) {
                     tracing::info!(
                         node = nodes.url(node),
-                        "now asked first: it answered for the cluster"
+                        "preferring this node: it answered for the cluster"
                     );
                 }
 
@@ -323,7 +323,7 @@ impl Dispatch<'_> {
             }
             AttemptResult::Foreign => {
                 let reason = format!(
-                    "the answers of {} do not name the cluster that is asked here",
+                    "the responses of {} do not name the expected cluster",
                     self.base(node)
                 );
                 self.reasons.insert(node, reason);
@@ -343,7 +343,7 @@ impl Dispatch<'_> {
         if self.all.nodes.mark(node, true) {
             tracing::warn!(
                 node = self.all.nodes.url(node),
-                "asked last for now: it did not answer"
+                "trying this node last for now: it did not answer"
             );
         }
     }
@@ -422,7 +422,7 @@ fn classify(response: Response, path: &str) -> AttemptResult {
         return leader_in(&response, path).map_or_else(
             || {
                 AttemptResult::Failed(
-                    "a redirect to something else than the same path of another node".to_owned(),
+                    "unexpected redirect: not to the same path on another node".to_owned(),
                 )
             },
             AttemptResult::Elsewhere,
@@ -432,7 +432,7 @@ fn classify(response: Response, path: &str) -> AttemptResult {
     if status.is_server_error() {
         AttemptResult::NotNow(response)
     } else {
-        AttemptResult::Failed(format!("an answer of {status}"))
+        AttemptResult::Failed(format!("unexpected status {status}"))
     }
 }
 

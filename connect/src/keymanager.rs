@@ -179,7 +179,7 @@ impl KeyManager {
             .accepts(SeenInstance::of(ready.headers()))
         {
             return Err(format!(
-                "the answers of {addr} do not name the cluster of --endpoint"
+                "the responses of {addr} do not name the cluster of --endpoint"
             ));
         }
 

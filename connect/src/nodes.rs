@@ -116,12 +116,13 @@ impl Nodes {
                 ),
                 None if is_alone => tracing::warn!(
                     node, %instance,
-                    "fewer than half of the endpoints say to which cluster they belong: nobody is asked until more answer"
+                    "fewer than half of the endpoints report their cluster: no requests are \
+                     forwarded until more answer"
                 ),
                 None => tracing::error!(
                     node, %instance, other,
-                    "the endpoints belong to different clusters: nobody is asked; name the nodes of one in --endpoint, and \
-                     restart this sidecar"
+                    "the endpoints belong to different clusters: no requests are forwarded; list \
+                     the nodes of one cluster in --endpoint, and restart this sidecar"
                 ),
             }
         }

@@ -91,8 +91,9 @@ impl ConnectOptions {
         }
 
         Err(ConnectError::Usage(format!(
-            "{listen} can be reached from other machines, and whoever reaches it {risk}; listen on 127.0.0.1, or say \
-             --allow-non-loopback if a firewall or the container's network keeps others out"
+            "{listen} can be reached from other machines, and whoever reaches it {risk}; listen \
+             on 127.0.0.1, or pass --allow-non-loopback if a firewall or the container's network \
+             keeps others out"
         )))
     }
 }

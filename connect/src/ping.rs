@@ -71,7 +71,10 @@ async fn learn_leader(dispatcher: &Dispatcher, node: usize) {
     );
 
     if leads && !nodes.pin().is_foreign(node) && nodes.prefer(node) {
-        tracing::info!(node = nodes.url(node), "now asked first: it leads");
+        tracing::info!(
+            node = nodes.url(node),
+            "preferring this node: it is the leader"
+        );
     }
 }
 

@@ -78,7 +78,7 @@ pub(crate) enum RouteError {
     #[error("host not on the allowlist; add it with --host-allowlist if clients must use it")]
     Host,
     /// A web page sent it through somebody's browser.
-    #[error("requests of web pages are not passed")]
+    #[error("requests from web pages are not forwarded")]
     WebPage,
 }
 

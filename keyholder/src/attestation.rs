@@ -64,12 +64,14 @@ pub struct Document {
 pub enum AttestationError {
     /// It cannot be read.
     #[error(
-        "the attestation document is cut short or malformed; check that the address is that of a keyholder"
+        "the attestation document is truncated or malformed; check that the address points to a \
+         keyholder"
     )]
     Malformed,
     /// The expected root cannot be read.
     #[error(
-        "the root CA for attestation documents is no X.509 certificate; correct it, or leave it out for AWS's"
+        "the root CA for attestation documents is not an X.509 certificate; correct it, or omit \
+         it to use AWS's root"
     )]
     BadRoot,
     /// Its certificates do not lead to the root.
@@ -91,7 +93,8 @@ pub enum AttestationError {
     ExpiredChain,
     /// It answers another request.
     #[error(
-        "the attestation document has another nonce: it is a replay; check what relays the connection"
+        "the attestation document has the wrong nonce: it is a replay; check what relays the \
+         connection"
     )]
     OtherNonce,
     /// It was made this many seconds ago.

@@ -70,7 +70,8 @@ fn open_parts() -> Result<Parts> {
     let settings = fs::read(Path::new("/").join(SETTINGS))?;
     let settings = serde_json::from_slice(&settings).with_context(|| {
         format!(
-            "cannot read /{SETTINGS}; make the image with the consigner of this program's version"
+            "cannot read /{SETTINGS}; build the image with the same version of consigner as this \
+             program"
         )
     })?;
 
@@ -112,7 +113,8 @@ fn load_modules() -> Result<()> {
         match rustix::system::finit_module(File::open(&path)?, &options, 0) {
             Ok(()) | Err(Errno::EXIST) => {}
             Err(error) => bail!(
-                "cannot load {name}: {error}; name this kernel's modules, each after those it needs"
+                "cannot load {name}: {error}; use this kernel's modules, and list each after its \
+                 dependencies"
             ),
         }
     }

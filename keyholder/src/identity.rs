@@ -175,7 +175,8 @@ pub enum Distrust {
     Document(#[from] AttestationError),
     /// The document is that of another keyholder or connection.
     #[error(
-        "the attestation document names other keys than the keyholder uses; check what relays the connection"
+        "the keys in the attestation document do not match the keyholder's; check what relays \
+         the connection"
     )]
     OtherKeys,
 }

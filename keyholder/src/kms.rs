@@ -69,7 +69,7 @@ impl Kms {
             let certificate = certificate.context("the CAs of KMS are not valid PEM")?;
             roots
                 .add(certificate)
-                .context("one of the CAs of KMS is no X.509 certificate")?;
+                .context("one of the CAs of KMS is not an X.509 certificate")?;
         }
         if roots.is_empty() {
             bail!("no CA is given for KMS; give Amazon's root certificates as PEM");

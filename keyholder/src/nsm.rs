@@ -100,7 +100,7 @@ impl Nsm {
             ))),
             None => Err(io::Error::new(
                 ErrorKind::InvalidData,
-                "the answer is not that of a Nitro Secure Module",
+                "invalid response from the Nitro Secure Module",
             )),
         }
     }
@@ -147,7 +147,8 @@ pub(crate) fn read_frame(reader: &mut impl Read) -> io::Result<Vec<u8>> {
     let length = u32::from_be_bytes(length) as usize;
     if length > MESSAGE_BYTES_MAX {
         let problem = format!(
-            "a message of {length} bytes; a Nitro Secure Module's have at most {MESSAGE_BYTES_MAX}"
+            "a message of {length} bytes exceeds the Nitro Secure Module's limit of \
+             {MESSAGE_BYTES_MAX}"
         );
         return Err(io::Error::new(ErrorKind::InvalidData, problem));
     }

@@ -155,7 +155,7 @@ impl Server {
                 Some(accepted) = accepted.recv(), if handshakes.len() < HANDSHAKES_MAX => match accepted {
                     Ok((socket, _)) => drop(handshakes.spawn(Arc::clone(self).admit(socket))),
                     Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::Interrupted) => {}
-                    Err(error) => return Err(error).context("no connection can be accepted"),
+                    Err(error) => return Err(error).context("cannot accept connections"),
                 },
                 Some(admitted) = handshakes.join_next() => {
                     let Ok(Some((stream, node_key))) = admitted else { continue };

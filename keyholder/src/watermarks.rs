@@ -62,7 +62,8 @@ impl Watermarks {
             .truncate(false)
             .mode(0o600)
             .open(path)?;
-        file.try_lock().context("another keyholder has them")?;
+        file.try_lock()
+            .context("another keyholder has locked the file")?;
 
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
@@ -73,7 +74,10 @@ impl Watermarks {
         if header.starts_with(&bytes) || (bytes.len() <= SLOT_BYTES && is_empty(&bytes)) {
             file.write_all_at(&header, 0)?;
         } else if !bytes.starts_with(&header) {
-            bail!("the file holds something else, or is of a later version; name another one");
+            bail!(
+                "the file holds something else, or was written by a newer version; use another \
+                 path"
+            );
         }
 
         let slots = bytes.as_chunks::<SLOT_BYTES>().0;

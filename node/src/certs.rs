@@ -113,7 +113,7 @@ impl Key {
     pub fn generate() -> Result<Self> {
         KeyPair::generate()
             .map(Self)
-            .context("no key can be generated")
+            .context("cannot generate a key")
     }
 
     /// Reads a PEM file.
@@ -333,7 +333,7 @@ fn dated(mut params: CertificateParams, validity: Validity) -> Result<Certificat
     let mut serial = [0; 16];
     getrandom::fill(&mut serial)
         .ok()
-        .context("the system has no randomness")?;
+        .context("cannot get random bytes from the system")?;
     params.serial_number = Some(serial.to_vec().into());
     Ok(params)
 }

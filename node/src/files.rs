@@ -24,7 +24,7 @@ pub enum PrivateFileError {
     #[error("{} cannot be read", path.display())]
     Read { path: PathBuf, source: io::Error },
     /// It is a directory, a pipe, a device.
-    #[error("{} is no file", .0.display())]
+    #[error("{} is not a regular file", .0.display())]
     NotAFile(PathBuf),
     /// Other users have access.
     #[error("{0} has mode {mode:03o}; only its owner may have access: chmod 600 {0}", path.display())]

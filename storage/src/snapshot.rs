@@ -281,7 +281,7 @@ fn decode(bytes: &[u8], number: u64) -> Result<SnapshotInfo, &'static str> {
         return Err("another format version");
     }
     if word(16) != number {
-        return Err("its number is not its name");
+        return Err("its number does not match its file name");
     }
 
     let position = (header[24] == 1).then(|| LogPosition {

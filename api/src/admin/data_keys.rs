@@ -140,7 +140,7 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
         tracing::warn!(
             sealer = kind,
             why,
-            "a sealer does not say which of its master keys is current"
+            "could not determine a sealer's current master key"
         );
     }
 
@@ -160,7 +160,7 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
         .await;
         let id =
             hex::encode(added.map_err(|why| {
-                ApiError::Unavailable(format!("no data key could be made: {why}"))
+                ApiError::Unavailable(format!("could not create a data key: {why}"))
             })?);
         let reason = format!("data key {id}");
         Ok(Audited::done(id).reason(reason))
@@ -214,7 +214,7 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
         Ok(answers) => answers,
         Err(why) => {
             let why = format!(
-                "whether all data keys are removed is not known, repeat the call: {}",
+                "could not confirm that all data keys were removed; repeat the call: {}",
                 one_line(&why)
             );
             audit

@@ -48,7 +48,7 @@ pub(crate) async fn post(
     if !allow_future {
         check_future(&admin.app, &histories).map_err(|why| {
             let advice =
-                "if that is meant: consigner history import --allow-future (?allow-future=true)";
+                "if this is intended: consigner history import --allow-future (?allow-future=true)";
             ApiError::BadRequest(format!("{why}; {advice}"))
         })?;
     }

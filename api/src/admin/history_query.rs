@@ -61,7 +61,7 @@ pub(super) fn decimal(field: &str, text: &str) -> Result<u64, String> {
     is_digits
         .then(|| text.parse().ok())
         .flatten()
-        .ok_or_else(|| format!("{field}: {text:?} is no number of 64 bits"))
+        .ok_or_else(|| format!("{field}: {text:?} is not an unsigned 64-bit number"))
 }
 
 #[cfg(test)]

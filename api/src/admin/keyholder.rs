@@ -84,7 +84,8 @@ pub(crate) async fn unlock(
                     ApiError::OtherKeyholder(error.to_string())
                 }
                 KeyholderError::Refused(Refusal::Overloaded) => ApiError::Conflict(
-                    "the keyholder has as many master keys as it takes; restart it".to_owned(),
+                    "the keyholder already holds the maximum number of master keys; restart it"
+                        .to_owned(),
                 ),
                 KeyholderError::Refused(_) | KeyholderError::Unexpected => {
                     ApiError::Conflict(error.to_string())

@@ -111,7 +111,7 @@ async fn import_all(
     let is_lost = |recipient| check_recipient(&request.admin.app, &recipient).is_err();
     if results.iter().any(KeyResult::is_error) && recipient.is_some_and(is_lost) {
         return Err(ApiError::Unavailable(
-            "the keyholder was lost during the import; some keys may be held".to_owned(),
+            "the keyholder was lost during the import; some keys may have been imported".to_owned(),
         ));
     }
 
@@ -172,11 +172,11 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
 
     if encrypted.is_some() && !(keys.is_empty() && check.is_empty()) {
         return Err(ApiError::BadRequest(
-            "encrypted: beside it, \"keys\" and \"check\" must be empty".to_owned(),
+            "encrypted: \"keys\" and \"check\" must be empty when this field is set".to_owned(),
         ));
     }
     if !keys.is_empty() && !check.is_empty() {
-        let reason = "check: nothing is imported in a call that asks, so \"keys\" must be empty";
+        let reason = "check: a check imports nothing, so \"keys\" must be empty";
         return Err(ApiError::BadRequest(reason.to_owned()));
     }
 

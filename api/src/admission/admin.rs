@@ -18,11 +18,11 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
 const ADMIN_ELSEWHERE: &str =
-    "administration has a listener of its own on this node: ask admin.listen";
+    "this node serves the admin API on a separate listener: use admin.listen";
 
-const TOKEN_FILE_WITH_POLICY: &str = "beside a policy the token of keymanager.token-file grants nothing by itself: make \
-                                      a token of the cluster (consigner policy token create), or use an access token or \
-                                      a certificate that the policy knows";
+const TOKEN_FILE_WITH_POLICY: &str = "once a policy is applied, the token in keymanager.token-file grants nothing by itself: \
+     create a cluster token (consigner policy token create), or use an access token or a \
+     certificate that the policy knows";
 
 /// How long a call that changes keys waits for its turn before it is answered with 503.
 const KEY_CALL_WAIT: Duration = Duration::from_secs(30);
@@ -116,7 +116,7 @@ impl Admin {
                     AuditRateLimit::Denied,
                     &self.actor,
                     access,
-                    &format!("not any more: {error}"),
+                    &format!("no longer authorized: {error}"),
                 );
             })
     }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
 
 const NO_POLICY: &str =
-    "tokens count for nothing before a policy is applied: consigner policy apply";
+    "tokens are not accepted before a policy is applied: run consigner policy apply";
 
 /// Identifies the caller, provided that its address may request `operation`. `node_token` is the
 /// hash of the token in the token file, on listeners that accept it.
@@ -59,7 +59,7 @@ pub(super) async fn authenticate(
             // Proxies add such headers, so they are ignored as long as there is no policy.
             if verifier.has_policy() {
                 return refused(
-                    "Basic credentials are taken on the token listener only (token-door.listen)",
+                    "Basic credentials are accepted on the token listener only (token-door.listen)",
                 );
             }
         }
@@ -74,7 +74,7 @@ pub(super) async fn authenticate(
             caller.token = Some(verifier.cluster_token(&text)?);
         }
         Credential::Basic(_) => {
-            return verifier.reject_guess("the password is no token of this cluster (cst_..)");
+            return verifier.reject_guess("the password is not a cluster token (cst_..)");
         }
         Credential::Bearer(text) => {
             caller.claims = verifier.access_token(&text, node_token.is_some()).await?
@@ -94,7 +94,8 @@ impl Verifier<'_> {
         let cluster = &self.shared.app.cluster;
         let Some(claim) = credentials::token_claim(text) else {
             return self.reject_guess(
-                "the token is not whole: cst_, 16 hexadecimal digits, _ and 64 hexadecimal digits",
+                "malformed token: expected cst_, 16 hexadecimal digits, _ and 64 hexadecimal \
+                 digits",
             );
         };
 
@@ -108,13 +109,13 @@ impl Verifier<'_> {
                 return refused(NO_POLICY);
             }
             return self.reject_guess(&format!(
-                "unknown token {}: it was revoked, or never made in this cluster",
+                "unknown token {}: it was revoked, or was not created in this cluster",
                 id()
             ));
         };
 
         if !bool::from(record.hash.ct_eq(&claim.hash)) {
-            return self.reject_guess(&format!("the secret of token {} is another one", id()));
+            return self.reject_guess(&format!("wrong secret for token {}", id()));
         }
         if record.is_expired(now_ms()) {
             return refused(&format!("the token {} ({}) has expired", record.name, id()));
@@ -135,7 +136,7 @@ impl Verifier<'_> {
 
         match &app.oauth {
             _ if self.shared.listener == ListenerKind::Token => {
-                refused("this listener takes tokens of the cluster only (cst_..)")
+                refused("this listener accepts only cluster tokens (cst_..)")
             }
             Some(_) if !has_policy && !wants_node_token => {
                 app.cluster.ready()?;
@@ -166,7 +167,8 @@ impl Verifier<'_> {
             },
             _ if wants_node_token => self.reject_guess("this is not the token of this node"),
             _ if has_policy => refused(
-                "this bearer text is no token of the cluster (cst_..), and this node has no oauth issuer configured",
+                "the bearer token is not a cluster token (cst_..), and this node has no oauth \
+                 issuer configured",
             ),
             _ => Ok(None),
         }

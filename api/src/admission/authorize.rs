@@ -37,7 +37,7 @@ impl Requirement {
     /// The requirement of the matched route.
     pub(super) fn of(parts: &Parts) -> Result<Self, ApiError> {
         parts.extensions.get().copied().ok_or_else(|| {
-            tracing::error!(method = %parts.method, "a route that names no permission lets nobody in");
+            tracing::error!(method = %parts.method, "request refused: the route declares no required permission");
             ApiError::Internal
         })
     }
@@ -155,7 +155,7 @@ pub(super) fn authorize_locally(
         }
         Requirement::Overview => authorizer.may(state, Operation::Admin(AdminVerb::Status), None),
         Requirement::Signing => authorizer.is_known(state),
-        Requirement::Nothing => Err("an endpoint for everybody asks for no proof".to_owned()),
+        Requirement::Nothing => Err("a public endpoint has no permission to check".to_owned()),
     });
 
     decision.map_err(|reason| {

@@ -51,7 +51,7 @@ impl Client {
         // Answer 503 and leave the denial to the next admission, which only denies while in contact
         // with a quorum.
         let policy_changed =
-            |_| ApiError::Unavailable("the access policy changed on the way".to_owned());
+            |_| ApiError::Unavailable("the access policy changed during the request".to_owned());
         let permission = authorize_locally(&self.shared, &self.caller, Requirement::Signing)
             .map_err(policy_changed)?;
 

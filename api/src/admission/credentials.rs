@@ -38,13 +38,16 @@ pub(crate) enum CredentialError {
     #[error("the Authorization header has more than {HEADER_BYTES_MAX} bytes")]
     TooLong,
     /// Neither tokens nor Base64 need characters outside visible ASCII.
-    #[error("the Authorization header holds other characters than visible ASCII")]
+    #[error("the Authorization header contains characters other than visible ASCII")]
     Characters,
     /// Another scheme, or none.
     #[error("the Authorization header must be: Bearer, one space, the token")]
     Scheme,
     /// Not the Base64 of `user:password` in ASCII.
-    #[error("the Authorization header is no Basic pair: Base64 of name:token")]
+    #[error(
+        "the Authorization header has malformed Basic credentials: expected the Base64 of \
+         name:token"
+    )]
     Basic,
 }
 

@@ -92,7 +92,7 @@ impl<'a> KeyAccess<'a> {
         }
 
         let reason = format!(
-            "the policy grants {} for some keys only, and this is about every one",
+            "the policy grants {} for some keys only, but this call affects all keys",
             self.operation
         );
         Err(self.refuse(format!("{reason}: {advice}")))

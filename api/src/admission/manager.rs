@@ -23,8 +23,8 @@ use http::request::Parts;
 use std::sync::Arc;
 use std::time::Instant;
 
-const DISABLED: &str = "the key manager API is not served here: set keymanager.enabled to true, and without \
-                        keymanager.listen it answers on this port to administrators; with it, ask that listener";
+const DISABLED: &str = "the key manager API is not served here: set keymanager.enabled to true; it is then served \
+     on keymanager.listen or, if that is unset, to administrators on this port";
 
 const NO_TOKEN: &str = "a bearer token is required: Authorization: Bearer ..";
 

@@ -193,9 +193,7 @@ impl Authorizer<'_> {
             .hosts()
             .is_some_and(|hosts| !self.caller.hosts.iter().all(|host| hosts.allows(host)))
         {
-            return Err(
-                "the policy does not let this be asked by this name of the host".to_owned(),
-            );
+            return Err("the policy does not allow this Host header".to_owned());
         }
 
         Ok(())

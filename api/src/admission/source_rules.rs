@@ -39,7 +39,7 @@ pub fn policy_addresses(state: &State, groups: &[AddressGroup]) -> IpAllowlist {
     }
 
     IpAllowlist::parse(&entries).unwrap_or_else(|error| {
-        tracing::error!(why = %error, "the addresses of the policy are not understood: nobody is let in");
+        tracing::error!(why = %error, "cannot parse the policy's addresses; refusing all connections");
         nobody()
     })
 }
@@ -107,7 +107,7 @@ impl SourceRules {
         }
 
         Err(format!(
-            "the policy does not let this be asked from the address {address}"
+            "the policy does not allow this request from the address {address}"
         ))
     }
 
@@ -174,7 +174,7 @@ impl SourceRulesCache {
             let bounds = bounds.unwrap_or_else(|error| {
                 tracing::error!(
                     why = error,
-                    "the policy is not understood: nobody is let in"
+                    "cannot parse the policy's hosts or addresses; refusing all requests"
                 );
                 SourceRules::closed()
             });

@@ -206,7 +206,12 @@ impl Auditor {
     async fn write_durably(self, lines: Vec<AuditEntry>) -> Result<(), String> {
         for chunk in lines.chunks(WRITE_BATCH_MAX) {
             let writes = try_join_all(chunk.iter().map(|line| self.0.sink.keep(line.clone())));
-            let timed_out = |_| Err(format!("no disk within {} s", DURABLE_DEADLINE.as_secs()));
+            let timed_out = |_| {
+                Err(format!(
+                    "the write did not reach the disk within {} s",
+                    DURABLE_DEADLINE.as_secs()
+                ))
+            };
             if let Err(reason) = tokio::time::timeout(DURABLE_DEADLINE, writes)
                 .await
                 .unwrap_or_else(timed_out)
@@ -214,7 +219,7 @@ impl Auditor {
                 metrics::audit_not_kept();
                 tracing::error!(
                     why = reason,
-                    "lines of the audit are not known to be on disk"
+                    "could not confirm that audit records were written to disk"
                 );
                 return Err(reason);
             }

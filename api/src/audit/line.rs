@@ -17,8 +17,8 @@ pub enum AuditError {
     IntentNotRecorded(String),
     /// The change was attempted, but only its intent is recorded.
     #[error(
-        "what was asked for was tried, but the audit of this node could not be completed; repeat the call to learn \
-         what became of it: {0}"
+        "the change was attempted, but this node could not write its outcome to the audit log; \
+         repeat the call to learn the result: {0}"
     )]
     OutcomeNotRecorded(String),
 }

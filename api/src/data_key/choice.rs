@@ -120,7 +120,8 @@ impl MemberViews {
                         }
                         Obstacle::Unknown(error) => {
                             format!(
-                                "node {node} does not say whether it opens data key {id}: {error}"
+                                "node {node} has not confirmed that it can open data key {id}: \
+                                 {error}"
                             )
                         }
                     }),
@@ -192,7 +193,11 @@ fn obstacle(member: &Result<Description, String>, data_key: &DataKeyUsage) -> Op
         Err(reason) => return Some(Obstacle::Unknown(reason.clone())),
     };
 
-    let not_arrived = || Some(Obstacle::Unknown("it has not arrived there".to_owned()));
+    let not_arrived = || {
+        Some(Obstacle::Unknown(
+            "the node has not received it yet".to_owned(),
+        ))
+    };
     let Some(sealing) = &description.sealing else {
         // An earlier version reports only whether all data keys of a sealer are open, and how many
         // keys are not.

@@ -181,7 +181,7 @@ fn refuse_misspelt_history(body: &[u8]) -> Result<(), ApiError> {
 
     let name: String = name.chars().take(NAME_SHOWN_MAX).collect();
     Err(ApiError::BadRequest(format!(
-        "the field {name:?} is not known: what the keys have signed comes in \"slashing_protection\""
+        "the field {name:?} is not known: the signing history belongs in \"slashing_protection\""
     )))
 }
 

@@ -31,7 +31,8 @@ pub enum TokenError {
     TooLong { bytes: usize },
     /// A header cannot carry it.
     #[error(
-        "the token holds other characters than visible ASCII; make one with: openssl rand -hex 32"
+        "the token contains characters other than visible ASCII; make one with: openssl rand \
+         -hex 32"
     )]
     Characters,
 }

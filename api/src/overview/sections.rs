@@ -126,7 +126,7 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
     )];
     Section {
         level: Level::Ok,
-        summary: "None waits for a sealer".to_owned(),
+        summary: "No keys are waiting for a sealer".to_owned(),
         details,
     }
 }

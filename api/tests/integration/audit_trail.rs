@@ -422,9 +422,7 @@ async fn a_change_whose_outcome_cannot_be_recorded_says_so_and_its_repetition_te
     let answer = import().await;
     assert_eq!(answer.status, 503, "{}", answer.body);
     assert!(
-        answer
-            .body
-            .contains("repeat the call to learn what became of it"),
+        answer.body.contains("repeat the call to learn the result"),
         "{}",
         answer.body
     );

@@ -219,7 +219,7 @@ async fn who_calls_or_guesses_too_often_waits_and_others_do_not() {
     let refused = refused.expect("guessing is slowed down");
     assert_eq!(refused.headers[RETRY_AFTER], "1");
     assert!(
-        message(&refused).contains("come again in 1 s"),
+        message(&refused).contains("retry in 1 s"),
         "{}",
         refused.body
     );

@@ -62,7 +62,7 @@ async fn until_limited(ask: impl Fn() -> Ask, router: &Router) -> usize {
                 .parse()
                 .unwrap();
             assert!(seconds >= 1);
-            assert!(answer.body.contains("come again"), "{}", answer.body);
+            assert!(answer.body.contains("retry in"), "{}", answer.body);
             return passed;
         }
         assert_eq!(answer.status, 200, "{}", answer.body);

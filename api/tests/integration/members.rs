@@ -144,7 +144,7 @@ async fn refusals_say_why_and_what_to_do_and_change_nothing() {
             "/admin/v1/cluster/join-tokens/revoke",
             json!({"id": "xyz"}),
             400,
-            "not the id of a join token",
+            "not a join token id",
         ),
         (
             "/admin/v1/cluster/accept-restart",

@@ -326,7 +326,7 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
             "a revoked one",
             status().by("admin").bearer(&revoked),
             401,
-            "revoked, or never made",
+            "revoked, or was not created",
         ),
         row(
             api,
@@ -564,7 +564,7 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
             "a JWT",
             bare(sign(0, &vote)).bearer(&jwt),
             401,
-            "tokens of the cluster only",
+            "accepts only cluster tokens",
         ),
         row(
             tokens,

@@ -715,7 +715,7 @@ async fn the_last_way_to_change_the_policy_stays() {
     let refused = revoke(&id).bearer(&token).of(&node).await;
     assert_eq!(refused.status, 409, "{}", refused.body);
     assert!(
-        refused.error().contains("the policy can be changed"),
+        refused.error().contains("that can change the policy"),
         "{}",
         refused.body
     );

@@ -201,7 +201,8 @@ impl Scanner<'_> {
             let behind = trim(marker.behind);
             if is_wanted && (behind.is_empty() || behind.starts_with(b"MI")) {
                 let reason = format!(
-                    "text stands before BEGIN {label}: remove it, or comment the section out with #"
+                    "unexpected text before BEGIN {label}: remove it, or comment the section out \
+                     with #"
                 );
                 return Err(ScanError::new(self.line, reason));
             }

@@ -184,7 +184,7 @@ fn what_would_be_lost_is_refused_with_its_line() {
         ),
         (
             prefixed("> ", &whole).into(),
-            "line 7: text stands before BEGIN CERTIFICATE",
+            "line 7: unexpected text before BEGIN CERTIFICATE",
         ),
         (
             format!("# no line end{whole}").into(),

@@ -26,10 +26,10 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner archive backfill --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
     --key admin-key.pem --json
 
-The leader refills a database that lost rows by itself, and writes a gap for what no member has any more. This command
-has it try now, and tells the outcome. Before a gap the leader waits until every member has answered: --accept-gap ends
-that wait. A gap stays a gap: status, verify and export name it.
-Name all nodes: the leader does it. Exit codes: 0 done, 1 failed (also: a member is waited for), 2 usage, 3 done, and a
+The leader automatically refills a database that lost rows, and records a gap for rows that no member has. This command
+makes it try now and prints the result. Before recording a gap, the leader waits for every member; --accept-gap ends
+that wait. A gap is permanent: status, verify and export report it.
+List all nodes, since the leader does the work. Exit codes: 0 done, 1 failed or waiting for a member, 2 usage, 3 done, but a
 gap was written.";
 
 pub(super) async fn main(args: &BackfillArgs) -> CommandResult {
@@ -77,14 +77,14 @@ fn print(report: &BackfillReport) {
 
     for (node, reason) in &report.unheard {
         output::line(&format!(
-            "node {node} was not heard, and may have rows of the gaps: {reason}"
+            "node {node} did not answer and may have rows that fill the gaps: {reason}"
         ));
     }
 
     for (after, upto) in &report.gaps {
         output::line(&format!(
-            "GAP: the rows of the log indexes {} to {upto} are lost; in their place stand the greatest numbers of {} \
-             validators",
+            "GAP: the rows of the log indexes {} to {upto} are lost; they are replaced by the \
+             highest slots and epochs of {} validators",
             after.saturating_add(1),
             report.baseline
         ));

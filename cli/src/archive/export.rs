@@ -52,15 +52,15 @@ pub(super) const EXAMPLES: &str = "Examples:
     --db-password-file reader.password --pubkey 0x93247f.. --to one.json
   consigner archive export --data-dir /mnt/node1/data --to everything.json
 
-Needs no running cluster. It has what the archive has: of a cluster that still runs, `history export --complete` has the
+Needs no running cluster, and exports only what is archived. For a running cluster, `history export --complete` has the
 newest records too. Never give a file to another signer while this cluster can still sign.
-The disk of a stopped node knows what every validator had signed at most, whether or not it still has the rows. Beside a
+The disk of a stopped node has every validator's highest slot and epochs, even if the rows are gone. From the disk of a
 running node, only rows can be read.
 Exit codes: 0 the file covers everything that was signed until the time that is named, 1 failed, 2 usage, 3 done, but
-something is missing (it is named; where the archive knows what each validator had signed at most, the file has that).";
+something is missing (it is listed; the file has each validator's highest slot and epochs where the archive knows them).";
 
-const NO_ROOT: &str = "the segments do not name their chain: give --genesis-validators-root (for a running chain: `curl \
-    BEACON-NODE/eth/v1/beacon/genesis`)";
+const NO_ROOT: &str = "the segments do not identify their chain: give --genesis-validators-root (for a running \
+     chain: `curl BEACON-NODE/eth/v1/beacon/genesis`)";
 const UNWRITABLE: &str = "the file cannot be written";
 
 /// The validators to export; `None` for all.
@@ -317,7 +317,7 @@ async fn export_database(
 
         export.notes.extend(last_ms.map(|ms| {
             format!(
-                "cluster {cluster}: the newest row is of {}; what it signed later is not here",
+                "cluster {cluster}: the newest row is from {}; later signatures are not included",
                 format_ms(ms)
             )
         }));
@@ -338,7 +338,7 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
         Some(dir) => {
             restore::Source::from_diverged_survivor(dir).map_err(|error| error.to_string())
         }
-        None => Err("a copy of segments alone has none".to_owned()),
+        None => Err("a copy of the segments does not include it".to_owned()),
     };
 
     let disk_root = disk
@@ -377,18 +377,20 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
 
     match &disk {
         Ok(disk) => {
-            disk.state.histories().try_for_each(|history| export.cover(&history))?;
+            disk.state
+                .histories()
+                .try_for_each(|history| export.cover(&history))?;
             export.missing.extend(disk_caveats(disk));
             export.notes.push(format!(
-                "{} was last written at {}, if no copy changed the times of its files: what was signed later is not \
-                 here; the disks of other nodes may know more",
+                "{} was last written at {}, unless copying changed its file times: later \
+                 signatures are not included; other nodes' disks may have them",
                 disk.name,
                 format_ms(disk.restored.newest_ms)
             ));
         }
         Err(reason) => export.missing.push(format!(
-            "what was signed before a restore, or stood in rows that were removed, is missing: the node's state, which \
-             has it, cannot be read: {reason}"
+            "signatures from before a restore or in removed rows are missing, because the node's \
+             state cannot be read: {reason}"
         )),
     }
 
@@ -403,8 +405,9 @@ fn disk_caveats(disk: &restore::Source) -> Vec<String> {
         .map(|diverged| format!("{}: {diverged}: its snapshot or log was altered", disk.name));
     let awaits = disk.state.awaits_first_resume().then(|| {
         format!(
-            "{}: the cluster was restored and never resumed; what the one before it signed after the newest backup is \
-             missing: export from its disks or its archive, too, or raise the watermarks of the next signer",
+            "{}: the cluster was restored and never resumed; what its predecessor signed after \
+             the newest backup is missing: also export from the predecessor's disks or archive, \
+             or raise the watermarks of the next signer",
             disk.name
         )
     });

@@ -105,7 +105,7 @@ impl FilterArgs {
 fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
     let number = |text: &str| {
         text.parse::<u64>()
-            .map_err(|_| "a number, or FROM-TO, is expected".to_owned())
+            .map_err(|_| "expected a number or FROM-TO".to_owned())
     };
 
     match text.split_once('-') {

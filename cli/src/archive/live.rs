@@ -15,7 +15,7 @@ use serde::Serialize;
 /// At most this many differences are listed.
 const LISTED_MAX: usize = 100;
 
-const UNREACHABLE: &str = "the cluster cannot be asked what it knows";
+const UNREACHABLE: &str = "cannot query the live cluster";
 
 /// The cluster's state before the archive was read.
 #[derive(Debug)]
@@ -99,11 +99,14 @@ impl Live {
 
         if !is_whole {
             compared.notes.push(
-                "what the archive does not begin with was not compared with the cluster".to_owned(),
+                "the archive lacks the cluster's earliest rows, so missing signatures were not \
+                 checked for"
+                    .to_owned(),
             );
         } else if since > after.saturating_add(1) {
             compared.notes.push(format!(
-                "no node has the rows of log indexes {} to {}; whether something is missing was not compared",
+                "no node has the rows of log indexes {} to {}; missing signatures were not \
+                 checked for",
                 after.saturating_add(1),
                 since.saturating_sub(1)
             ));

@@ -125,12 +125,13 @@ impl ReadSummary {
                     .to_owned()
             }
             Tail::Running => format!(
-                "the node runs: its rows after log index {} lie in its store and are not read here; `consigner history \
-                 export --complete` has them",
+                "the node is running: its rows after log index {} are in its store and were not \
+                 read; `consigner history export --complete` has them",
                 self.last
             ),
             Tail::Absent => {
-                "there is no store beside the segments: rows that were not spilled yet are not here"
+                "there is no store beside the segments: rows not yet written to a segment are \
+                 not included"
                     .to_owned()
             }
         }
@@ -192,9 +193,9 @@ impl ReadSummary {
             for (index, row) in page {
                 match row {
                     Some(bytes) => self.add_entry(index, &bytes, visit)?,
-                    None => self.faults.push(format!(
-                        "the store's row of log index {index} is not what was written"
-                    )),
+                    None => self
+                        .faults
+                        .push(format!("the store's row of log index {index} is corrupt")),
                 }
             }
         }

@@ -29,10 +29,10 @@ pub(super) const EXAMPLES: &str = "Examples:
     --db-password-file reader.password --kind refusal --since 7d --json
   consigner archive show --data-dir /var/lib/consigner --client vc-1 --last 20
 
-Newest last. NODE is the node that the client asked. Rows that were altered are an error here; verify says which.
-Beside a running node --data-dir has the rows of segments only: the newest lie in the node's store until there are
+Newest last. NODE is the node that the client asked. Altered rows cause an error; `verify` lists them.
+While the node is running, --data-dir reads only its segments: the newest rows stay in the node's store until there are
 enough of them.
-Exit codes: 0 done (also when nothing fits), 1 failed, 2 usage, 3 some rows could not be read (they are named).";
+Exit codes: 0 done (even if nothing matches), 1 failed, 2 usage, 3 some rows could not be read (they are named).";
 
 pub(super) async fn main(args: &ShowArgs) -> CommandResult {
     let mut rows = VecDeque::new();
@@ -74,7 +74,7 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
         rows.iter()
             .for_each(|row| print_json(serde_json::to_string(row)));
     } else if rows.is_empty() {
-        output::complain("no row fits");
+        output::complain("no rows match");
     } else {
         output::line(&output::table(
             &HEAD,

@@ -139,7 +139,8 @@ impl DbArgs {
             }
             (None, false) => {
                 return Err(usage(
-                    "the database must prove who it is: give --db-ca (or, knowingly, --db-insecure-no-tls)",
+                    "cannot authenticate the database: give --db-ca (or accept the risk with \
+                     --db-insecure-no-tls)",
                 ));
             }
         };

@@ -26,8 +26,8 @@ pub(super) const EXAMPLES: &str = "Examples:
 
 MARK: the log index up to which the cluster agreed that the archive has everything. LAG: entries behind it, and how long
 the oldest waits. OUTBOX: what waits on the node, of its share of the disk; kept: confirmed rows that it still has, in case
-the database loses them. Name all nodes: each tells its own, and the leader tells gaps and warnings.
-Exit codes: 0 in order, 1 no node answers, 2 usage, 3 something is wrong: a node is silent, the export pauses, an outbox
+the database loses them. List all nodes: each reports its own status, and the leader reports gaps and warnings.
+Exit codes: 0 healthy, 1 no node answers, 2 usage, 3 degraded: a node is unreachable, the export is paused, or an outbox
 is nearly full or has a hole.";
 
 struct NodeStatus {
@@ -142,8 +142,11 @@ fn row(view: &ArchiveView) -> NodeStatus {
         };
         notes.extend(exporter.gaps.iter().map(gap));
         if exporter.insecure {
-            notes
-                .push("the connection to the database is in the clear, and the server is not authenticated".to_owned());
+            notes.push(
+                "the connection to the database is not encrypted, and the server is not \
+                     authenticated"
+                    .to_owned(),
+            );
         }
     }
 

@@ -33,11 +33,11 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner archive verify --config /etc/consigner/consigner.yaml --dir cluster --json
   consigner archive verify --data-dir /var/lib/consigner
 
-Reads every row and proves the hash chain over them: nothing is missing, altered, doubled or out of order. With
+Reads every row and verifies the hash chain: no row is missing, altered, duplicated or out of order. With
 --endpoint or --dir the archive is compared with the live cluster too: the chain with the replicated mark, and what each
-validator signed with its watermarks. The role of the readers is enough.
-Exit codes: 0 it holds, 1 it does not (table, log index and place are named), cannot be read, or the live cluster was
-replaced by another, 2 usage, 3 it holds, but has gaps that it names itself.";
+validator signed with its watermarks. The reader role is sufficient.
+Exit codes: 0 intact, 1 damaged (table, log index and position are listed), unreadable, or the live cluster was
+replaced by another, 2 usage, 3 intact, but with recorded gaps.";
 
 /// The result for one cluster, from either source.
 #[derive(Default, Serialize)]
@@ -197,7 +197,8 @@ async fn verify_database(
 
         let gaps = report.gaps.iter().map(|gap| {
             format!(
-                "the rows of log indexes {} to {} are lost ({}); the greatest numbers of {} validators stand for them",
+                "the rows of log indexes {} to {} are lost ({}); they are replaced by the \
+                 highest slots and epochs of {} validators",
                 gap.after.saturating_add(1),
                 gap.upto,
                 gap.reason,

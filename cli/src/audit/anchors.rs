@@ -43,7 +43,7 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
                 .or_insert(anchor.clone());
             if existing.sequence == anchor.sequence && existing.hash != anchor.hash {
                 let reason = format!(
-                    "it remembers another line {} of node {}",
+                    "it reports a conflicting hash for line {} of node {}",
                     anchor.sequence, anchor.node
                 );
                 return Err(CallError::Answer {
@@ -78,7 +78,7 @@ async fn fetch_anchors(client: &ClusterClient) -> Result<Vec<AuditAnchor>, CallE
     };
     let malformed = || CallError::Answer {
         url: response.url.clone(),
-        reason: "an anchor is not one".to_owned(),
+        reason: "malformed audit anchor".to_owned(),
     };
 
     list.data

@@ -53,8 +53,8 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner audit show --dir ./consigner-dev --outcome refused
   consigner audit show --config consigner.yaml --operation 'key_*' --since 2026-01-31 --json
 
-Lines are sorted by time. That none is missing is what `consigner audit verify` says.
-Exit codes: 0 done (also when nothing fits), 1 some lines cannot be read, 2 usage.";
+Lines are sorted by time. Use `consigner audit verify` to check that none is missing.
+Exit codes: 0 done (even if nothing matches), 1 some lines cannot be read, 2 usage.";
 
 /// The fields that the flags select by.
 #[derive(Default, Deserialize)]

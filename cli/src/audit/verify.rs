@@ -36,7 +36,7 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner audit verify --dir ./consigner-dev          every node, compared with what the cluster remembers
   consigner audit verify --data-dir ./copy --public-key \"$(cat node1-key.pub)\" --json
 
-A cluster that is named in any way is asked for its anchors: what they name cannot have been cut off or rewritten,
+If a cluster is specified, its anchors are fetched: the lines that they cover cannot be truncated or rewritten unnoticed,
 not even by the owner of the node's disk. Ask nodes other than the one that is verified.
 Exit codes: 0 every log holds, 1 one does not (file, line and number are named) or cannot be read, 2 usage.";
 
@@ -69,7 +69,9 @@ pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
         &json!({"ok": exit == Exit::Done, "silent": unreachable, "logs": objects}),
     ) {
         for endpoint in &unreachable {
-            output::complain(&escaped(&format!("not asked for anchors: {endpoint}")));
+            output::complain(&escaped(&format!(
+                "could not fetch anchors from {endpoint}"
+            )));
         }
         logs.iter().for_each(print);
     }

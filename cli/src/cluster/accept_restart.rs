@@ -22,8 +22,8 @@ const EXAMPLES: &str = "Examples:
   consigner cluster accept-restart --dir cluster --id 2
   consigner cluster accept-restart --endpoint https://node2:9000 --ca ca.pem --cert admin.pem --key admin-key.pem --id 2
 
-A node that starts waits until enough others have said that its disk is not an older one. Use this only when those others
-are gone for good and you know that this disk is the newest: an older one could sign what was signed already.
+A starting node waits until enough peers confirm that its disk was not rolled back. Use this only when those peers
+are gone for good and you know that this disk is the newest: a rolled-back disk could lead to double signing.
 Exit codes: 0 done, 1 failed or refused, 2 usage.";
 
 pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
@@ -34,7 +34,7 @@ pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
 
     if !args.access.printed_json(&accepted) {
         output::line(&format!(
-            "node {} takes part; nodes that did not vouch for it: {}",
+            "node {} has rejoined; nodes that did not vouch for it: {}",
             args.id,
             json!(accepted.missing)
         ));

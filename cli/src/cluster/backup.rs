@@ -73,7 +73,7 @@ const EXAMPLES: &str = "Examples:
   consigner cluster backup verify backup.consigner --passphrase-file backup.pass --key-file cluster/sealing.key
 
 The file holds sealed keys, histories and policy; no key in the clear. To sign with its keys one needs the passphrase and
-what the cluster's sealer needs (key file, KMS, Vault): keep those elsewhere. The cluster signs on meanwhile.
+what the cluster's sealer needs (key file, KMS, Vault): keep those elsewhere. The cluster keeps signing meanwhile.
 Exit codes: 0 the backup is good, 1 it is not, 2 usage.";
 
 /// The longest passphrase fits, also in UTF-16.
@@ -89,7 +89,7 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     };
     if args.keep.is_some() && !to.is_dir() {
         return Err(usage(format!(
-            "--keep needs a directory in --to, and {} is none: create it first",
+            "--keep needs a directory in --to, and {} is not one: create it first",
             to.display()
         )));
     }
@@ -118,7 +118,8 @@ async fn write_backup(
     // Only a warning: a nightly backup must not fail over this.
     if !passphrase.is_as_typed() {
         output::complain(&format!(
-            "warning: {} is not one line of 16 or more characters, so all its bytes are the passphrase: keep this very file",
+            "warning: {} is not one line of 16 or more characters, so all its bytes are the \
+             passphrase: keep this exact file",
             passphrase_file.display()
         ));
     }
@@ -152,7 +153,7 @@ async fn write_backup(
 
     if read_file(to)? != file {
         bail!(
-            "{} does not hold what was written to it; it is no backup",
+            "{} does not match what was written to it and is not a valid backup",
             to.display()
         );
     }

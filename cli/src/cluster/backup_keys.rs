@@ -68,7 +68,7 @@ impl MasterKeyArgs {
         )
         .await;
 
-        checked.context("the backup is whole, but its keys do not open with this master key")?;
+        checked.context("the backup is intact, but its keys do not open with this master key")?;
         Ok(true)
     }
 

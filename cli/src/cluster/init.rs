@@ -42,8 +42,8 @@ const EXAMPLES: &str = "Examples:
 
 Nothing is formed while an endpoint or a member belongs to a cluster.";
 
-const NO_MEMBERS: &str = "say who the members are: --member ID,NAME,PEER-HOST:PORT[,API-URL] once per node, or \
-    --profile with the profile that `consigner init` wrote";
+const NO_MEMBERS: &str = "no members specified: use --member ID,NAME,PEER-HOST:PORT[,API-URL] once per node, or \
+     --profile with the profile that `consigner init` wrote";
 
 /// What the nodes hold when the command ends.
 enum Outcome {
@@ -256,7 +256,9 @@ async fn same_cluster(
 
     for MemberStatus { id, error, .. } in &status.nodes {
         if let Some(reason) = error {
-            output::complain(&format!("warning: node {id} takes no part: {reason}"));
+            output::complain(&format!(
+                "warning: node {id} is not participating: {reason}"
+            ));
         }
     }
 

@@ -113,7 +113,7 @@ async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> Comm
     {
         let expires = format_ms(*expires_ms);
         output::line(&format!(
-            "join token {id} for node {node} is in {}; it ends {expires}",
+            "join token {id} for node {node} is in {}; it expires {expires}",
             file.display()
         ));
     }

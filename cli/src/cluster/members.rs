@@ -103,7 +103,7 @@ pub(super) struct PromoteArgs {
 
 const PROMOTE_EXAMPLES: &str = "Examples:
   consigner cluster promote --dir cluster --id 4
-From one node to three, so that there are never two voters, who need each other:
+To grow from one node to three without ever having two voters, which tolerate no failure:
   consigner cluster add --dir cluster --id 2 --peer-addr node2:9001 --no-promote
   consigner cluster add --dir cluster --id 3 --peer-addr node3:9001 --no-promote
   consigner cluster promote --dir cluster --id 2,3

@@ -38,7 +38,7 @@ const EXAMPLES: &str = "Examples:
 
 The first line is the verdict of the status page.
 LAG is the number of entries that a node has not applied yet; BOOT counts the starts of its data directory; ARCHIVE is what
-waits for the archive; SEALERS says whether every data key opens; CERTIFICATE is the one that ends first; WRITE is how long
+waits for the archive; SEALERS says whether every data key opens; CERTIFICATE is the first to expire; WRITE is how long
 the disk takes for a write, ROUND TRIPS how far each other node is, TIMEOUTS how long each gets for an append or a vote;
 LEASE is raft.lease. Why a node is not ready, and warnings about links and disks, follow the tables.
 Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member is not ready, a floor
@@ -218,7 +218,9 @@ fn render_watch(status: &Status, now: i64) -> String {
             )
         }
         None => {
-            format!("{tables}\n{origin}, which runs an older version and tells no more than this\n")
+            format!(
+                "{tables}\n{origin}, which runs an older version and reports no further details\n"
+            )
         }
     }
 }

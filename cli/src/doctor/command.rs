@@ -43,7 +43,7 @@ const EXAMPLES: &str = "Examples:
   consigner doctor --config consigner.yaml --json --strict
 
 For a running cluster, the first line is the verdict of the status page. Each check is PASS, WARN, FAIL or SKIP (not
-looked at, with the reason); only WARN and FAIL are printed without --all or --json. Nothing is changed.
+checked, with the reason); only WARN and FAIL are printed without --all or --json. Nothing is changed.
 Exit codes: 0 no FAIL (with --strict: no WARN either), 1 otherwise, 2 usage.";
 
 /// Runs the command.
@@ -97,7 +97,8 @@ async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {
 
     if !args.access.names_cluster() {
         return Err(usage(
-            "say what to examine: --config FILE, --dir DIR, --profile, or --endpoint with --ca, --cert and --key",
+            "nothing to examine: use --config FILE, --dir DIR, --profile, or --endpoint with \
+             --ca, --cert and --key",
         ));
     }
 

@@ -143,7 +143,8 @@ fn members(status: &ClusterStatus) -> Vec<Finding> {
         answering.len(),
         status.nodes.len()
     );
-    let fix = "the same program on all: old and new rules in one cluster could judge differently";
+    let fix = "run the same version on all nodes: old and new rules in one cluster could decide \
+         differently";
 
     vec![
         CheckResult::pass(reached).on(&catalog::REACHED, CLUSTER),
@@ -211,7 +212,7 @@ async fn data_keys(client: &ClusterClient) -> CheckResult {
                 ..
             }) => CheckResult::fail(
                 format!("sealer {in_use} fails: {reason}"),
-                "mend it before a node restarts",
+                "fix it before a node restarts",
             ),
             Some(_) | None => keys::data_keys(&in_use, &data),
         },
@@ -238,7 +239,7 @@ async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2
         views.push((node, view));
     }
 
-    let fix = "the same archive.postgres.url on all nodes: whoever leads writes";
+    let fix = "the same archive.postgres.url on all nodes: the current leader writes to it";
     [
         cluster::equal("archive", &locations, fix).on(&catalog::ARCHIVE_EQUAL, CLUSTER),
         archive::keeps_up(&views).on(&catalog::ARCHIVE_LAG, CLUSTER),

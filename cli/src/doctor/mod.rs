@@ -71,7 +71,8 @@ async fn configuration(
             .map(|check| CheckResult::skip(reason).on(&check, &node.name)),
     );
 
-    let reason = "one configuration shows no cluster: ask it with --endpoint or --dir";
+    let reason =
+        "cannot be checked from a configuration: query the cluster with --endpoint or --dir";
     skip_unchecked(&mut findings, |group| group == Group::Cluster, reason);
 
     Ok(DoctorReport::new(file.display().to_string(), findings))

@@ -56,7 +56,7 @@ pub fn examine(node: &NodeSetup, policy: Option<u64>) -> Vec<Finding> {
 }
 
 fn valid(node: &NodeSetup) -> CheckResult {
-    let fix = "`consigner config check` says the same";
+    let fix = "see `consigner config check`";
     let verdicts: Vec<CheckResult> = match &node.start {
         Ok(warnings) => warnings
             .iter()

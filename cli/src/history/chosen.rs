@@ -70,7 +70,7 @@ pub(crate) fn read_key_list(file: &Path) -> Result<Vec<PublicKey>, String> {
             // The word is not quoted: the wrong file may hold secrets.
             keys.push(word.parse().map_err(|error| {
                 format!(
-                    "{}:{number}: no public key: {error}; put # before what is no key",
+                    "{}:{number}: no public key: {error}; start comments with #",
                     file.display()
                 )
             })?);

@@ -86,7 +86,8 @@ fn with_advice(error: CallError) -> CommandError {
     let advice = if error.is_unknown_path() {
         "the nodes run an earlier version: upgrade one, or use `consigner audit show` on their hosts"
     } else if error.may_pass() {
-        "a cluster without a quorum signs nothing and explains nothing; `consigner cluster status` says what is wrong"
+        "a cluster without a quorum can neither sign nor explain duties; `consigner cluster \
+         status` says what is wrong"
     } else {
         return error.into();
     };

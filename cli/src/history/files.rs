@@ -103,7 +103,8 @@ fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange
     parsed.map(Some).map_err(|error| {
         let path = path.display();
         failed(format!(
-            "{path} is no history (EIP-3076) that can be used: {error}; correct it or export it again{hint}"
+            "{path} is not a usable interchange file (EIP-3076): {error}; correct it or export \
+             it again{hint}"
         ))
     })
 }

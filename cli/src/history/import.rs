@@ -79,9 +79,9 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
     }
     if let unrecorded @ 1.. = unrecorded(&report) {
         output::complain(&format!(
-            "WARNING: the file has no record at all of {unrecorded} validators: nothing is known of what they signed. An \
-             export of Web3Signer is like that after `watermark-repair`; its database has what the export lacks \
-             (--web3signer-db)"
+            "WARNING: the file has no record at all of {unrecorded} validators: nothing is known \
+             of what they signed. Web3Signer's export looks like this after `watermark-repair`; \
+             its database has what the export lacks (--web3signer-db)"
         ));
     }
 
@@ -97,7 +97,8 @@ fn to_send(file: &Interchange) -> String {
     }
 
     output::complain(
-        "the file is large: only the newest records of each validator are sent, which is what is kept",
+        "the file is large: only the newest records of each validator are sent, since only those \
+         are kept",
     );
     let mut reduced = Interchange::minimal(*file.genesis_validators_root(), file.reduce());
     // The node must still see validators without records, and any proof of two signers.

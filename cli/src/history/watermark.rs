@@ -211,7 +211,7 @@ fn high_text(high: Option<&HighMark>) -> String {
 async fn raise(args: &RaiseArgs) -> CommandResult {
     if args.all == args.keys.given() {
         return Err(usage(
-            "say which validators: --pubkey, --pubkey-file, or --all",
+            "no validators specified: use --pubkey, --pubkey-file, or --all",
         ));
     }
 

@@ -75,7 +75,7 @@ impl DbArgs {
     pub(crate) fn database(&self) -> CommandResult<Web3SignerDb> {
         let database = self.parse().map_err(usage)?;
         if database.server == ServerProof::None {
-            output::complain("WARNING: the database is reached without TLS, as asked for");
+            output::complain("WARNING: connecting to the database without TLS, as requested");
         }
         Ok(database)
     }
@@ -93,7 +93,8 @@ impl DbArgs {
             (None, true) => ServerProof::None,
             (None, false) => {
                 bail!(
-                    "the database must prove who it is: give --db-ca (or, knowingly, --db-insecure)"
+                    "cannot authenticate the database: give --db-ca (or accept the risk with \
+                     --db-insecure)"
                 )
             }
         };
@@ -179,10 +180,7 @@ fn warnings(records: &SignerRecords) -> Vec<String> {
 pub(crate) fn database_warnings(records: &SignerRecords, epochs_max: u64) -> Vec<String> {
     let mut warnings = Vec::new();
     if records.unowned_attestations {
-        warnings.push(
-            "the database has attestations of no validator; nobody can say whose they are"
-                .to_owned(),
-        );
+        warnings.push("the database has attestations that belong to no known validator".to_owned());
     }
 
     if let Some(epochs) =

@@ -57,11 +57,12 @@ impl Issuers {
             let advice =
                 format!("replace it, starting with `consigner init renew --add-ca {name}`");
             if authority.until() <= time::now_secs() {
-                bail!("the {name}' CA ended at {end}: {advice}");
+                bail!("the {name}' CA expired at {end}: {advice}");
             }
             if authority.until() < validity.until {
                 output::complain(&format!(
-                    "warning: the {name}' CA ends at {end}, and its certificates too: {advice}"
+                    "warning: the {name}' CA expires at {end}, and so do its certificates: \
+                     {advice}"
                 ));
             }
 
@@ -250,6 +251,6 @@ pub(super) fn random_hex<const N: usize>() -> Result<Zeroizing<String>> {
     let mut bytes = Zeroizing::new([0; N]);
     getrandom::fill(&mut *bytes)
         .ok()
-        .context("the system has no randomness")?;
+        .context("cannot generate random bytes")?;
     Ok(Zeroizing::new(hex::encode(bytes.as_slice())))
 }

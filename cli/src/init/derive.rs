@@ -168,7 +168,8 @@ fn warn_of_edit(batch: &Batch, file: &str, new: &str) {
     ));
     missing_lines.into_iter().for_each(output::complain);
     output::complain(&format!(
-        "To have it written anew, delete it and run `consigner init update`. Settings for nodes belong in {}.",
+        "To regenerate it, delete it and run `consigner init update`. Settings for nodes belong \
+         in {}.",
         shared::SETTINGS_FILE
     ));
 }

@@ -50,7 +50,8 @@ impl Host {
         let name = match name.parse().map(|address: IpAddr| address.to_canonical()) {
             Ok(address) if address.is_unspecified() || address.is_multicast() => {
                 return Err(
-                    "no machine is reached at this address: give the one that the others call"
+                    "this address does not identify a machine: give the one that other hosts \
+                     connect to"
                         .to_owned(),
                 );
             }
@@ -139,7 +140,7 @@ fn split_port(authority: &str) -> Result<(&str, Option<u16>), String> {
             (
                 name,
                 Some(number.ok_or_else(|| {
-                    format!("{port:?} is no port: give a number from 1 to 65535")
+                    format!("{port:?} is not a valid port: give a number from 1 to 65535")
                 })?),
             )
         }

@@ -125,7 +125,8 @@ async fn may_change_access(client: &ClusterClient, name: &str) -> Result<bool, C
 /// The directory must remain usable while the cluster is lost or not yet formed.
 fn warn_unchecked(condition: &str, error: &CallError) {
     output::complain(&format!(
-        "warning: make sure that the cluster {condition} before you hand out the folders. It cannot be asked: {}",
+        "warning: make sure that the cluster {condition} before you hand out the folders. It \
+         could not be queried: {}",
         one_line(error)
     ));
 }

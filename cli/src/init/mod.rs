@@ -51,17 +51,17 @@ It contacts no host, overwrites nothing, and prints the commands that start the 
 
 #[derive(Debug, Subcommand)]
 enum InitCommand {
-    /// Issue all certificates anew, or replace keys or a CA
+    /// Reissue all certificates, or replace keys or a CA
     Renew(renew::RenewArgs),
     /// Put the certificates that your own CA has signed into the folders
     Collect(renew::CollectArgs),
-    /// Write the folder of a further validator client
+    /// Write the folder of an additional validator client
     Client(extend::ClientArgs),
-    /// Write the folder of a further administrator
+    /// Write the folder of an additional administrator
     Admin(extend::AdminArgs),
-    /// Write the folder of a further node, or of one that replaces another
+    /// Write the folder of an additional node, or of one that replaces another
     Node(extend::NodeArgs),
-    /// Derive the folders anew from shared.yaml; take out nodes or callers, revoke certificates,
+    /// Regenerate the folders from shared.yaml; remove nodes or callers, revoke certificates,
     /// change the master key
     Update(update::UpdateArgs),
     /// Write the directory of a cluster that is restored from a backup of this one

@@ -162,7 +162,8 @@ impl Plan {
                 }
                 if host.is_loopback() != other.is_loopback() {
                     return Err(format!(
-                        "{both} cannot call each other: name all hosts as other machines reach them"
+                        "{both} cannot reach each other: name all hosts as other machines reach \
+                         them"
                     ));
                 }
             }
@@ -190,7 +191,7 @@ impl Plan {
                 .is_some_and(|id| id.trim_end_matches("-api").parse::<u64>().is_ok())
             {
                 return Err(format!(
-                    "the name {name} is kept for a node: choose another"
+                    "the name {name} is reserved for a node: choose another"
                 ));
             }
             taken.push(name);

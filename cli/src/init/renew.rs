@@ -21,7 +21,7 @@ use std::path::PathBuf;
   consigner init renew --dir cluster --new-key node2,teku
   consigner init renew --dir cluster --add-ca nodes
 
-The old certificates stay valid until they end, or `init update --revoke` revokes those of a replaced key. Running nodes
+The old certificates stay valid until they expire, or `init update --revoke` revokes those of a replaced key. Running nodes
 load the new files without a restart. To replace a CA, run --add-ca, --switch-ca and --drop-ca in this order, and the
 directory's hand-out.sh after each.
 Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (a key is missing).")]
@@ -29,7 +29,7 @@ pub(super) struct RenewArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// How long the certificates are valid [default: as at first]
+    /// How long the certificates are valid [default: the same as originally]
     #[arg(long = "valid-for", visible_alias = "days", value_name = "TIME", value_parser = crate::durations::days)]
     days: Option<u16>,
     /// Also replace the keys of these nodes, clients and administrators, or of the balancer;
@@ -181,7 +181,8 @@ fn reissue(
     }
     if !new_keys.is_empty() {
         output::complain(
-            "warning: the certificates of the old keys stay valid until they end or are revoked. If a key has leaked, follow \
+            "warning: the certificates of the old keys stay valid until they expire or are \
+             revoked. If a key has leaked, follow \
              docs/runbooks/clients-and-administrators.md#a-key-has-leaked",
         );
     }
@@ -290,7 +291,7 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
 
     if leaf.not_after <= time::now_secs().cast_signed() {
         bail!(
-            "{file} ended at {}: {advice}",
+            "{file} expired at {}: {advice}",
             time::format_secs(leaf.not_after)
         );
     }

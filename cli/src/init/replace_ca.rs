@@ -151,7 +151,7 @@ fn open_next(ca: Ca, dir: &Path) -> CommandResult<Authority> {
         .map_err(|error| usage(format!("{error}. {advice}")))?;
     if authority.until() <= time::now_secs() {
         return Err(usage(format!(
-            "the new CA ended at {}. {advice}",
+            "the new CA expired at {}. {advice}",
             time::format_secs(authority.until())
         )));
     }

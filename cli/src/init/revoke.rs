@@ -45,7 +45,7 @@ fn kept_in(folder: &str, batch: &Batch) -> Result<Vec<CertificateInfo>> {
     for (path, der) in batch.files_in(folder)? {
         certificates.push(
             CertificateInfo::parse(&der)
-                .with_context(|| format!("{} is no certificate", path.display()))?,
+                .with_context(|| format!("{} is not a certificate", path.display()))?,
         );
     }
 

@@ -188,7 +188,7 @@ pub(super) fn files(dir: &Path) -> Result<Vec<String>> {
         let path = folder.join(&name);
         let not_a_file = || {
             format!(
-                "{} is no file: put the nodes' files directly into {}",
+                "{} is not a regular file: put the nodes' files directly into {}",
                 path.display(),
                 folder.display()
             )

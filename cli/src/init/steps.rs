@@ -91,7 +91,7 @@ impl Steps<'_> {
 
         if let Some(until) = until {
             output::line(&format!(
-                "Certificates end at {until}; `{}` renews them.",
+                "Certificates expire at {until}; `{}` renews them.",
                 self.renew_command()
             ));
         }
@@ -158,10 +158,7 @@ impl Steps<'_> {
             ],
         );
 
-        self.start_balancer(
-            "Start HAProxy, which loses its former haproxy.cfg",
-            "restart",
-        );
+        self.start_balancer("Start HAProxy; this overwrites its haproxy.cfg", "restart");
 
         let url = plan.balancer.url();
         let check = plan.active_clients().next().map(|name| {
@@ -585,7 +582,7 @@ impl Steps<'_> {
     fn update_balancer(&self, sentence: &str, commands: Vec<String>) {
         if self.plan.nodes.iter().all(|node| node.runs_in_folder) {
             step(
-                "Start HAProxy, or end it and start it again:",
+                "Start HAProxy, or restart it:",
                 [format!("haproxy -f {} &", self.path(HAPROXY_FILE))],
             );
         } else if self.plan.balancer.is_loopback() {

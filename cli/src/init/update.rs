@@ -96,7 +96,8 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
 
     if edited > 0 {
         output::complain(
-            "not all files are up to date, so hand none out yet: see to those above, and run `consigner init update` again",
+            "not all files are up to date, so do not hand out any yet: fix the files listed \
+             above, and run `consigner init update` again",
         );
         return Ok(Exit::Partly);
     }

@@ -40,7 +40,7 @@ pub(super) struct ImageArgs {
     /// The master key is this key file; only its digest goes into the image
     #[arg(long, value_name = "FILE", group = "master")]
     key_file: Option<PathBuf>,
-    /// The IAM role of the hosts: gives PCR3, and the enclave serves under no other
+    /// The IAM role of the hosts: gives PCR3, and the enclave runs under no other
     #[arg(long, value_name = "ARN", value_parser = role_arn)]
     host_role: Option<String>,
     /// Certificate of the signer: gives PCR8, and the enclave hands its keys to other images of
@@ -111,9 +111,9 @@ pub(super) fn main(args: &ImageArgs) -> CommandResult {
     ));
     output::line(&match pcr3 {
         Some(pcr3) => format!("PCR3 {pcr3}"),
-        None => {
-            "PCR3 any: the image also serves in a stranger's account; name your hosts' role in --host-role".to_owned()
-        }
+        None => "PCR3 any: the image also runs in any other AWS account; name your hosts' role in \
+             --host-role"
+            .to_owned(),
     });
     output::line(&match pcr8.zip(expires) {
         Some((pcr8, expires)) => {
@@ -145,7 +145,7 @@ fn read_signer((certificate, key): (&Path, &Path)) -> Result<(Signer, String)> {
     let signer = Signer::read(certificate, key)?;
     let path = certificate.display();
     let info = CertificateInfo::parse(signer.certificate())
-        .with_context(|| format!("{path} is damaged: make it anew"))?;
+        .with_context(|| format!("{path} is damaged: recreate it"))?;
     let [from, until] = [info.not_before, info.not_after].map(time::format_secs);
 
     let now = time::now_secs().cast_signed();
@@ -173,7 +173,7 @@ fn check_replaceable(out: &Path) -> Result<()> {
             .is_ok();
     if !is_readable || !matches!(magic.as_slice(), b"" | b".eif") {
         bail!(
-            "{} exists and is no image, so it is kept: name another file in --out",
+            "{} exists and is not an image, so it is kept: name another file in --out",
             out.display()
         );
     }

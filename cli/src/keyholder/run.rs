@@ -82,7 +82,7 @@ mod linux {
         let socket = match &args.listen {
             Some(path) => socket::listen(path).with_context(|| named("--listen", path))?,
             None => socket::standard_input()
-                .ok_or_else(|| usage("standard input is no socket; name one with --listen"))?,
+                .ok_or_else(|| usage("standard input is not a socket; name one with --listen"))?,
         };
 
         consigner_keyholder::serve(Parts {

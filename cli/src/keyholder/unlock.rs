@@ -33,7 +33,7 @@ pub(super) struct UnlockArgs {
     /// Key file of the local sealer
     #[arg(long, value_name = "FILE")]
     key_file: PathBuf,
-    /// Accept a keyholder that is a process: believe the node which key is its keyholder's
+    /// Accept a keyholder that is a process: trust the node to report its keyholder's key
     #[arg(long, conflicts_with_all = ["pcr0", "pcr8", "root_ca"])]
     unattested: bool,
     #[command(flatten)]

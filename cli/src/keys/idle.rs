@@ -33,7 +33,9 @@ pub(super) fn idle_for(text: &str) -> Result<IdleFor, String> {
     };
 
     idle_for.ok_or_else(|| {
-        "not how long (30min, 2h, 7d, 10epochs) or a past date (2026-01-31, 2026-01-31T12:00:00Z)".to_owned()
+        "expected a duration (30min, 2h, 7d, 10epochs) or a past date (2026-01-31, \
+         2026-01-31T12:00:00Z)"
+            .to_owned()
     })
 }
 

@@ -33,7 +33,7 @@ const EXAMPLES: &str = "Examples:
   consigner keys list --dir cluster --idle=1d --json
 
 Every endpoint is asked for its own view. Exit codes: 0 all answered, 1 none did, 3 some did.
-With --idle one answer is enough, for all nodes give the same: 0 answered, idle validators or not; 1 no answer.";
+With --idle one answer is enough, since all nodes agree: 0 answered, whether or not any validator is idle; 1 no answer.";
 
 #[derive(Debug, Serialize)]
 struct Listing {

@@ -248,8 +248,8 @@ async fn erase_on_members(
 
     if !failures.is_empty() {
         bail!(
-            "all keys are under the new data key, but a retired master key may still open them on the disks of these \
-             members: {}; repeat the command when that is mended",
+            "all keys are under the new data key, but a retired master key may still open them \
+             on the disks of these members: {}; repeat the command when that is fixed",
             failures.join("; ")
         );
     }
@@ -361,7 +361,8 @@ fn wanted_sealer(requested: Option<&str>, views: &[View]) -> Result<String> {
     for (node, view) in views {
         if requested.is_none() && view.in_use != first.in_use {
             bail!(
-                "keys.sealer.use is {} on node {first_node} and {} on node {node}: make them equal, or say --to",
+                "keys.sealer.use is {} on node {first_node} and {} on node {node}: make them \
+                 equal, or use --to",
                 first.in_use,
                 view.in_use
             );

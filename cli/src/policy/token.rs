@@ -102,7 +102,7 @@ When the command returns, no node accepts them any more. It is safe to repeat. E
 fn expiry(text: &str) -> Result<Duration, String> {
     let expiry = crate::durations::lifetime(text)?;
     if expiry > TOKEN_LIFE_MAX {
-        Err("a token lives up to ten years".to_owned())
+        Err("a token can be valid for at most ten years".to_owned())
     } else {
         Ok(expiry)
     }

@@ -543,7 +543,7 @@ fn what_makes_no_sense_is_said_with_exit_code_2() {
     let files = ["--ca", "ca.pem", "--cert", "vc.pem", "--key", "vc-key.pem"];
     let endpoint = ["--endpoint", "https://127.0.0.1:1"];
     let cases: &[(&[&str], &str)] = &[
-        (&[], "say which cluster"),
+        (&[], "no cluster specified"),
         (&["--endpoint", "https://127.0.0.1:1"], "--ca"),
         (
             &["--listen", "0.0.0.0:9900"],

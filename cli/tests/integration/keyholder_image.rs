@@ -196,7 +196,7 @@ fn a_mistake_is_named_and_changes_no_file() {
         ),
         (
             "--key-file sealing.key --out sealing.key",
-            "sealing.key exists and is no image",
+            "sealing.key exists and is not an image",
         ),
     ] {
         let (code, said) = image(dir, options);

@@ -433,7 +433,7 @@ fn every_bad_input_is_named_the_others_go_on_and_the_exit_code_says_so() {
     );
     let (code, _, stderr) = output(&["keys", "import", "--dir", text]);
     assert!(
-        code == 2 && stderr.contains("say where the keys are"),
+        code == 2 && stderr.contains("no key source specified"),
         "{stderr}"
     );
     let arguments = ["--from", &from, "--slashing-protection", &gone];

@@ -482,11 +482,7 @@ fn refusals_of_backups(drill: &Drill) {
             reason,
         );
     };
-    verify(
-        &backup,
-        &wrong,
-        "the passphrase is not the one of this backup",
-    );
+    verify(&backup, &wrong, "wrong passphrase for this backup");
     let whole = std::fs::read(&backup).unwrap();
     let damaged = text("damaged");
     let mut flipped = whole.clone();
@@ -498,7 +494,7 @@ fn refusals_of_backups(drill: &Drill) {
             b"CNSGNbak\x02\0\0\0".to_vec(),
             "format 2; this version reads 1",
         ),
-        (b"{}".to_vec(), "no backup of consigner"),
+        (b"{}".to_vec(), "not a consigner backup"),
     ] {
         std::fs::write(&damaged, content).unwrap();
         verify(&damaged, &pass, reason);
@@ -534,16 +530,20 @@ fn refusals_of_restores(drill: &Drill) {
             "nothing was written: {reason}"
         );
     };
-    restore(&config, &[], "neither a backup nor a survivor");
+    restore(
+        &config,
+        &[],
+        "no backup, survivor, archive or interchange file",
+    );
     restore(
         &config,
         &["--backup", &backup, "--passphrase-file", &wrong],
-        "not the one of this backup",
+        "wrong passphrase for this backup",
     );
     restore(
         &config,
         &["--backup", &text("damaged"), "--passphrase-file", &pass],
-        "no backup of consigner",
+        "not a consigner backup",
     );
     restore(
         &config,

@@ -53,7 +53,7 @@ fn a_bad_configuration_stops_the_start_with_every_problem() {
             "{stderr}"
         );
         assert!(
-            stderr.contains(&format!("{}node.id: \"one\" does not fit", line(1))),
+            stderr.contains(&format!("{}node.id: \"one\" is invalid", line(1))),
             "{stderr}"
         );
         assert!(stderr.contains("peer.listen: missing"), "{stderr}");
@@ -85,8 +85,7 @@ fn the_environment_overrides_the_file() {
         .env("CONSIGNER_LOG_LEVEL", "loud");
     let stderr = String::from_utf8(command.output().unwrap().stderr).unwrap();
     assert!(
-        stderr
-            .contains("environment variable CONSIGNER_LOG_LEVEL: log.level: \"loud\" does not fit"),
+        stderr.contains("environment variable CONSIGNER_LOG_LEVEL: log.level: \"loud\" is invalid"),
         "{stderr}"
     );
 }

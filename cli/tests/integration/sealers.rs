@@ -504,7 +504,7 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
     let log = eventually("a line about it", || {
         std::fs::read_to_string(cluster.work.path().join("node2/log"))
             .ok()
-            .filter(|log| log.contains("a sealer fails"))
+            .filter(|log| log.contains("a sealer is failing"))
     });
-    assert_eq!(log.matches("a sealer fails").count(), 1, "{log}");
+    assert_eq!(log.matches("a sealer is failing").count(), 1, "{log}");
 }

@@ -57,7 +57,7 @@ async fn among_equals_nobody_is_asked() {
     let answer = world.sign(&sidecar).await;
     assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(
-        error_of(&answer).contains("do not name the cluster"),
+        error_of(&answer).contains("do not name the expected cluster"),
         "{}",
         error_of(&answer)
     );

@@ -260,7 +260,7 @@ fn signatures(
         .map_err(|error| one_line(&error))?;
 
     if !results.iter().map(|result| &result.identifier).eq(keys) {
-        return Err("the results of a batch are not those of its keys".to_owned());
+        return Err("the batch results do not match the requested keys".to_owned());
     }
 
     let signed =

@@ -54,7 +54,7 @@ impl NodeProcess {
         let mut child = command.spawn()?;
         let pid = child
             .id()
-            .ok_or_else(|| io::Error::other("the node ended at once"))?;
+            .ok_or_else(|| io::Error::other("the node exited immediately"))?;
         Ok(Self {
             _stdin: child.stdin.take(),
             child,

@@ -89,8 +89,10 @@ fn usage(error: impl Into<Error>) -> DevError {
 /// Runs until a signal, or until the tour is over. Leaves nothing running on error.
 pub async fn run(options: DevOptions) -> Result<(), DevError> {
     // Caught from here on, so that an early signal stops the nodes in order too.
-    let mut interrupt = signal(SignalKind::interrupt()).context("SIGINT cannot be caught")?;
-    let mut terminate = signal(SignalKind::terminate()).context("SIGTERM cannot be caught")?;
+    let mut interrupt =
+        signal(SignalKind::interrupt()).context("cannot install the SIGINT handler")?;
+    let mut terminate =
+        signal(SignalKind::terminate()).context("cannot install the SIGTERM handler")?;
 
     let Prepared {
         layout,

@@ -45,7 +45,7 @@ impl Contents {
         self.kernel.check_kernel(architecture)?;
         if self.modules.len() > MODULES_MAX {
             bail!(
-                "{} modules are more than the {MODULES_MAX} that fit: name those for NSM and vsock",
+                "{} modules exceed the limit of {MODULES_MAX}: list only those for NSM and vsock",
                 self.modules.len()
             );
         }

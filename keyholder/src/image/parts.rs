@@ -52,7 +52,7 @@ impl Part {
         let path = self.path.display();
         let segments = self
             .segment_types()
-            .with_context(|| format!("{path} is cut short: build or copy it again"))?;
+            .with_context(|| format!("{path} is truncated: build or copy it again"))?;
         if segments.contains(&SEGMENT_INTERPRETER) {
             bail!(
                 "{path} is linked dynamically, and an enclave has no libraries: build it with deploy/enclave/build"
@@ -65,7 +65,8 @@ impl Part {
         match self.elf() {
             Some((kind, architecture)) if kind != ELF_RELOCATABLE => Ok(architecture),
             _ => bail!(
-                "{} is no Linux program for x86_64 or aarch64: name the consigner-enclave of deploy/enclave/build",
+                "{} is not a Linux program for x86_64 or aarch64: use the consigner-enclave \
+                 built by deploy/enclave/build",
                 self.path.display()
             ),
         }
@@ -78,7 +79,7 @@ impl Part {
         };
         if self.field(offset) != Some(*magic) {
             bail!(
-                "{} is no kernel for a program for {architecture}: name {form}",
+                "{} is not a kernel for {architecture}, the program's architecture: use {form}",
                 self.path.display()
             );
         }
@@ -89,9 +90,7 @@ impl Part {
     pub(super) fn module_name(&self, architecture: Architecture) -> Result<String> {
         let path = self.path.display();
         if self.elf() != Some((ELF_RELOCATABLE, architecture)) {
-            bail!(
-                "{path} is no kernel module for {architecture}: name a .ko file, and unpack a compressed one first"
-            );
+            bail!("{path} is not a kernel module for {architecture}: use an uncompressed .ko file");
         }
 
         let name = self

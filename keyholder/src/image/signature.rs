@@ -47,7 +47,8 @@ impl Signer {
             EcdsaKeyPair::from_private_key_der(&ECDSA_P384_SHA384_FIXED_SIGNING, key.secret_der())
         else {
             bail!(
-                "{key_path} is no P-384 key: make one with `openssl ecparam -name secp384r1 -genkey`"
+                "{key_path} is not a P-384 key: create one with `openssl ecparam -name secp384r1 \
+                 -genkey`"
             );
         };
 
@@ -58,7 +59,7 @@ impl Signer {
             .any(|window| window == public)
         {
             bail!(
-                "{} is not the certificate of {key_path}: name a pair",
+                "{} is not the certificate of {key_path}: use a matching certificate and key",
                 certificate_path.display()
             );
         }

@@ -190,7 +190,7 @@ fn a_signer_needs_a_p384_key_and_its_certificate() {
     let small = new("small", &PKCS_ECDSA_P256_SHA256);
     let [one, other] = ["one", "other"].map(|name| new(name, &PKCS_ECDSA_P384_SHA384));
     let refusal = |certificate, key| Signer::read(certificate, key).err().unwrap().to_string();
-    assert!(refusal(&small, &small).contains("small is no P-384 key"));
+    assert!(refusal(&small, &small).contains("small is not a P-384 key"));
     assert!(refusal(&one, &other).contains("one is not the certificate of"));
 }
 
@@ -214,31 +214,31 @@ fn parts_that_cannot_start_are_refused() {
         ),
         (
             refusal(|all| all.program.bytes.truncate(120)),
-            "program is cut short",
+            "program is truncated",
         ),
         (
             refusal(|all| all.program.bytes[32..40].fill(0xff)),
-            "program is cut short",
+            "program is truncated",
         ),
         (
             refusal(|all| all.program.bytes.clear()),
-            "program is no Linux program",
+            "program is not a Linux program",
         ),
         (
             refusal(|all| all.program = elf("nsm.ko", 1, X86_64, 0)),
-            "nsm.ko is no Linux program",
+            "nsm.ko is not a Linux program",
         ),
         (
             refusal(|all| all.kernel = contents(AARCH64).kernel),
-            "kernel is no kernel for a program for x86_64",
+            "kernel is not a kernel for x86_64",
         ),
         (
             refusal(|all| all.modules = contents(AARCH64).modules),
-            "vsock.ko is no kernel module for x86_64",
+            "vsock.ko is not a kernel module for x86_64",
         ),
         (
             refusal(|all| all.modules[0].bytes = b"\xfd7zXZ\0".to_vec()),
-            "unpack a compressed one",
+            "use an uncompressed .ko file",
         ),
         (
             refusal(|all| all.modules[0].path = "vsock (1).ko".into()),

@@ -183,7 +183,7 @@ pub fn decrypt(
 
 fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), Error> {
     if file.get(..8) != Some(MAGIC.as_slice()) {
-        bail!("this is no backup of consigner: the file does not begin as one");
+        bail!("this is not a consigner backup: the file header is not recognised");
     }
 
     // Check the version first: a later one may have a different header.
@@ -242,7 +242,7 @@ impl Keys {
                 return Ok((keys, variant));
             }
         }
-        Err(Error::new("the passphrase is not the one of this backup"))
+        Err(Error::new("wrong passphrase for this backup"))
     }
 
     fn derive(passphrase: &[u8], salt: &[u8], log_n: u8) -> Result<Self, Error> {
@@ -309,7 +309,7 @@ impl Keys {
                 part + 1
             )),
             None => Error::new(format!(
-                "the backup is damaged in part {} of {parts}: altered, cut short, or not in its place",
+                "the backup is damaged in part {} of {parts}: altered, truncated, or out of order",
                 part + 1
             )),
         })

@@ -24,12 +24,12 @@ fn file(bytes: usize) -> (Vec<u8>, Vec<u8>) {
 }
 
 const HEADER_DAMAGED: &str = "the header of the backup is damaged";
-const WRONG_PASSPHRASE: &str = "the passphrase is not the one of this backup";
+const WRONG_PASSPHRASE: &str = "wrong passphrase for this backup";
 const PASSPHRASE_LENGTH: &str = "the passphrase is shorter than 16 bytes, or longer than 1024";
 
 fn altered(part: u64, parts: u64) -> Error {
     Error::new(format!(
-        "the backup is damaged in part {part} of {parts}: altered, cut short, or not in its place"
+        "the backup is damaged in part {part} of {parts}: altered, truncated, or out of order"
     ))
 }
 
@@ -49,7 +49,9 @@ fn a_flipped_bit_anywhere_in_the_header_is_named_and_nothing_is_read() {
         damaged[bit / 8] ^= 1 << (bit % 8);
         let error = decrypt(&good(), &damaged).unwrap_err();
         let fits = match bit / 8 {
-            0..8 => error.to_string().starts_with("this is no backup"),
+            0..8 => error
+                .to_string()
+                .starts_with("this is not a consigner backup"),
             8..12 => error.to_string().starts_with("the backup has format"),
             _ => error == Error::new(HEADER_DAMAGED),
         };

@@ -36,14 +36,14 @@ pub async fn reseal_for(
 
     let opened = open_all(&old, data_keys, &keys).await?;
     let generated = new.sealers.in_use().generate(&new.cluster).await;
-    let (record, data_key) = generated.context("no data key can be made for the new cluster")?;
+    let (record, data_key) = generated.context("cannot create a data key for the new cluster")?;
 
     let reseal_one =
         move |sealed: &Arc<SealedKey>| reseal(sealed, data_key_of(sealed, &opened)?, &data_key);
     let resealed =
         tokio::task::spawn_blocking(move || keys.iter().map(reseal_one).collect::<Result<_, _>>())
             .await;
-    let keys = resealed.map_err(|_| Error::new("sealing the keys anew panicked"))??;
+    let keys = resealed.map_err(|_| Error::new("resealing the keys panicked"))??;
 
     Ok(Resealed {
         data_keys: vec![record],
@@ -78,7 +78,7 @@ fn data_key_of<'a>(
     opened.get(&sealed.data_key).with_context(|| {
         let id = hex::encode(sealed.data_key);
         format!(
-            "the key of {} lies under data key {id}, which is missing",
+            "the key of {} is sealed under data key {id}, which is missing",
             sealed.public_key
         )
     })
@@ -100,7 +100,7 @@ async fn open_all(
         let id = hex::encode(record.id);
         let sealer = old.sealers.get(&record.sealer).with_context(|| {
             format!(
-                "data key {id} was wrapped by the sealer {}, which the configuration does not set up",
+                "data key {id} was wrapped by the sealer {}, which is not configured",
                 record.sealer
             )
         })?;

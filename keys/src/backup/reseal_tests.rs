@@ -111,10 +111,7 @@ async fn what_does_not_open_is_named_and_nothing_is_taken_over() {
         ..record.clone()
     };
     let refused = reseal_for(side(&right, OLD), side(&right, NEW), &[other], keys.clone()).await;
-    assert_fails(
-        refused,
-        "the sealer aws-kms, which the configuration does not set up",
-    );
+    assert_fails(refused, "the sealer aws-kms, which is not configured");
     // Another validator's record under this validator's name.
     let swapped = SealedKey {
         public_key: keys[1].public_key,

@@ -17,7 +17,8 @@ pub enum AddressError {
     Form,
     /// The letter case does not match the checksum.
     #[error(
-        "the checksum of the address does not match (EIP-55); if every digit is right, it reads {expected}"
+        "the checksum of the address does not match (EIP-55); if every digit is right, the \
+         address is {expected}"
     )]
     Checksum {
         /// The same digits with the correct checksum.

@@ -106,7 +106,8 @@ impl DepositTerms {
         let amount = self.amount_gwei;
         if !(AMOUNT_GWEI_MIN..=max).contains(&amount) {
             bail!(
-                "{amount} Gwei is no deposit for these withdrawal credentials; {AMOUNT_GWEI_MIN} to {max} Gwei"
+                "{amount} Gwei is not a valid deposit for these withdrawal credentials; use \
+                 {AMOUNT_GWEI_MIN} to {max} Gwei"
             );
         }
         Ok(())

@@ -3,5 +3,7 @@
 use consigner_base::error::Error;
 
 pub(super) fn unreliable() -> Error {
-    Error::new("what was computed does not verify; this machine is not reliable, use another one")
+    Error::new(
+        "a computed result failed verification; this machine is not reliable, use another one",
+    )
 }

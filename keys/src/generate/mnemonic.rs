@@ -156,7 +156,8 @@ fn written_words(text: &str) -> Result<Vec<&str>, Error> {
         };
         if let Some(position) = (1..=words.len()).find(|position| !occurs_once(position)) {
             return Err(Error::new(format!(
-                "the words of the mnemonic are numbered, but not exactly one has the number {position}: number all, or none"
+                "the words of the mnemonic are numbered, but number {position} is missing or \
+                 repeated: number all words, or none"
             )));
         }
     }
@@ -183,12 +184,13 @@ fn mnemonic_error(error: &bip39::Error) -> Error {
         }
         bip39::Error::UnknownWord(index) => {
             format!(
-                "word {} of the mnemonic is in no word list of BIP-39 that has the words before it",
+                "word {} of the mnemonic is not in the same BIP-39 word list as the words before \
+                 it, or not in any",
                 index + 1
             )
         }
         bip39::Error::InvalidChecksum => {
-            "the checksum of the mnemonic does not match: a word is wrong, or two are exchanged"
+            "the checksum of the mnemonic does not match: a word is wrong, or two are swapped"
                 .to_owned()
         }
         // Unreachable: the entropy length is fixed, and the language is always given.

@@ -35,15 +35,16 @@ pub enum KeyholderError {
     Gone,
     /// It is connected, but hangs or cannot write its watermarks.
     #[error(
-        "the keyholder does not answer: check that the disk of its watermarks works and has room. If the process hangs, \
-         end it, provided that the master key is available to open the keys again"
+        "the keyholder does not answer: check that the disk holding its watermarks works and has \
+         free space. If the process hangs, kill it, but only if the master key is available to \
+         unseal the keys again"
     )]
     Silent,
     /// It refused the request.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The answer belongs to a different kind of request.
-    #[error("the keyholder's answer does not fit the request; run the same version of both")]
+    #[error("the keyholder's response does not match the request; run the same version of both")]
     Unexpected,
 }
 
@@ -74,7 +75,7 @@ impl Keyholder {
     #[must_use]
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
-            connection: Mutex::new(Err("it is being connected".to_owned())),
+            connection: Mutex::new(Err("still connecting".to_owned())),
             silence: watch::Sender::new(0),
             on_refusal: OnceLock::new(),
         })

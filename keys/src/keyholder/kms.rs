@@ -93,7 +93,8 @@ pub enum KmsFault {
     OtherKey,
     /// The request is too long, or has a header or field that it must not have.
     #[error(
-        "the keyholder refuses the form of the request to KMS; run the same release in node and keyholder"
+        "the keyholder rejected the KMS request as malformed; run the same release in node and \
+         keyholder"
     )]
     BadRequest,
     /// The call is unknown or has expired.
@@ -111,7 +112,7 @@ pub enum KmsFault {
     #[error("the keyholder's TLS connection to KMS failed; check that the endpoint speaks HTTPS")]
     Tls,
     /// The response is too long, or is not HTTP.
-    #[error("the keyholder cannot read the response of KMS; check the endpoint")]
+    #[error("the keyholder cannot parse the KMS response; check the endpoint")]
     BadResponse,
     /// KMS ignored the attestation document.
     #[error(

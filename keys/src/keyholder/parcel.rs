@@ -65,7 +65,7 @@ pub struct ParcelKey {
 impl ParcelKey {
     /// Makes a random key.
     pub fn generate() -> Result<Self> {
-        let private = PrivateKey::generate(&X25519).context("no X25519 key can be made")?;
+        let private = PrivateKey::generate(&X25519).context("cannot generate an X25519 key")?;
         let public = Recipient(Root(private.compute_public_key()?.as_ref().try_into()?));
         Ok(Self { private, public })
     }

@@ -15,14 +15,15 @@ pub enum Refusal {
          and otherwise find out who connects to it"
     )]
     ForeignNode,
-    #[error("a frame between node and keyholder ended before its length")]
+    #[error("a frame between node and keyholder was truncated")]
     TruncatedFrame,
     #[error("a frame between node and keyholder cannot be read; run the same version of both")]
     MalformedFrame,
     #[error("the keyholder's own watermarks of {0} forbid what the cluster allowed: {1}")]
     Slashable(PublicKey, Violation),
     #[error(
-        "the keyholder was asked for a block, attestation or exit of {0} on the path without agreement"
+        "the keyholder was asked for a block, attestation or exit of {0} without the cluster's \
+         agreement"
     )]
     NotAgreed(PublicKey),
     #[error(
@@ -33,7 +34,7 @@ pub enum Refusal {
     Mismatch(PublicKey),
     #[error("the keyholder does not hold the key")]
     UnknownKey,
-    #[error("the keyholder has no room for the request; try again")]
+    #[error("the keyholder is overloaded; try again")]
     Overloaded,
     #[error(
         "the keyholder does not have the key file: run `consigner keyholder unlock`, or set keys.sealer.local.key-file"
@@ -53,29 +54,39 @@ pub enum Refusal {
     )]
     OtherRecipient,
     #[error(
-        "the keyholder cannot attest itself: it runs in no enclave, or its security module fails"
+        "the keyholder cannot attest itself: it is not running in an enclave, or its security \
+         module failed"
     )]
     NoAttestation,
-    #[error("no keys for an enclave whose attestation document is not signed by the root of trust")]
+    #[error(
+        "refusing to hand keys to an enclave whose attestation document is not signed by the \
+         root of trust"
+    )]
     UntrustedDocument,
-    #[error("no keys for an enclave whose attestation document is old")]
+    #[error("refusing to hand keys to an enclave whose attestation document is too old")]
     OldDocument,
-    #[error("no keys for a debug enclave, whose memory its host can read")]
+    #[error("refusing to hand keys to a debug enclave, whose memory its host can read")]
     DebugEnclave,
     #[error(
-        "no keys for an enclave of another signer (PCR8) than the image names, or without one, of another image (PCR0)"
+        "refusing to hand keys to an enclave with another signer (PCR8) than the image names or, \
+         if it names none, with another image (PCR0)"
     )]
     WrongMeasurement,
     #[error(
-        "no keys for an enclave whose image names another master key, signer or CA; unlock it, or let it ask KMS"
+        "refusing to hand keys to an enclave whose image names another master key, signer or CA; \
+         unlock it, or let it ask KMS"
     )]
     OtherSettings,
     #[error(
-        "no keys for an enclave whose host has no IAM role or another one (PCR3); give all hosts the same, the \
-         image's --host-role if it has one, and restart the enclave"
+        "refusing to hand keys to an enclave whose host has no IAM role or another one (PCR3); \
+         give all hosts the same role (the image's --host-role, if it has one) and restart the \
+         enclave"
     )]
     OtherRole,
-    #[error("the keyholder has no random bytes, or a data key has sealed as many keys as it may")]
+    #[error(
+        "the keyholder cannot get random bytes, or a data key has reached its limit of sealed \
+         keys"
+    )]
     Failed,
     #[error(transparent)]
     Kms(#[from] KmsFault),

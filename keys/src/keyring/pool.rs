@@ -170,7 +170,7 @@ impl Drop for Pool {
 
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
-                tracing::error!("a signing thread had panicked");
+                tracing::error!("a signing thread panicked");
             }
         }
     }

@@ -163,7 +163,7 @@ impl Keystore {
         })?;
         let secret = SecretKey::from_bytes(bytes).map_err(|reason| {
             KeystoreError::Other(format!(
-                "it decrypts to something that is no secret key: {reason}"
+                "it does not decrypt to a valid secret key: {reason}"
             ))
         })?;
 

@@ -16,7 +16,7 @@ fn a_payload_of_another_length_is_not_one_key() {
     assert_eq!(
         zero.decrypt(&password).unwrap_err().to_string(),
         format!(
-            "it decrypts to something that is no secret key: {}",
+            "it does not decrypt to a valid secret key: {}",
             crate::BadSecret::Zero
         )
     );

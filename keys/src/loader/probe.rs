@@ -71,7 +71,7 @@ impl KeyLoader {
                 tracing::error!(
                     sealer = kind,
                     why,
-                    "a sealer fails: open keys sign on, but mend it before a restart"
+                    "a sealer is failing: open keys keep signing, but fix it before restarting"
                 );
             }
             Some(Ok(())) => tracing::info!(sealer = kind, "a sealer works again"),

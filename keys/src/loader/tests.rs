@@ -390,7 +390,7 @@ async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open
         after_a_probe(node)
             .await
             .unwrap()
-            .contains("holds another key")
+            .contains("holds a different key")
     );
     std::fs::rename(&aside, &file).unwrap();
     assert_eq!(after_a_probe(node).await, None);

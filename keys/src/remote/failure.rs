@@ -15,7 +15,7 @@ pub enum Failure {
     #[error("is throttled")]
     Throttled,
     /// The service failed: 5xx.
-    #[error("failed on the side of the service")]
+    #[error("failed with a server error")]
     Service,
     /// The server that answered has not caught up with a change of the key.
     #[error("was refused: the server does not know this version of the key yet")]
@@ -39,7 +39,7 @@ pub enum Failure {
     #[error("was refused")]
     Refused,
     /// The answer cannot be understood.
-    #[error("gave an answer that makes no sense")]
+    #[error("returned an invalid response")]
     Malformed,
     /// No call was made: the circuit is open for this long.
     #[error("was not made: the service failed repeatedly; the next attempt is made in {} ms", .0.as_millis())]

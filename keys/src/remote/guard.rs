@@ -212,7 +212,7 @@ impl Guard {
             .map(|until| until - now)
         {
             let hint = format!(
-                "{} asks for a pause of {} ms more",
+                "{} asked to wait another {} ms",
                 self.endpoint,
                 remaining.as_millis()
             );
@@ -286,7 +286,7 @@ impl Guard {
             tracing::info!(
                 service = self.service,
                 open = is_open,
-                "the circuit to a key service changed"
+                "the circuit breaker of a key service changed state"
             );
         }
     }

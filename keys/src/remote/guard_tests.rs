@@ -136,7 +136,7 @@ async fn a_service_that_keeps_failing_is_left_alone_and_probed() {
     assert!(
         error
             .to_string()
-            .contains("last failure: kms:Decrypt for alias/test failed on the side"),
+            .contains("last failure: kms:Decrypt for alias/test failed with a server error"),
         "{error}"
     );
     assert!(error.failure.is_transient());
@@ -219,7 +219,7 @@ async fn nobody_calls_before_the_time_that_the_service_names() {
         result
             .unwrap_err()
             .to_string()
-            .contains("the test asks for a pause of 60000 ms more")
+            .contains("the test asked to wait another 60000 ms")
     );
     assert_eq!(
         (attempts, began.elapsed()),

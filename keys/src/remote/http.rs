@@ -113,7 +113,7 @@ pub(super) async fn send<T: DeserializeOwned>(
         let malformed = |_| {
             RequestError::new(
                 Failure::Malformed,
-                "the answer is not what this call returns",
+                "the response does not have the expected format",
             )
         };
         return serde_json::from_slice(&body).map(Ok).map_err(malformed);

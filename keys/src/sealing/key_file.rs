@@ -31,7 +31,7 @@ impl KeyFileError {
     pub(super) fn changed(path: &Path) -> Self {
         let path = path.display();
         Self::Unusable(format!(
-            "{path} holds another key than when this node started; keep a copy of the old one"
+            "{path} holds a different key than when this node started; keep a copy of the old one"
         ))
     }
 

@@ -239,7 +239,7 @@ impl MasterFile {
                 .admits(PASSPHRASE_MEMORY_BYTES, SPARE_BYTES)
                 .err()
         }) {
-            tracing::warn!(%file, why = %error, "other readings of the passphrase are not tried");
+            tracing::warn!(%file, why = %error, "not enough memory to try other variants of the passphrase");
             return;
         }
 

@@ -42,7 +42,8 @@ impl Passphrase {
         let saved = without_line_end(file.bytes());
         if !(PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&saved.len()) {
             return Err(KeyFileError::Unusable(format!(
-                "the passphrase in {} is shorter than {PASSPHRASE_BYTES_MIN} bytes, or no passphrase at all",
+                "the passphrase in {} is shorter than {PASSPHRASE_BYTES_MIN} bytes, or too long \
+                 to be a passphrase",
                 path.display()
             )));
         }

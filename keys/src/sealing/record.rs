@@ -21,7 +21,7 @@ pub enum UnwrapError {
     },
     /// Truncated or padded.
     #[error(
-        "data key {} has {got} wrapped bytes, a length that its format does not have",
+        "data key {} has {got} wrapped bytes, which is not a valid length for its format",
         hex::encode(data_key)
     )]
     Length {

@@ -144,7 +144,7 @@ fn a_passphrase_that_others_can_read_or_that_is_too_short_is_refused() {
         assert!(
             error
                 .to_string()
-                .contains("is shorter than 16 bytes, or no passphrase"),
+                .contains("is shorter than 16 bytes, or too long to be a passphrase"),
             "{error}"
         );
         assert!(

@@ -153,7 +153,7 @@ impl VaultTransitSealer {
         {
             Err(missing) if missing.failure == Failure::NotFound => {
                 let hint = format!(
-                    "{} A new key is made by: vault write -f {mount}/keys/{key}",
+                    "{} To create the key, run: vault write -f {mount}/keys/{key}",
                     missing.hint
                 );
                 CallError {
@@ -233,7 +233,7 @@ impl VaultTransitSealer {
             name: ENCRYPT,
             key: &self.path.to_string(),
         };
-        let problem = "the answer has no ciphertext of a known form".to_owned();
+        let problem = "the response has no ciphertext in a known format".to_owned();
         call.failed(
             Failure::Malformed,
             &self.session.config().address,

@@ -111,7 +111,7 @@ impl Client {
 
         let mut url = http::join(self.session.address(), &["secrets"], &[VERSION, PAGE_MAX]);
         let link = next.as_deref().map(Url::parse).transpose();
-        match link.map_err(|_| call.failed(Failure::Malformed, "nextLink is no URL", None))? {
+        match link.map_err(|_| call.failed(Failure::Malformed, "nextLink is not a URL", None))? {
             Some(link) if link.origin() == url.origin() => url = link,
             // Behind a gateway the vault names its own host, but only the configured host may get
             // the token.
@@ -161,7 +161,8 @@ impl Store for Client {
             && let Some(first) = candidates.first_mut()
         {
             let warning = format!(
-                "the secret {name} has expired or is not valid yet; it is taken unless you disable it"
+                "the secret {name} has expired or is not valid yet; it is used anyway unless you \
+                 disable it"
             );
             first.warnings.push(Warning::Other(warning));
         }

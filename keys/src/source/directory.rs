@@ -156,7 +156,7 @@ impl Scan {
         let keystore = match self.read_keystore(&file.path, bytes_max) {
             Ok(Some(keystore)) => Box::new(keystore),
             Ok(None) => {
-                tracing::debug!(file = origin, "skipped: JSON, but no keystore");
+                tracing::debug!(file = origin, "skipping a JSON file that is not a keystore");
                 return None;
             }
             Err(error) => {

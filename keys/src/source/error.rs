@@ -36,8 +36,8 @@ pub enum SourceError {
     },
     /// This file of Lighthouse disables the validator.
     #[error(
-        "disabled in {}, perhaps because the validator moved elsewhere; if it signs nowhere any more, name the \
-         keystore file itself to import it",
+        "disabled in {}, perhaps because the validator moved elsewhere; if it no longer signs \
+         anywhere, name the keystore file itself to import it",
         .0.display()
     )]
     Disabled(PathBuf),

@@ -83,9 +83,7 @@ pub(super) fn read<D: DeserializeOwned>(text: &str) -> Result<Vec<D>, SourceErro
         with_snippet: false,
     };
     let too_large = || {
-        let limits = format!(
-            "more than {DOCUMENTS_MAX} documents, or more values or aliases than fit that many"
-        );
+        let limits = format!("more than {DOCUMENTS_MAX} documents, or too many values or aliases");
         SourceError::Invalid(format!("{limits}; split the file"))
     };
 

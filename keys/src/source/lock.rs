@@ -61,7 +61,7 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
     if metadata.len() > 0 {
         // The process may run on another machine or in a container: whether its id exists here says
         // nothing.
-        return in_use("; if it was killed and runs nowhere, delete the lock");
+        return in_use("; if it was killed and is not running anywhere, delete the lock");
     }
 
     // A shared lock, released at once, so that two imports do not mistake each other for a signer.

@@ -28,7 +28,7 @@ where
 {
     let deadline = tokio::time::Instant::now() + DEADLINE;
     let too_slow =
-        |_| SourceError::Invalid(format!("the list of secrets takes more than {DEADLINE:?}"));
+        |_| SourceError::Invalid(format!("listing the secrets took more than {DEADLINE:?}"));
 
     let mut names = Vec::new();
     // A secret may come twice if the list changes between two pages.

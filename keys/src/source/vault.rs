@@ -47,7 +47,7 @@ impl VaultKvSource {
         let path = self.path.trim_matches('/');
         if !vault::is_path(mount) || !(path.is_empty() || vault::is_path(path)) {
             return Err(SourceError::Invalid(format!(
-                "{mount:?} and {path:?} are no mount and folder of Vault"
+                "{mount:?} and {path:?} are not a valid Vault mount and folder"
             )));
         }
 
@@ -114,7 +114,7 @@ impl Engine<'_> {
 
             if depth == DEPTH_MAX && !subfolders.is_empty() {
                 return Err(SourceError::Invalid(format!(
-                    "{folder} is {DEPTH_MAX} folders deep and has more"
+                    "{folder} is {DEPTH_MAX} folders deep and has further subfolders"
                 )));
             }
             if secrets.len() + subfolders.len() + folders.len() > SECRETS_MAX {
@@ -394,7 +394,7 @@ pub(super) async fn fetch(session: &Session, spec: &VaultSecretSpec) -> Vec<Cand
     let Some((mount, path)) = mount_and_path(spec) else {
         return vec![invalid(
             &spec.key_path,
-            "keyPath has not the form /v1/<mount>/data/<path> of KV version 2",
+            "keyPath is not of the form /v1/<mount>/data/<path> of KV version 2",
         )];
     };
 

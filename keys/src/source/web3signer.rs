@@ -358,7 +358,8 @@ fn check_key_type(document: &KeyDocument) -> Result<(), SourceError> {
         None => Ok(()),
         Some(kind) if kind.eq_ignore_ascii_case("BLS") => Ok(()),
         Some(kind) if kind.eq_ignore_ascii_case("SECP256K1") => {
-            let reason = "keyType SECP256K1 is no validator key; this program signs for validators (BLS) only";
+            let reason = "keyType SECP256K1 is not a validator key; this program signs for validators \
+                 (BLS) only";
             Err(SourceError::invalid(reason))
         }
         Some(_) => Err(document.wrong("keyType", "neither BLS nor SECP256K1")),
@@ -368,7 +369,7 @@ fn check_key_type(document: &KeyDocument) -> Result<(), SourceError> {
 fn unsupported_type_message(kind: &str) -> String {
     match kind {
         "aws-kms" | "azure-key" => {
-            format!("type {kind}: such a key never leaves its vault and is no validator key")
+            format!("type {kind}: such a key never leaves its vault and is not a validator key")
         }
         "yubihsm" | "usb-armory" => {
             format!("type {kind} is not supported; Web3Signer removed it in 25.6.0")

@@ -108,15 +108,17 @@ fn a_wrong_mnemonic_says_what_is_wrong() {
         ),
         (
             words(24, "about"),
-            "the checksum of the mnemonic does not match: a word is wrong, or two are exchanged",
+            "the checksum of the mnemonic does not match: a word is wrong, or two are swapped",
         ),
         (
             words(12, "secretword"),
-            "word 12 of the mnemonic is in no word list of BIP-39 that has the words before it",
+            "word 12 of the mnemonic is not in the same BIP-39 word list as the words before it, \
+             or not in any",
         ),
         (
             format!("secretword {}", words(11, "about")),
-            "word 1 of the mnemonic is in no word list of BIP-39 that has the words before it",
+            "word 1 of the mnemonic is not in the same BIP-39 word list as the words before it, \
+             or not in any",
         ),
     ] {
         let error = Mnemonic::parse(&text).unwrap_err();
@@ -290,7 +292,7 @@ fn amounts_have_bounds() {
                     !allowed
                         && error
                             .to_string()
-                            .contains("is no deposit for these withdrawal"),
+                            .contains("is not a valid deposit for these withdrawal"),
                     "{error}"
                 )
             }

@@ -429,7 +429,8 @@ fn what_cannot_be_used_says_why() {
         ),
         (
             "type: file-raw\nkeyType: SECP256K1\nprivateKey: 0x12",
-            "keyType SECP256K1 is no validator key; this program signs for validators (BLS) only",
+            "keyType SECP256K1 is not a validator key; this program signs for validators (BLS) \
+             only",
         ),
         (
             "type: file-raw\nkeyType: RSA\nprivateKey: 0x12",
@@ -444,7 +445,7 @@ fn what_cannot_be_used_says_why() {
         ("type: gcp-secret\nsecretName: s", "projectId: missing"),
         (
             "type: aws-kms\nkmsKeyId: k",
-            "type aws-kms: such a key never leaves its vault and is no validator key",
+            "type aws-kms: such a key never leaves its vault and is not a validator key",
         ),
         (
             "type: FILE-RAW\nprivateKey: 0x12",

@@ -272,7 +272,8 @@ fn another_validators_key_is_refused_with_both_names() {
         .unwrap_err();
     let text = error.to_string();
     assert!(
-        text.contains("but holds the key of") || text.contains("is no secret key"),
+        text.contains("but holds the key of")
+            || text.contains("does not decrypt to a valid secret key"),
         "{text}"
     );
 }

@@ -128,7 +128,7 @@ async fn kms_refusals_name_call_key_and_cure_and_are_not_repeated() {
         (
             "KMSInvalidStateException",
             Failure::Disabled,
-            "see the key's state",
+            "check the key's state",
         ),
         (
             "UnrecognizedClientException",
@@ -561,7 +561,7 @@ async fn a_service_that_asks_for_a_long_pause_is_left_alone() {
         for _ in 0..10 {
             let error = failure(sealer.generate(&CLUSTER).await);
             assert!(
-                error.failure == Failure::Throttled && error.hint.contains("asks for a pause"),
+                error.failure == Failure::Throttled && error.hint.contains("asked to wait"),
                 "{error}"
             );
         }

@@ -548,7 +548,7 @@ async fn only_the_configured_authority_is_trusted_and_a_certificate_logs_in() {
         assert!(
             error
                 .to_string()
-                .contains("its certificate of the right CA?"),
+                .contains("its certificate signed by the right CA?"),
             "{error}"
         );
     }

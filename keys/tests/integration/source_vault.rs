@@ -238,11 +238,11 @@ async fn one_secret_of_a_key_configuration_is_fetched() {
         ),
         (
             vault("/v1/secret/validators/one", "value", "root"),
-            "keyPath has not the form",
+            "keyPath is not of the form",
         ),
         (
             vault("/v1/secret/data/../../sys/mounts", "value", "root"),
-            "keyPath has not the form",
+            "keyPath is not of the form",
         ),
         (
             vault(path, "value", "wrong"),

@@ -59,7 +59,7 @@ impl Balancers {
     pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, Invalid> {
         let any = || {
             Invalid(
-                "balancers must be listed one by one: any address could else claim to be any other"
+                "balancers must be listed one by one: otherwise any client could claim any address"
                     .into(),
             )
         };
@@ -94,8 +94,9 @@ impl Balancers {
 
         if allowed.iter().all(|network| covers(&self.0, network)) {
             return Some(format!(
-                "{list_setting} holds only balancers ({}), but clients behind a balancer of {balancers_setting} count by their own \
-                 addresses: all from elsewhere are shut out; add the addresses of the clients",
+                "{list_setting} holds only balancers ({}), but clients behind a balancer of \
+                 {balancers_setting} are checked by their own addresses, so all other clients are \
+                 rejected; add the addresses of the clients",
                 format_networks(allowed)
             ));
         }

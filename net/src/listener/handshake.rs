@@ -60,7 +60,7 @@ pub(super) async fn over_tcp(
     };
     tokio::select! {
         arrived = arriving => arrived?,
-        () = waiting.evicted() => return full("silent, and others waited"),
+        () = waiting.evicted() => return full("evicted before its first byte: other connections were waiting"),
     }
     waiting.mark_active();
 
@@ -80,14 +80,14 @@ pub(super) async fn over_tcp(
     let until = Instant::now() + limit;
     let handshaking = tokio::select! {
         slot = shared.handshaking.enter(addr.ip()) => slot,
-        () = waiting.evicted() => return full("waited for a handshake, and others did, too"),
+        () = waiting.evicted() => return full("evicted while queued for a handshake: other connections were waiting"),
         () = sleep_until(until) => return full("too many handshakes"),
     };
     drop(waiting);
 
     tokio::select! {
         established = handshake(stream, *addr, tls, until, limit) => established,
-        () = handshaking.evicted() => full("slow in its handshake, and others waited"),
+        () = handshaking.evicted() => full("evicted during a slow handshake: other connections were waiting"),
     }
 }
 

@@ -56,7 +56,7 @@ enum HeaderError {
     TooShort,
     #[error("PROXY header with a malformed extension")]
     Extension,
-    #[error("PROXY header with an address that no client has")]
+    #[error("PROXY header with an invalid client address")]
     Address,
 }
 

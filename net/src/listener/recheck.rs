@@ -81,7 +81,7 @@ impl ClientProof {
 
         let from_admin_ca = clients.is_admin(&self.chain);
         if certificate.from_admin_ca && !from_admin_ca {
-            return Err("certificate no longer of an administrators' CA".to_owned());
+            return Err("certificate no longer issued by an admin CA".to_owned());
         }
 
         let certificate = Some(Arc::new(PeerCertificate {

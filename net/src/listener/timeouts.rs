@@ -203,7 +203,7 @@ impl Timeouts {
         }
 
         if !self.consumes_responses(now, activity, limits) {
-            return TimeoutAction::Cut("no answer was taken");
+            return TimeoutAction::Cut("the client stopped reading responses");
         }
 
         let is_busy = activity.in_flight() > 0;

@@ -51,7 +51,7 @@ pub enum JwtError {
     #[error("the token's {0} is malformed or out of range")]
     BadClaim(&'static str),
     /// `iss` is not the configured issuer.
-    #[error("the token is of another issuer")]
+    #[error("the token is from another issuer")]
     Issuer,
     /// `aud` names no configured audience.
     #[error("the token is for another audience")]

@@ -78,7 +78,7 @@ impl Keys {
             };
             if key.contains_key("d") {
                 return Err(refuse(
-                    "a private key: whoever reads the set can make tokens",
+                    "a private key: anyone who can read the set can forge tokens",
                 ));
             }
             keys.extend(Key::parse(key));

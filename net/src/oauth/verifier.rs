@@ -233,7 +233,7 @@ impl TokenVerifier {
             tracing::warn!(
                 issuer,
                 left_out,
-                "the issuer's key set has no key that signs tokens: all are refused"
+                "the issuer's key set has no usable signing key: all tokens are refused"
             );
         } else if lock(&self.error).is_some() || self.current.load().is_none() {
             tracing::info!(issuer, keys, left_out, "the issuer's keys are available");

@@ -134,7 +134,7 @@ fn ready_response(readiness: Result<(), String>, is_allowed: bool) -> Response<F
     let reason = if is_allowed {
         &reason
     } else {
-        "only a host of metrics.host-allowlist is told why"
+        "the reason is shown only to hosts in metrics.host-allowlist"
     };
     let status = StatusCode::SERVICE_UNAVAILABLE;
     response(

@@ -174,7 +174,7 @@ pub(crate) fn chain_expiries(
 
 fn check_leaf(path: &Path, chain: &[CertificateDer<'_>]) -> Result<(), TlsError> {
     let Some(leaf) = chain.first() else {
-        return Err(bad_certificate(path, &"the key has none"));
+        return Err(bad_certificate(path, &"the key has no certificate"));
     };
 
     let parsed = parse(path, leaf)?;

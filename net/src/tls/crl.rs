@@ -154,7 +154,8 @@ fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
 
     lists.retain(|list| match &list.end {
         Err(error) if list.signer == Signer::UnknownKey && trusted.contains(&list.issuer) => {
-            tracing::warn!(why = %error, "left out: no trusted CA has its key, and the one of this name has another list");
+            tracing::warn!(why = %error, "revocation list ignored: no trusted CA has its signing key, and the CA of that \
+                 name has another list");
             false
         }
         Err(_) | Ok(_) => true,
@@ -260,7 +261,7 @@ pub(crate) fn check(
     let (rest, parsed) =
         CertificateRevocationList::from_der(der).map_err(|error| unusable(error.to_string()))?;
     if !rest.is_empty() {
-        return Err(unusable("bytes behind its end".to_owned()));
+        return Err(unusable("trailing bytes after the list".to_owned()));
     }
 
     // Let webpki decide which kinds of list it can use (no delta lists, no unknown critical

@@ -26,7 +26,7 @@ pub enum TlsError {
     #[error("{0}")]
     Unusable(String),
     /// Versions or cipher suites that do not fit together.
-    #[error("TLS versions and cipher suites do not fit")]
+    #[error("the TLS versions and cipher suites are incompatible")]
     Protocol(#[from] Invalid),
     /// rustls refused the combination.
     #[error("cannot build the TLS configuration")]

@@ -110,8 +110,7 @@ fn of_intermediate(ca: &X509Certificate<'_>) -> Vec<String> {
     let mut flaws = Vec::new();
     if !ca.is_ca() {
         flaws.push(
-            "stands in the chain, but is no CA: remove it, or have it issued with CA:TRUE"
-                .to_owned(),
+            "is in the chain but is not a CA: remove it, or have it issued with CA:TRUE".to_owned(),
         );
     }
 
@@ -168,7 +167,8 @@ fn of_order(chain: &[X509Certificate<'_>], position: usize) -> Option<String> {
         ))
     } else if next.is_some() && !chain.iter().any(is_issuer) {
         Some(format!(
-            "is followed by another certificate than its issuer {name}: put the missing intermediate CA there"
+            "is followed by a certificate other than its issuer {name}: put the missing \
+             intermediate CA there"
         ))
     } else {
         None

@@ -43,7 +43,7 @@ pub(super) fn certified_key(
     let raw = std::str::from_utf8(&password_bytes).unwrap_or(password);
     let marked =
         "the byte-order mark or carriage return of this file is part of the password: keep it";
-    let padded = "the spaces around the password in this file are no part of it: remove them";
+    let padded = "the spaces around the password in this file are not part of it: remove them";
 
     for (candidate, advice) in [
         (raw.lines().next(), marked),
@@ -96,7 +96,7 @@ fn only_key(store: &KeyStore) -> Result<&PrivateKeyChain, &'static str> {
     for (_alias, entry) in store.entries() {
         if let KeyStoreEntry::PrivateKeyChain(chain) = entry {
             if only.is_some() {
-                return Err("more than one private key: which one would be the server's?");
+                return Err("more than one private key: the file must hold exactly one");
             }
             only = Some(chain);
         }

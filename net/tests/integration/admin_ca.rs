@@ -303,7 +303,7 @@ async fn a_reload_judges_the_mark_of_open_connections_anew() {
     assert!(is_admin(&admin, &server).await.unwrap());
     let line = &logs::warnings("mark")[0];
     assert!(
-        line.contains("no longer of an administrators' CA") && line.contains("vc sha256:"),
+        line.contains("no longer issued by an admin CA") && line.contains("vc sha256:"),
         "{line}"
     );
 }

@@ -102,7 +102,8 @@ async fn silent_flood(name: &str, limits: ListenerLimits) {
     assert!(
         lines
             .iter()
-            .any(|line| line.contains("silent, and others waited")),
+            .any(|line| line
+                .contains("evicted before its first byte: other connections were waiting")),
         "{lines:#?}"
     );
 }
@@ -161,7 +162,7 @@ async fn who_stops_in_its_handshake_makes_room() {
     assert_eq!(answer.unwrap().status, StatusCode::OK);
     assert_eq!(server.counters.refused_full.get(), 1);
     assert!(
-        logs::warnings("halfway")[0].contains("slow in its handshake"),
+        logs::warnings("halfway")[0].contains("evicted during a slow handshake"),
         "{:?}",
         logs::warnings("halfway")
     );

@@ -715,7 +715,7 @@ fn flaws_of_a_chain_are_named() {
         ),
         (
             flaws(chain(&[&own, &of_lower, &late])),
-            "CN=late stands in the chain, but is no CA",
+            "CN=late is in the chain but is not a CA",
         ),
         (flaws(self_signed(&root, "own")), "CN=own is a CA"),
         (

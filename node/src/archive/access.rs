@@ -55,8 +55,8 @@ pub fn start(
     if insecure {
         tracing::warn!(
             database = config.database.address(),
-            "archive.postgres.insecure-no-tls: records and password cross the network in the clear, and nobody proves \
-             who the database is"
+            "archive.postgres.insecure-no-tls: records and password are sent unencrypted, and \
+             the database server is not authenticated"
         );
     }
 

@@ -223,7 +223,7 @@ async fn copy_rows(
         let page = writer.cluster.fetch_rows(at.index, upto, answers).await;
         let Some(page) = page.filter(|page| page.after == at.index) else {
             let message = format!(
-                "rows after log index {} went away while they were copied",
+                "rows after log index {} disappeared while they were being copied",
                 at.index
             );
             return Err(ErrorKind::Hole.error(message));
@@ -319,14 +319,15 @@ fn waiting_for_members_error(
 fn forked(expected: &ArchiveCursor, plan: &RecoveryPlan, has_more_rows: bool) -> ArchiveError {
     let ArchiveCursor { index, rows, chain } = plan.reached;
     let mut error = ErrorKind::Conflict.error(format!(
-        "the archive has another content than the cluster recorded (at log index {index} chain {chain} with {rows} \
-         rows, and {} with {}): it was altered, or is another one; see `consigner archive verify`",
+        "the archive has different content than the cluster recorded (at log index {index} chain \
+         {chain} with {rows} rows, and {} with {}): it was altered, or is a different archive; \
+         see `consigner archive verify`",
         expected.chain, expected.rows
     ));
 
     if has_more_rows {
-        error.message += "; if it is a backup that has the rows of an earlier gap, `consigner archive backfill \
-                          --accept-gap` goes on from it";
+        error.message += "; if it is a backup that has the rows of an earlier gap, `consigner archive \
+             backfill --accept-gap` continues from it";
     } else if !plan.sources.is_empty() {
         let sources: Vec<String> = plan.sources.iter().map(ToString::to_string).collect();
         error.message += &format!(

@@ -199,7 +199,7 @@ pub(super) fn check_leads(cluster: &Cluster) -> Result<(), ArchiveAccessError> {
         Leadership::This => return Ok(()),
         Leadership::Other { id, member } if member.api_url.is_empty() => format!("node {id}"),
         Leadership::Other { id, member } => format!("node {id}, {}", member.api_url),
-        Leadership::Unknown => "an election is going on".to_owned(),
+        Leadership::Unknown => "an election is in progress".to_owned(),
     }))
 }
 

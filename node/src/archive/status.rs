@@ -24,7 +24,10 @@ const FOLLOWS: &str = "another node leads, and exports";
 /// Registers the help texts.
 fn describe() {
     describe_gauge!(LAG_ENTRIES, "Entries of the log that wait for the archive");
-    describe_gauge!(LAG_SECONDS, "How long the oldest of them has waited");
+    describe_gauge!(
+        LAG_SECONDS,
+        "How long the oldest unarchived log entry has waited"
+    );
     describe_gauge!(
         CURSOR_INDEX,
         "Log index up to which the cluster has agreed that everything is archived"
@@ -104,7 +107,7 @@ impl SharedStatus {
     pub(super) fn exporting(&self) {
         let mut status = self.lock();
         if let Some(trouble) = &status.trouble {
-            tracing::info!(class = trouble.class, "the archive takes records again");
+            tracing::info!(class = trouble.class, "the archive accepts records again");
         }
 
         enter(&mut status, ExporterState::Exporting, None);
@@ -135,7 +138,7 @@ impl SharedStatus {
             tracing::warn!(
                 class,
                 reason,
-                "the archive takes no records; signing goes on, they wait in the outbox"
+                "cannot write to the archive; signing continues and records wait in the outbox"
             );
         }
 
@@ -169,7 +172,7 @@ impl SharedStatus {
         tracing::error!(
             after,
             upto,
-            "the archive has a gap: no member has these records any more; the export goes on"
+            "the archive has a gap: no member has these records any more; the export continues"
         );
 
         let mut status = self.lock();
@@ -184,7 +187,7 @@ impl SharedStatus {
         let reason = format!(
             "the database had fallen back from log index {cursor} to {head}; {rows} rows were written again"
         );
-        tracing::info!(reason, "the archive takes records again");
+        tracing::info!(reason, "the archive accepts records again");
 
         let mut status = self.lock();
         enter(&mut status, ExporterState::Exporting, None);

@@ -110,7 +110,8 @@ impl Resolver<'_> {
             .text(CERTIFICATE)
             .is_some_and(|word| word.eq_ignore_ascii_case("optional"))
         {
-            let message = "may be optional only with keymanager.token-file or oauth.issuer: callers must prove something";
+            let message = "may be optional only with keymanager.token-file or oauth.issuer: callers must \
+                 authenticate";
             self.require(
                 keymanager.token_file.is_some() || self.is_set("oauth.issuer"),
                 CERTIFICATE,
@@ -134,7 +135,7 @@ impl Resolver<'_> {
             self.unused(
                 |path| path.starts_with("oauth."),
                 "oauth.issuer",
-                "no token would count",
+                "no token would be accepted",
             );
             return None;
         }
@@ -142,7 +143,8 @@ impl Resolver<'_> {
         if audiences.as_ref().is_some_and(Vec::is_empty) {
             self.complain(
                 "oauth.audience",
-                "missing; without an audience a token for another service would count here, too",
+                "missing; without an audience a token for another service would be accepted here \
+                 too",
             );
             return None;
         }
@@ -158,7 +160,7 @@ impl Resolver<'_> {
                 self.require(
                     ca.is_none(),
                     "oauth.ca",
-                    "set without oauth.jwks-url: a file is fetched from nowhere",
+                    "set without oauth.jwks-url: it is only used to fetch that URL",
                 );
                 KeySet::File(file)
             }
@@ -242,8 +244,7 @@ impl Resolver<'_> {
             "audit.rotate-size",
             message,
         );
-        let message =
-            "must be 0 (all are kept) or at least 2: the file before the one being written stays";
+        let message = "must be 0 (all are kept) or at least 2: the previous file is always kept";
         self.require(audit.files_max != 1, "audit.files-max", message);
 
         self.switch("audit.enabled").then_some(audit)

@@ -121,7 +121,7 @@ const MISTAKES: &[(&str, &str, &str)] = &[
     (
         "oauth: {issuer: i, jwks-file: f}",
         "oauth.audience",
-        "a token for another service would count",
+        "a token for another service would be accepted",
     ),
     (
         "oauth: {issuer: i, audience: a}",

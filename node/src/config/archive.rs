@@ -108,7 +108,7 @@ impl Resolver<'_> {
             self.unused(
                 |path| path.starts_with("archive.postgres."),
                 URL,
-                "it would mean nothing",
+                "it has no effect",
             );
             return None;
         }
@@ -135,7 +135,8 @@ impl Resolver<'_> {
 
         let is_possible =
             channel_binding == ChannelBinding::Prefer || strictest == ChannelBinding::Require;
-        let message = "require needs TLS and a password: there is nothing to bind, and no connection would come about";
+        let message = "require needs TLS and a password: there is nothing to bind, so every connection \
+             would fail";
         self.require(is_possible, "archive.postgres.channel-binding", message);
         let message = format!("must lie between {DEADLINE_MIN:?} and {DEADLINE_MAX:?}");
         self.require(
@@ -171,7 +172,8 @@ impl Resolver<'_> {
 
         if self.switch("archive.postgres.insecure-no-tls") {
             for key in [CA, CERT, KEY] {
-                let message = "set beside archive.postgres.insecure-no-tls: without TLS no certificate is looked at";
+                let message = "set beside archive.postgres.insecure-no-tls: without TLS no certificate is \
+                     used";
                 self.require(!self.is_set(key), key, message);
             }
             return ServerProof::None;
@@ -179,7 +181,7 @@ impl Resolver<'_> {
 
         for (one, other) in [(CERT, KEY), (KEY, CERT)] {
             if self.is_set(one) {
-                self.needs(other, &format!("{one} is set, and both belong together"));
+                self.needs(other, &format!("{one} is set, which needs this too"));
             }
         }
 

@@ -167,12 +167,12 @@ const MISTAKES: &[(&str, &str, &str)] = &[
     (
         "postgres: {%, ca: c, cert: d}",
         "archive.postgres.key",
-        "both belong together",
+        "which needs this too",
     ),
     (
         "postgres: {%, ca: c, insecure-no-tls: true}",
         "archive.postgres.ca",
-        "no certificate is looked at",
+        "no certificate is used",
     ),
     (
         "postgres: {%, ca: c, password-file: p, password-env: P}",
@@ -182,7 +182,7 @@ const MISTAKES: &[(&str, &str, &str)] = &[
     (
         "postgres: {%, ca: c, password-env: \"a b\"}",
         "archive.postgres.password-env",
-        "does not fit",
+        "is invalid",
     ),
     (
         "postgres: {%, ca: c, channel-binding: require}",

@@ -51,14 +51,13 @@ impl Measurements {
     /// Reads a PCR: 48 bytes of hexadecimal. Zeros, which debug enclaves and unsigned images have,
     /// prove nothing.
     pub fn parse_pcr(text: &str) -> std::result::Result<Pcr, String> {
-        let allowed =
-            "allowed are 96 hexadecimal digits, as `consigner keyholder image` prints them";
+        let allowed = "expected 96 hexadecimal digits, as `consigner keyholder image` prints them";
         match decode_fixed(text.trim()) {
             Ok(pcr) if pcr == [0; 48] => Err(format!(
-                "zeros are the mark of a debug enclave or an unsigned image; {allowed}"
+                "all zeros indicate a debug enclave or an unsigned image; {allowed}"
             )),
             Ok(pcr) => Ok(pcr),
-            Err(error) => Err(format!("\"{text}\" does not fit: {error}; {allowed}")),
+            Err(error) => Err(format!("\"{text}\" is invalid: {error}; {allowed}")),
         }
     }
 
@@ -101,8 +100,9 @@ impl Measurements {
 
 impl KeyholderAddress {
     fn parse(text: &str, base: &Path) -> std::result::Result<Self, String> {
-        let allowed = "allowed is `child`, the path of a socket such as /run/consigner-keyholder.sock, or vsock:CID[:PORT]";
-        let invalid = || format!("\"{text}\" does not fit; {allowed}");
+        let allowed = "expected `child`, the path of a socket such as /run/consigner-keyholder.sock, or \
+             vsock:CID[:PORT]";
+        let invalid = || format!("\"{text}\" is invalid; {allowed}");
 
         let lower = text.to_ascii_lowercase();
         if lower == "child" {

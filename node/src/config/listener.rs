@@ -196,11 +196,7 @@ impl Resolver<'_> {
         let applies = |path: &str| {
             path != certificate && prefixes.iter().any(|prefix| path.starts_with(prefix))
         };
-        self.unused(
-            applies,
-            &listen,
-            "it would mean nothing, since nothing listens there",
-        );
+        self.unused(applies, &listen, "it has no effect without that listener");
 
         None
     }
@@ -289,7 +285,7 @@ impl Resolver<'_> {
 
     fn ip_allowlist(&mut self, section: ListenerName) -> IpAllowlist {
         let parse = |entries: &[String]| match entries {
-            [] => Err("an empty list lets nobody in; \"*\" is everybody".to_owned()),
+            [] => Err("an empty list lets nobody in; use \"*\" to allow every address".to_owned()),
             entries => IpAllowlist::parse(entries).map_err(|error| error.to_string()),
         };
         self.checked(&format!("{section}.ip-allowlist"), parse)

@@ -368,7 +368,8 @@ fn endpoints(text: &str) -> Result<Vec<String>, String> {
 fn endpoint(text: &str) -> Result<String, String> {
     if text.contains('@') {
         return Err(
-            "an endpoint takes no user or password: the certificate says who calls".to_owned(),
+            "an endpoint takes no user or password: the certificate identifies the caller"
+                .to_owned(),
         );
     }
 

@@ -48,9 +48,8 @@ impl Resolver<'_> {
     ) -> Option<T> {
         let allowed = keys::find(path)?.form.allowed();
         // The value may be echoed: no key holds a secret.
-        let mismatch = |texts: &[String]| {
-            format!("\"{}\" does not fit; allowed is {allowed}", texts.join(","))
-        };
+        let mismatch =
+            |texts: &[String]| format!("\"{}\" is invalid; expected {allowed}", texts.join(","));
         self.checked(path, |texts| parse(texts).ok_or_else(|| mismatch(texts)))
     }
 

@@ -275,7 +275,7 @@ fn split(key: &Key, text: &str) -> Vec<String> {
 }
 
 fn allowed(key: &Key) -> String {
-    format!("allowed is {}", key.form.allowed())
+    format!("expected {}", key.form.allowed())
 }
 
 /// Names the nearest key: first among the siblings, where a typo lands, then among all paths.
@@ -288,7 +288,7 @@ fn unknown(path: &str) -> String {
 
     match near {
         Some(near) => format!("unknown key; did you mean \"{near}\"?"),
-        None => format!("unknown key; known here are {}", siblings.join(", ")),
+        None => format!("unknown key; expected one of {}", siblings.join(", ")),
     }
 }
 

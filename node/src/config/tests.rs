@@ -249,24 +249,29 @@ const MISTAKES: &[(&str, usize, &str, &str)] = &[
         "pid-file",
         "did you mean \"node.pid-file\"?",
     ),
-    ("zzz: {}", 1, "zzz", "known here are node, cluster, network"),
+    (
+        "zzz: {}",
+        1,
+        "zzz",
+        "expected one of node, cluster, network",
+    ),
     (
         "metrics: {listen: 9002}",
         1,
         "metrics.listen",
-        "\"9002\" does not fit; allowed is IP:PORT",
+        "\"9002\" is invalid; expected IP:PORT",
     ),
     (
         "metrics: {listen: \"example.org:9002\"}",
         1,
         "metrics.listen",
-        "allowed is IP:PORT",
+        "expected IP:PORT",
     ),
     (
         "metrics: {listen: [a, b]}",
         1,
         "metrics.listen",
-        "allowed is IP:PORT",
+        "expected IP:PORT",
     ),
     (
         "metrics: 9002",
@@ -310,7 +315,7 @@ const MISTAKES: &[(&str, usize, &str, &str)] = &[
         "traces: {endpoint: \"collector:4318\"}",
         1,
         "traces.endpoint",
-        "allowed is http:// or https://",
+        "expected http:// or https://",
     ),
     (
         "traces: {endpoint: \"http://a\", sample-ratio: 1.5}",
@@ -388,7 +393,7 @@ const MISTAKES: &[(&str, usize, &str, &str)] = &[
         "raft: {heartbeat: 18446744073709551615s}",
         1,
         "raft.heartbeat",
-        "does not fit",
+        "is invalid",
     ),
     ("raft: {lease: 9999s}", 1, "raft.lease", "must lie between"),
     (
@@ -460,7 +465,8 @@ fn a_wrong_variable_or_flag_is_named_as_such() {
     let error = loaded(MINIMAL, &[("CONSIGNER_NODE_ID", "0")], &[]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "environment variable CONSIGNER_NODE_ID: node.id: \"0\" does not fit; allowed is a whole number from 1 up"
+        "environment variable CONSIGNER_NODE_ID: node.id: \"0\" is invalid; expected a whole \
+         number from 1 up"
     );
     let flag = FlagValue {
         key: find("node.id").unwrap(),

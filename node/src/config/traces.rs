@@ -71,7 +71,7 @@ fn endpoint(text: &str) -> Result<String, String> {
 
     let invalid = || {
         format!(
-            "\"{text}\" does not fit; allowed is {}",
+            "\"{text}\" is invalid; expected {}",
             Form::Collector.allowed()
         )
     };
@@ -116,10 +116,7 @@ mod tests {
             "http://a:65536",
             "http://a/b c",
         ] {
-            assert!(
-                endpoint(text).unwrap_err().contains("does not fit"),
-                "{text}"
-            );
+            assert!(endpoint(text).unwrap_err().contains("is invalid"), "{text}");
         }
 
         assert!(

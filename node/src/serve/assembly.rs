@@ -91,7 +91,7 @@ async fn open_audit(config: &Config) -> Result<(Auditor, Option<Arc<NodeAudit>>)
 
     let opened =
         tokio::task::spawn_blocking(move || NodeAudit::open(&settings, node, cluster_id)).await;
-    let audit = opened?.context("the audit of this node")?;
+    let audit = opened?.context("cannot open this node's audit log")?;
     Ok((Auditor::with_duties(audit.clone(), sample), Some(audit)))
 }
 

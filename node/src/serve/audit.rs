@@ -132,7 +132,7 @@ impl NodeAudit {
             Ok(Ok(None)) => true,
             Ok(Ok(Some(reason))) => self.begin_segment(last_sequence, reason).await,
             Ok(Err(error)) => {
-                tracing::error!(%error, "the audit cannot be compared with the cluster's anchors");
+                tracing::error!(%error, "the audit log cannot be compared with the cluster's anchors");
                 false
             }
             Err(_) => false,
@@ -205,12 +205,12 @@ impl NodeAudit {
                 false
             }
             Ok(outcome) => {
-                tracing::error!(?outcome, sequence, "the audit was not anchored");
+                tracing::error!(?outcome, sequence, "the audit log was not anchored");
                 // Retried once there are further lines.
                 true
             }
             Err(error) => {
-                tracing::debug!(%error, sequence, "the audit could not be anchored; will retry");
+                tracing::debug!(%error, sequence, "the audit log could not be anchored; will retry");
                 false
             }
         }
@@ -253,11 +253,11 @@ pub fn describe() {
     describe_counter!(WRITE_ERRORS, "Writes of the audit that failed");
     describe_counter!(
         BREAKS,
-        "Times that the chain of the audit did not hold when it was looked at: somebody should look"
+        "Times that the audit log's hash chain failed verification; investigate any increase"
     );
     describe_counter!(
         TORN,
-        "Ends of audit files that a crash tore and that were cut"
+        "Incomplete writes that a crash left at the end of an audit file and that were truncated"
     );
     describe_gauge!(
         FAILING,
@@ -270,7 +270,7 @@ pub fn describe() {
     );
     describe_gauge!(
         ANCHORED,
-        "Number of the newest line of this node's audit that the cluster remembers"
+        "Number of the newest line of this node's audit log that is anchored in the cluster"
     );
 }
 
@@ -316,7 +316,7 @@ impl AuditSink for NodeAudit {
         Box::pin(async move {
             let written = receiver
                 .await
-                .map_err(|_| "the writer of the audit is gone".to_owned())?;
+                .map_err(|_| "the audit log writer has stopped".to_owned())?;
             written.map(drop).map_err(|error| error.to_string())
         })
     }

@@ -48,7 +48,7 @@ pub(super) async fn import(config: &ImportConfig, app: &App, data_dir: &Path) ->
 
     let mut backoff = BACKOFF;
     while let Err(error) = import_missing(app, derive(config.clone()).await?).await {
-        tracing::warn!(%error, "key import goes on later");
+        tracing::warn!(%error, "key import failed; will retry");
         tokio::time::sleep(backoff.next_pause()).await;
     }
 

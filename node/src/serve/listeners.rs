@@ -69,7 +69,7 @@ impl RunningListener {
         self.stop.cancel();
         match self.task.await {
             Ok(0) => {}
-            Ok(cut) => tracing::warn!(cut, "connections were cut"),
+            Ok(cut) => tracing::warn!(cut, "connections were closed forcibly"),
             Err(error) => tracing::error!(%error, "a listener failed"),
         }
     }

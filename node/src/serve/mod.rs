@@ -180,7 +180,7 @@ impl Node {
         start_parts(&parts, &background, &on_fatal);
         if let Some(link) = link {
             spawn_essential(
-                "keeps the keyholder",
+                "connects to the keyholder",
                 link.run(cluster.clone()),
                 &signing,
                 &on_fatal,
@@ -274,7 +274,7 @@ impl Node {
         .await
         .is_err()
         {
-            tracing::warn!("requests in flight took too long and are cut");
+            tracing::warn!("requests in flight took too long and are aborted");
         }
 
         self.keyring.stop();
@@ -326,7 +326,7 @@ fn start_parts(parts: &Parts, background: &CancellationToken, on_fatal: &OnFatal
         on_fatal,
     );
     spawn_essential(
-        "tries the sealers",
+        "checks the sealers",
         parts.key_loader.clone().watch(),
         background,
         on_fatal,
@@ -422,7 +422,7 @@ fn start_import(
             Ok(()) => readiness.set_importing(false),
             // The node still signs with the keys that the cluster holds, but says that it is not
             // complete.
-            Err(error) => tracing::error!(%error, "keys.import cannot be done"),
+            Err(error) => tracing::error!(%error, "keys.import failed"),
         }
     };
     tokio::spawn(background.clone().run_until_cancelled_owned(import));

@@ -95,8 +95,8 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
         warnings.push((
             "genesis-validators-root",
             format!(
-                "{root} is that of {owner}, not of {name}, whose duties are refused; remove the key \
-             unless this is a chain of your own"
+                "{root} is that of {owner}, not of {name}, so {name} duties are refused; remove \
+                 the key unless this is a chain of your own"
             ),
         ));
     }

@@ -35,7 +35,7 @@ pub async fn until_stopped(
     }
 
     // Installed first, so that a signal during the start also stops the node gracefully.
-    let catch = |kind| signal(kind).context("signals cannot be caught");
+    let catch = |kind| signal(kind).context("cannot install signal handlers");
     let mut terminate = catch(SignalKind::terminate())?;
     let mut interrupt = catch(SignalKind::interrupt())?;
     let mut hangup = catch(SignalKind::hangup())?;
@@ -79,7 +79,7 @@ pub async fn until_stopped(
     tokio::time::timeout(STOP_DEADLINE, stop)
         .await
         .unwrap_or_else(|_| {
-            tracing::warn!("the stop took too long and is cut; the log on disk is complete");
+            tracing::warn!("shutdown took too long and was aborted; the log on disk is complete");
             Ok(())
         })
 }

@@ -52,7 +52,7 @@ fn describe() {
         "Always 1; the label names this node's cluster"
     );
     describe_gauge!(SIGNING_QUEUE, "Permits that wait for a signing thread");
-    describe_gauge!(MEMORY_LOCKED, "1 while all secrets lie in locked memory");
+    describe_gauge!(MEMORY_LOCKED, "1 while all secrets are in locked memory");
     describe_gauge!(
         SEALER_UP,
         "0 while a sealer does not open its data keys, or would not after a restart"
@@ -67,11 +67,11 @@ fn describe() {
     );
     describe_counter!(
         keyholder::CONNECTIONS,
-        "Connections to the keyholder; each but the first follows its loss"
+        "Connections made to the keyholder; each after the first is a reconnection"
     );
     describe_counter!(
         keyholder::REFUSALS,
-        "What the keyholder refused, or the node refused of it, by reason"
+        "Refusals by the keyholder, and of the keyholder by this node, by reason"
     );
     describe_counter!(
         "consigner_keys_not_opened_total",
@@ -79,7 +79,7 @@ fn describe() {
     );
     describe_counter!(
         "consigner_source_keys_total",
-        "Keys of this node's sources, by what became of them"
+        "Keys of this node's sources, by outcome"
     );
 }
 

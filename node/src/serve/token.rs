@@ -140,7 +140,7 @@ mod tests {
                 .err()
                 .unwrap()
                 .to_string();
-            assert!(error.contains("is no file"), "{error}");
+            assert!(error.contains("is not a regular file"), "{error}");
         }
     }
 }

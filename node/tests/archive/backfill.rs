@@ -201,7 +201,7 @@ pub async fn a_backup_from_before_a_gap_needs_no_command(postgres: &Postgres) {
         site.troubled(1, "conflict")
             .await
             .reason
-            .contains("another content")
+            .contains("different content")
     );
 
     site.sql(&format!("BEGIN; {LOST}; {restore} COMMIT"));
@@ -327,10 +327,10 @@ pub async fn deleted_rows_come_back_and_altered_ones_are_an_alarm(postgres: &Pos
 
     site.sql("UPDATE consigner.signed_attestations SET peer = 'altered' WHERE target_epoch = 3");
     postgres.end_sessions();
-    site.failing(1, "conflict", "another content").await;
+    site.failing(1, "conflict", "different content").await;
     site.attest(1, 1).await;
     site.archived(1, &[1]).await;
-    site.failing(1, "conflict", "another content").await;
+    site.failing(1, "conflict", "different content").await;
     assert_eq!(
         site.sql("SELECT DISTINCT peer FROM consigner.signed_attestations WHERE target_epoch = 3"),
         "altered"

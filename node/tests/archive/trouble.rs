@@ -255,7 +255,7 @@ pub async fn the_cursor_does_not_follow_a_forged_batch(postgres: &Postgres) {
         site.backfill(1, true)
             .await
             .unwrap_err()
-            .contains("another content")
+            .contains("different content")
     );
     assert_eq!(site.cluster(1).archive_cursor(), Some(cursor));
 }

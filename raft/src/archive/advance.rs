@@ -18,16 +18,15 @@ const ADVANCE_DEADLINE: Duration = Duration::from_secs(10);
 pub enum AdvanceError {
     /// The cursor is not where the caller expected, or would not move forward: another exporter
     /// moved it.
-    #[error(
-        "the archive's cursor stands at log index {index} already, and is not moved from another place"
-    )]
+    #[error("cannot move the archive cursor: it is already at log index {index}")]
     Moved {
         /// Its log index; 0 before anything was archived.
         index: u64,
     },
     /// Nothing was proposed: this node cannot have archived an entry that it has not applied.
     #[error(
-        "log index {asked} is not applied here yet ({applied} is): the archive's cursor is not moved beyond it"
+        "cannot move the archive cursor to log index {asked}: this node has only applied up to \
+         {applied}"
     )]
     NotApplied {
         /// The requested log index.
@@ -39,7 +38,7 @@ pub enum AdvanceError {
     #[error(transparent)]
     Propose(#[from] ProposeError),
     /// The leader returned an unexpected outcome.
-    #[error("the cluster answered the move of the archive's cursor with {0}")]
+    #[error("unexpected outcome when moving the archive cursor: {0}")]
     Unexpected(String),
 }
 

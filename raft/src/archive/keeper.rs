@@ -111,7 +111,7 @@ impl Cluster {
         {
             tracing::error!(
                 fault,
-                "the outbox is damaged; what is missing is asked of the members"
+                "the outbox is damaged; fetching the missing rows from other members"
             );
         }
 
@@ -296,7 +296,7 @@ fn log_level_change(before: OutboxLevel, status: &OutboxStatus) {
     match level {
         OutboxLevel::Fine => tracing::info!(rows, bytes, limit_bytes, "the outbox has room again"),
         OutboxLevel::Half | OutboxLevel::High if level < before => {
-            tracing::info!(rows, bytes, limit_bytes, ?level, "the outbox shrinks");
+            tracing::info!(rows, bytes, limit_bytes, ?level, "the outbox is shrinking");
         }
         OutboxLevel::Half | OutboxLevel::High => {
             tracing::warn!(
@@ -305,7 +305,7 @@ fn log_level_change(before: OutboxLevel, status: &OutboxStatus) {
                 limit_bytes,
                 oldest_index,
                 ?level,
-                "the outbox takes much of its share"
+                "the outbox is filling its share of the disk"
             );
         }
         OutboxLevel::Full => tracing::warn!(
@@ -313,7 +313,8 @@ fn log_level_change(before: OutboxLevel, status: &OutboxStatus) {
             bytes,
             limit_bytes,
             oldest_index,
-            "the outbox has outgrown its share of the disk; signing goes on until the disk is full"
+            "the outbox has outgrown its share of the disk; signing continues until the disk is \
+             full"
         ),
     }
 }

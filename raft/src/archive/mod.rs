@@ -163,10 +163,10 @@ pub(crate) enum OutboxTaskError {
     #[error(transparent)]
     Outbox(#[from] OutboxError),
     /// Too many requests from other members are being answered.
-    #[error("too many members ask for rows of the outbox at once")]
+    #[error("too many concurrent requests for outbox rows")]
     Busy,
     /// A bug.
-    #[error("working on the outbox panicked")]
+    #[error("an outbox task panicked")]
     Panicked(#[from] tokio::task::JoinError),
 }
 

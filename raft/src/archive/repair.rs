@@ -93,7 +93,7 @@ impl Cluster {
                     after = page.after,
                     upto = page.upto,
                     rows,
-                    "rows that were missing in the outbox came from a member"
+                    "fetched missing outbox rows from another member"
                 );
                 return Some((page.after, page.upto));
             }
@@ -101,7 +101,7 @@ impl Cluster {
                 metrics::counter!("consigner_outbox_failures_total").increment(1);
                 tracing::error!(
                     error = one_line(&error),
-                    "rows from a member cannot be stored"
+                    "failed to store outbox rows fetched from another member"
                 );
 
                 let status =

@@ -125,7 +125,7 @@ impl SharedState {
         if self.applied.is_poisoned()
             || *self.index.borrow() != applied_meta.applied.as_ref().map(raft_types::position)
         {
-            bail!("the last entry or snapshot was applied in part");
+            bail!("the last entry or snapshot was only partly applied");
         }
 
         let records = state.records().map(|record| (record.key, record.value));

@@ -33,7 +33,7 @@ const UNREADABLE_STATE: &str = "stored state cannot be read by this version";
 
 /// Nothing is ever applied without a vote, and a log never becomes empty again.
 const VOTE_MISSING: &str =
-    "this node has a past but no vote in its log: the log was lost; replace this node";
+    "this node has run before but has no vote in its log: the log was lost; replace this node";
 
 /// The data directory, opened and checked.
 pub struct Recovered {
@@ -95,8 +95,8 @@ pub fn recover(
         .context("the file `rolled-back` cannot be read")?
     {
         bail!(
-            "{DATA_DIR}: an earlier start was told that it is rolled back: {}. If a majority of the nodes says this, use \
-             `consigner cluster restore --survivor DATA_DIR`",
+            "{DATA_DIR}: an earlier start found that it was rolled back: {}. If a majority of \
+             the nodes says this, use `consigner cluster restore --survivor DATA_DIR`",
             reason.trim_end()
         );
     }
@@ -182,9 +182,7 @@ fn rejoin_quorum(
 
     if !admitted.is_empty() && admitted != found {
         let advice = replacement_advice(node);
-        bail!(
-            "node {node} was admitted with disk {admitted}, this is disk {found}: it is not the disk it was; {advice}"
-        );
+        bail!("node {node} was admitted with disk {admitted}, but this is disk {found}; {advice}");
     }
 
     Ok(rejoin_quorum)
@@ -255,7 +253,7 @@ fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
     let digest = state.digest().0;
     if digest != loaded.digest {
         return Err(Unverified::Damaged(format!(
-            "stored digest {} is not that of the records, {}",
+            "stored digest {} does not match the digest of the records, {}",
             hex::encode(loaded.digest),
             hex::encode(digest)
         )));
@@ -320,7 +318,7 @@ pub async fn renounce_leadership(wal: &Wal, node_id: u64) -> Result<(), Error> {
 
     if leader.node_id == node_id && has_led {
         let blank_vote = Vote::new(leader.term + 1, NOBODY);
-        tracing::info!(old = %vote, new = %blank_vote, "this node led when it stopped; leading again needs an election");
+        tracing::info!(old = %vote, new = %blank_vote, "this node was the leader when it stopped; it must be elected again");
         log_store::save_vote(wal, &blank_vote).await.context(LOG)?;
     }
 

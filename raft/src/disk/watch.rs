@@ -154,11 +154,11 @@ impl Cluster {
         match self.hand_over(None, HAND_OVER_DEADLINE).await {
             Ok(leader) => tracing::info!(
                 leader,
-                "another node leads, because the disk of this one is too full"
+                "transferred leadership because this node's disk is too full"
             ),
             Err(TransferError::NotLeader | TransferError::InProgress) => {}
             Err(error) => {
-                tracing::warn!(%error, "the disk is too full to lead, but nobody takes over")
+                tracing::warn!(%error, "the disk is too full to lead, but the leadership transfer failed")
             }
         }
     }

@@ -170,7 +170,7 @@ impl Cluster {
             let slot = floor.slot;
             tracing::error!(
                 slot,
-                "a member wants histories raised into the future: the clocks differ; set them"
+                "rejected a member's floor because it is in the future; synchronize the clocks"
             );
             return false;
         }

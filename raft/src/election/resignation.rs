@@ -68,7 +68,8 @@ pub async fn resign_if_unfit(cluster: Cluster) {
 
         if cluster.is_unreachable_leader(led_since.elapsed()) {
             tracing::error!(
-                "the other members cannot call this leader: check its clock, and its log for refused peers"
+                "the other members cannot reach this leader: check its clock, and its log for \
+                 refused peers"
             );
             cluster
                 .resign_while(TRANSFER_TIMEOUT, || {

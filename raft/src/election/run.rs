@@ -197,7 +197,8 @@ impl Cluster {
 
                     if !are_sent {
                         tracing::warn!(
-                            "this leader has heard of no quorum for too long: it refuses requests until it does"
+                            "this leader has lost contact with its quorum; refusing requests \
+                             until contact is restored"
                         );
                         // Peers that still hear this leader must not wait for it or block an
                         // election.

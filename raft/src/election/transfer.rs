@@ -35,7 +35,7 @@ const GOODBYE: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     /// Another node leads, or none.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// A transfer is already in progress.
     #[error("a leadership transfer is already in progress")]
@@ -186,7 +186,7 @@ impl Cluster {
                         tracing::debug!(
                             node = id,
                             error = one_line(&error),
-                            "a peer could not be told that this node stops"
+                            "failed to notify a peer that this node is stopping"
                         );
                     }
                 });
@@ -247,7 +247,7 @@ impl Cluster {
                 Err(error) => tracing::debug!(
                     node = id,
                     error = one_line(&error),
-                    "a successor was not reached"
+                    "failed to reach a successor"
                 ),
             }
 

@@ -85,7 +85,7 @@ impl Cluster {
             let expiry = Instant::now() + (grace - since_departure);
             if expiry > until {
                 return Err(Unavailable::because(
-                    "a node that left the cluster just now may still serve",
+                    "a node that has just left the cluster may still serve",
                 ));
             }
             tokio::time::sleep_until(expiry).await;
@@ -202,7 +202,7 @@ impl Cluster {
                     tracing::info!(
                         node = id,
                         reason = one_line(&error),
-                        "a member could not be asked whether it has applied the change"
+                        "could not confirm that a member has applied the change"
                     );
                     return Ok(false);
                 }

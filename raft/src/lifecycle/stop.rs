@@ -41,7 +41,7 @@ impl Cluster {
                 .min(HAND_OVER_DEADLINE);
             match self.move_leadership(false, None, timeout).await {
                 Ok(_) | Err(TransferError::NobodyElse | TransferError::Refused) => {}
-                Err(error) => tracing::warn!(%error, "this leader stops without a successor"),
+                Err(error) => tracing::warn!(%error, "this leader is stopping without a successor"),
             }
         }
 

@@ -39,7 +39,7 @@ pub async fn publish_metrics(cluster: Cluster) {
         let stalled_for = stall_detector.observe(&status, cluster.ready().is_ok(), Instant::now());
         if stalled_for > time_limit && !cluster.liveness.is_stopping() {
             (cluster.tasks.on_fatal)(
-                "entries are not agreed although a quorum answers: replication has ended",
+                "replication has stalled: entries are not committed although a quorum answers",
             );
         }
 

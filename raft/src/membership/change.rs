@@ -148,7 +148,7 @@ impl Cluster {
         let _guard = lock.await.map_err(|_| MembershipError::Busy)?;
         self.check_leads()?;
 
-        tracing::info!(?change, "membership change begins");
+        tracing::info!(?change, "starting a membership change");
         let result = self.change_locked(change).await;
         match &result {
             Ok(made) => tracing::info!(?made, "membership changed"),

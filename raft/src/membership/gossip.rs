@@ -270,7 +270,8 @@ impl Cluster {
             .unwrap_or_else(|| known.clone());
         if current.name != reached.name && !is_operator {
             return Err(MembershipRefusal::Rejected(format!(
-                "node {node} has another name now, {}: only the leader accepts a new name; run the command at node {}",
+                "node {node} has been renamed to {}: only the leader accepts a new name; run the \
+                 command at node {}",
                 current.name,
                 self.node_id()
             ))

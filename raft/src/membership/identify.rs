@@ -156,8 +156,8 @@ impl Cluster {
         // Not a new refusal variant: an older node that forwards the change could not decode one.
         if let Err(difference) = self.network.check_newcomer(identified.network.as_ref()) {
             return Err(wrong_identity(format!(
-                "it is configured for another network than node {}: {difference}. Give all nodes the same network, \
-                 genesis-validators-root and genesis-time",
+                "it is configured for a different network than node {}: {difference}. Give all \
+                 nodes the same network, genesis-validators-root and genesis-time",
                 self.node_id()
             ))
             .into());

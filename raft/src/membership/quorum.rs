@@ -44,8 +44,8 @@ pub(super) fn warning(voters: usize) -> Option<String> {
         let tolerated = voters - majority(voters);
         let fewer = voters - 1;
         format!(
-            "{voters} voters survive the loss of {tolerated}, no more than {fewer} voters do, and every signature \
-             waits for one more disk: an odd number is better"
+            "{voters} voters survive the loss of {tolerated}, the same as {fewer} voters, and \
+             every signature waits for one more disk: an odd number is better"
         )
     })
 }

@@ -59,7 +59,7 @@ fn only_even_numbers_are_warned_of() {
     assert!(
         warning(4)
             .unwrap()
-            .starts_with("4 voters survive the loss of 1, no more than 3 voters do")
+            .starts_with("4 voters survive the loss of 1, the same as 3 voters")
     );
 }
 

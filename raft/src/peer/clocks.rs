@@ -146,7 +146,8 @@ impl Clocks {
             .filter(|(_, (stamp, arrived_ms))| !clocks_agree(stamp.report.clock_ms, *arrived_ms))
             .map(|(node, (stamp, arrived_ms))| {
                 let seconds = stamp.report.clock_ms.abs_diff(*arrived_ms) / 1_000;
-                (*node, format!("the clocks of this node and node {node} are {seconds} s apart: set the wrong one"))
+                (*node, format!("the clocks of this node and node {node} are {seconds} s apart: correct the \
+                     one that is wrong"))
             })
             .collect()
     }

@@ -26,14 +26,14 @@ pub enum CallError {
         reason: String,
     },
     /// The peer knows that this node must stop.
-    #[error("node {node} refused this node for good: {reason}")]
+    #[error("node {node} permanently rejected this node: {reason}")]
     Expelled {
         node: u64,
         /// The peer's reason.
         reason: String,
     },
     /// The answer is not from an admitted start of the peer, and is discarded.
-    #[error("the answer of node {node} is not used")]
+    #[error("discarded the answer of node {node}")]
     Stranger {
         node: u64,
         #[source]

@@ -231,7 +231,7 @@ impl Links {
         if wire::is_raft(path) && self.rejoin_guard.is_expelled() {
             return Err(CallError::Expelled {
                 node,
-                reason: "this node takes no part any more".to_owned(),
+                reason: "this node no longer takes part in the cluster".to_owned(),
             });
         }
 
@@ -376,7 +376,7 @@ impl Links {
             metrics::counter!("consigner_peer_boot_refusals_total", "reason" => source.name())
                 .increment(1);
             if source.is_final() {
-                tracing::error!(node, reason = %source, "an answer is not used");
+                tracing::error!(node, reason = %source, "discarded a peer's answer");
             }
             if let BootRefusal::Memory(_) = &source {
                 (self.on_fatal)(&one_line(&source));
@@ -430,7 +430,7 @@ impl Links {
 
         if calls.take(sequence, now) {
             // The peer learns this from the answer and stops itself.
-            tracing::error!(node = from, reason = %BootRefusal::PutBack { node: from }, "a peer was put back");
+            tracing::error!(node = from, reason = %BootRefusal::PutBack { node: from }, "a peer was rolled back");
         }
 
         let lease = headers
@@ -531,7 +531,7 @@ impl Links {
         match (seen_before, named(headers).zip(number)) {
             (Some(seen), Some(claimed)) if is_rolled_back(seen, claimed) => {
                 let source = BootRefusal::PutBack { node };
-                tracing::error!(node, name = member.name, reason = %source, "an answer is not used");
+                tracing::error!(node, name = member.name, reason = %source, "discarded a peer's answer");
                 Err(CallError::Stranger { node, source })
             }
             _ => Ok(()),

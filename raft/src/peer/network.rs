@@ -365,7 +365,7 @@ impl Peer {
             // conflict on would make openraft stop this leader.
             AppendResponse::Conflict if had_previous && !is_ahead => {
                 let rollback = BootRefusal::PutBack { node: self.target };
-                tracing::error!(node = self.target, reason = %rollback, "replication to a follower that was rolled back is stopped");
+                tracing::error!(node = self.target, reason = %rollback, "stopped replicating to a follower that was rolled back");
                 return Err(RPCError::Unreachable(Unreachable::new(&rollback)));
             }
             AppendResponse::Conflict | AppendResponse::HigherVote(_) => {}

@@ -14,7 +14,7 @@ pub enum Refusal {
     Header(&'static str),
     /// Another protocol version.
     #[error(
-        "peer protocol {theirs} is not spoken here (this node speaks {})",
+        "unsupported peer protocol {theirs} (this node speaks {})",
         wire::PROTOCOL
     )]
     Protocol { theirs: String },
@@ -33,7 +33,8 @@ pub enum Refusal {
     OwnId(u64),
     /// Another start of the caller's id serves at its address.
     #[error(
-        "another start of node {node} serves at {address}: two copies of one disk; this one waits until that one ends"
+        "another start of node {node} serves at {address}: two copies of one disk; this process \
+         waits until the other one stops"
     )]
     TwoStarts {
         node: u64,
@@ -45,7 +46,7 @@ pub enum Refusal {
     Boot(#[from] BootRefusal),
     /// The caller's disk does not hold what it acknowledged.
     #[error(
-        "the disk of node {node} went back: {}; {}",
+        "the disk of node {node} went back in time: {}; {}",
         describe_loss(*last, *term, *behind), replacement_advice(*node)
     )]
     RolledBack {
@@ -59,7 +60,8 @@ pub enum Refusal {
     },
     /// The caller means another disk than this node has.
     #[error(
-        "node {here} was admitted with disk {meant}, and this is another: the disk was wiped or exchanged; {}",
+        "node {here} was admitted with disk {meant}, but has a different one: the disk was wiped \
+         or exchanged; {}",
         replacement_advice(*here)
     )]
     OtherDisk {
@@ -116,7 +118,8 @@ pub enum Refusal {
     },
     /// A leader wrote another entry in the place of one that it had sent before.
     #[error(
-        "node {} wrote entry {position:?} a second time, with another content: its disk or its machine was put back; {}",
+        "node {} wrote entry {position:?} a second time, with different content: its disk or its \
+         machine was rolled back; {}",
         position.node, replacement_advice(position.node)
     )]
     Rewritten {
@@ -126,9 +129,10 @@ pub enum Refusal {
     },
     /// The leader's log contradicts what was agreed.
     #[error(
-        "the cluster has lost records that were agreed and that this disk holds, up to log index {}: keep this disk, it \
-         may be the only one that has them; this node takes no part any more. Its histories go into a new cluster with \
-         `consigner cluster restore --survivor DATA_DIR`", committed.index
+        "the cluster has lost records that were committed and that this disk holds, up to log \
+         index {}: keep this disk, it may be the only one that has them. This node no longer \
+         takes part; restore its histories into a new cluster with `consigner cluster restore \
+         --survivor DATA_DIR`", committed.index
     )]
     AgreedIsLost {
         /// The committed position.
@@ -136,7 +140,8 @@ pub enum Refusal {
     },
     /// A leader that lost entries of its own term must not be followed.
     #[error(
-        "leader of term {term} has its log end at {theirs:?}, before {here:?}, which it sent in the same term"
+        "the log of the leader of term {term} ends at {theirs:?}, although it sent {here:?} in \
+         the same term"
     )]
     LostLog {
         term: u64,

@@ -223,7 +223,7 @@ pub type Proposed = Vec<Result<Logged<Outcome>, Failure>>;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Failure {
     /// The node asked does not lead (any more).
-    #[error("node {node} does not lead")]
+    #[error("node {node} is not the leader")]
     NotLeader {
         /// The node that was asked.
         node: u64,
@@ -271,7 +271,7 @@ pub enum Settling {
     #[error("has not applied the newest commands yet")]
     Applying,
     /// Applied, but the keyring does not follow yet.
-    #[error("has keys that are not opened, or calls that still sign with removed keys")]
+    #[error("has not opened all keys yet, or is still signing with removed keys")]
     Keys,
     /// Too many wait there already.
     #[error("has too many callers waiting")]

@@ -123,7 +123,7 @@ impl Cluster {
                 None => break,
                 Some(RetryReason::Stale(version)) => {
                     stale_retries += 1;
-                    let reason = "the access policy changed on the way";
+                    let reason = "the access policy changed during the request";
                     if stale_retries == STALE_ATTEMPTS_MAX
                         || !self.await_policy(version, deadline).await
                     {

@@ -52,8 +52,9 @@ struct Waiting {
 /// operator can confirm it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "node {by}, by its certificate {certificate}, says that it joined while this node was away, and that the members are \
-     {}: if that is right, `consigner cluster accept-restart --id {here}`",
+    "node {by} (certificate {certificate}) says that it joined while this node was away, and \
+     that the members are {}: if that is right, run `consigner cluster accept-restart --id \
+     {here}`",
     members.values().map(|member| &*member.name).collect::<Vec<_>>().join(", ")
 )]
 pub struct MembershipClaim {

@@ -139,7 +139,7 @@ impl Cluster {
         for (id, (answer, holdings)) in futures::future::join_all(calls).await {
             let answer = match (answer, holdings) {
                 (Answer::Welcome, None) => {
-                    Answer::Silent("it does not say what its disk holds".to_owned())
+                    Answer::Silent("it did not report its log position".to_owned())
                 }
                 (answer, _) => answer,
             };
@@ -162,8 +162,9 @@ impl Cluster {
         if terms.starts_branch {
             tracing::error!(
                 away = ?round.silent.keys(),
-                "going on although records may be lost: validators sign from the next epoch on; if a disk was rolled back, \
-                 keys that were deleted since may be there again: see `consigner keys list`"
+                "continuing although records may be lost: validators sign from the next epoch \
+                 on; if a disk was rolled back, keys deleted since then may have reappeared: see \
+                 `consigner keys list`"
             );
             self.consensus.enter_branch_term().await;
         } else {
@@ -263,7 +264,7 @@ impl Cluster {
             }
 
             let reason = wait_reason(&round, &Wait::Members);
-            tracing::warn!(reason, "the only voter waits for its learners");
+            tracing::warn!(reason, "the only voter is waiting for its learners");
             self.rejoin.guard.wait(
                 reason,
                 round.silent.into_keys().collect(),

@@ -29,7 +29,8 @@ pub enum BootOrder {
 pub enum BootRefusal {
     /// Another disk.
     #[error(
-        "node {node} comes with disk {claimed}, but disk {known} was admitted: it was wiped or exchanged; {}",
+        "node {node} presents disk {claimed}, but disk {known} was admitted: it was wiped or \
+         exchanged; {}",
         replacement_advice(*node)
     )]
     Wiped {
@@ -41,8 +42,9 @@ pub enum BootRefusal {
     },
     /// An older start.
     #[error(
-        "start {claimed} of node {node} comes after start {known}: an older copy of its disk, or a process that slept while \
-         its successor started; if no successor runs, {}",
+        "start {claimed} of node {node} is older than the admitted start {known}: an older copy \
+         of its disk, or a process that slept while its successor started; if no successor runs, \
+         {}",
         replacement_advice(*node)
     )]
     Older {
@@ -63,7 +65,7 @@ pub enum BootRefusal {
         counter: u64,
     },
     /// A later start that has not asked yet.
-    #[error("start {claimed} of node {node} has not been let in yet")]
+    #[error("start {claimed} of node {node} has not been admitted yet")]
     NotLetIn {
         node: u64,
         /// Its counter.
@@ -71,13 +73,13 @@ pub enum BootRefusal {
     },
     /// It remembers fewer of its own calls than this node has seen.
     #[error(
-        "node {node} goes on from an earlier moment of the same start: its machine was put back to a snapshot with its \
-         memory; {}",
+        "node {node} resumed from an earlier point of the same start: its machine was rolled \
+         back to a snapshot with its memory; {}",
         replacement_advice(*node)
     )]
     PutBack { node: u64 },
     /// This node's own disk failed.
-    #[error("the start of a peer cannot be remembered")]
+    #[error("failed to store a peer's start on disk")]
     Memory(#[source] io::Error),
 }
 
@@ -244,7 +246,7 @@ pub fn is_newer_start(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
         tracing::error!(
             node,
             counter = claimed.counter,
-            "two starts of a node have one number: copies of one disk"
+            "two starts of a node have the same number: copies of one disk"
         );
     }
 
@@ -260,7 +262,8 @@ pub fn is_rolled_back<S: PartialEq>((seen_start, seen): (S, u64), (start, next):
 /// How to replace a node that must not continue under its old id.
 pub fn replacement_advice(node: u64) -> String {
     format!(
-        "keep its data directory aside, give it a new one, a new id and a join token (`consigner cluster join-token --id \
-         NEW_ID`), start it, and `consigner cluster replace --id {node} --with NEW_ID`"
+        "move its data directory aside, give it a new one, a new id and a join token (`consigner \
+         cluster join-token --id NEW_ID`), start it, and run `consigner cluster replace --id \
+         {node} --with NEW_ID`"
     )
 }

@@ -39,7 +39,7 @@ impl Cluster {
             .member(node)
             .filter(|known| known.peer_addr != *own_address);
         let remedy = format!(
-            "when that one is gone for good, `consigner cluster accept-restart --id {node}`"
+            "once that node is gone for good, run `consigner cluster accept-restart --id {node}`"
         );
 
         let started = Instant::now();
@@ -59,7 +59,8 @@ impl Cluster {
                     Original::Serves(address) => Refusal::TwoStarts { node, address }.to_string(),
                     Original::May(address) => {
                         format!(
-                            "this disk comes from the node at {address}, where somebody answers; {remedy}"
+                            "this disk comes from the node at {address}, where something still \
+                             answers; {remedy}"
                         )
                     }
                     Original::Silent => {
@@ -68,7 +69,7 @@ impl Cluster {
                 };
 
                 if self.rejoin.guard.waits_for().as_ref() != Some(&reason) {
-                    tracing::error!(reason, "this node takes no part");
+                    tracing::error!(reason, "this node is not taking part in the cluster");
                 }
                 self.rejoin
                     .guard

@@ -8,7 +8,7 @@ use consigner_storage::{LogPosition, backup};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-const MISMATCH: &str = "the backup does not hold what it says about itself";
+const MISMATCH: &str = "the backup does not match its own summary";
 
 /// The summary written into a backup, and checked against its content on reading.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -22,8 +22,8 @@ pub fn check_clock(restored: &Restored, now_ms: u64) -> Result<(), Error> {
     }
 
     bail!(
-        "the clock of this machine is behind: it shows {}, but {newest_of} dates from {}; set the clock and repeat (if \
-         it is right and the other one was ahead, wait until then)",
+        "the clock of this machine is behind: it shows {}, but {newest_of} dates from {}; set \
+         the clock and retry (if it is right and the other one was ahead, wait until then)",
         format_ms(now_ms),
         format_ms(*newest_ms)
     )

@@ -62,9 +62,10 @@ pub enum FloorError {
     },
     /// Most validators have already signed for the epoch, which suggests a slow clock.
     #[error(
-        "epoch {asked} is too early, or the clock is behind: it shows {now}, but {ahead} of {validators} validators have \
-         records for that epoch or a later one. Check the clock and genesis-time, and repeat; if both are right, {}give \
-         --allow-future (\"allow_future\": true), with which only these validators wait",
+        "epoch {asked} is too early, or the clock is behind: it shows {now}, but {ahead} of \
+         {validators} validators have records for that epoch or a later one. Check the clock and \
+         genesis-time, and retry; if both are right, {}pass --allow-future (\"allow_future\": \
+         true), so that only these validators wait",
         least.map(|least| format!("resume at epoch {least}, or ")).unwrap_or_default()
     )]
     SlowClock {

@@ -124,7 +124,8 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         }
         None if records.is_empty() => {
             bail!(
-                "there is neither a backup nor a survivor, an archive or an interchange file: name everything that is left"
+                "no backup, survivor, archive or interchange file was given: specify every \
+                 source that is left"
             )
         }
         None => {

@@ -56,30 +56,32 @@ pub async fn ask_old_members(
             ProbeResult::Nobody => {}
             ProbeResult::OldCluster(description) => old.push(description),
             ProbeResult::ThirdCluster(description) => bail!(
-                "a node of another cluster runs in the place of {description}. If it comes from an earlier restore, it holds the \
-                 same keys: stop that cluster for good, and name its newest backup or disk as the source. If it has \
-                 other keys, keep this machine from reaching that address. Then repeat"
+                "a node of another cluster runs in the place of {description}. If it comes from \
+                 an earlier restore, it holds the same keys: stop that cluster for good, and name \
+                 its newest backup or disk as the source. If it has other keys, keep this machine \
+                 from reaching that address. Then retry"
             ),
             ProbeResult::Unclear(description) => unclear.push(description),
             ProbeResult::Unresolved(description) => bail!(
-                "cannot check that the old cluster has stopped: {description}. Repair DNS, or put that name with its last \
-                 address into /etc/hosts; then repeat"
+                "cannot check that the old cluster has stopped: {description}. Repair DNS, or \
+                 put that name with its last address into /etc/hosts; then retry"
             ),
         }
     }
 
     if !old.is_empty() {
         bail!(
-            "the old cluster still runs: {}. It holds the same keys: stop it for good, revoke its access to the sealer, and \
-             repeat",
+            "the old cluster still runs: {}. It holds the same keys: stop it for good, revoke \
+             its access to the sealer, and retry",
             old.join(", ")
         );
     }
 
     if !unclear.is_empty() {
         bail!(
-            "somebody answers where the old cluster was, and cannot be identified: {}. Stop a node of the old cluster \
-             for good; if it is something else, keep this machine from reaching that address; then repeat",
+            "something answers at an address of the old cluster, and cannot be identified: {}. \
+             If it is a node of the old cluster, stop it for good; if it is something else, keep \
+             this machine from reaching that address; then retry",
             unclear.join(", ")
         );
     }
@@ -178,8 +180,9 @@ impl Cluster {
 
         let Some((node, _)) = old else { return Ok(()) };
         bail!(
-            "some validators have records above the floor, and node {node} does not answer or runs a version that cannot \
-             resume then: start it, upgrade it or remove it, and repeat"
+            "some validators have records above the floor, and node {node} does not answer or \
+             runs a version that cannot resume in that case: start it, upgrade it or remove it, \
+             and retry"
         )
     }
 
@@ -197,8 +200,8 @@ impl Cluster {
     /// The restore's note, from the node that the restore created: this one or another member.
     async fn restored(&self) -> Result<Option<Restored>, Error> {
         let local = self.restored_here().await;
-        if let Some(restored) = local
-            .context("what the restore noted in the data directory (`restored`) cannot be read")?
+        if let Some(restored) =
+            local.context("the file `restored` in the data directory cannot be read")?
         {
             return Ok(Some(restored));
         }
@@ -233,7 +236,10 @@ impl Cluster {
             return Ok(None);
         };
         Err(error).with_context(|| {
-            format!("the restore left a note on one node, and node {node} does not answer: start it and repeat")
+            format!(
+                "the restore left a note on one node, and node {node} does not answer: start it \
+                 and retry"
+            )
         })
     }
 }

@@ -87,8 +87,8 @@ impl Source {
         };
 
         bail!(
-            "{diverged}: snapshot or log was altered, or that leader was wrong. If its last records are nowhere else, name \
-             it with --accept-digest-of, too: its histories count then"
+            "{diverged}: snapshot or log was altered, or that leader was wrong. If its last \
+             records are nowhere else, also pass it to --accept-digest-of to use its histories"
         )
     }
 
@@ -201,7 +201,7 @@ impl Replayed {
     }
 
     fn apply(&mut self, batch: &CommandBatch, digests: &RecentDigests) -> Result<(), Error> {
-        State::knows(batch).context("the log asks for a newer version")?;
+        State::knows(batch).context("the log requires a newer version")?;
         self.diverged = self.diverged.or_else(|| digests.divergence(batch));
         self.newest_ms = self.newest_ms.max(batch.proposed_at_ms);
         self.state.apply(batch);
@@ -217,7 +217,8 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
 
     let gap = |first: u64| {
         Error::new(format!(
-            "the log begins at index {first}, and no sound snapshot leads there (the newest ends at {snapshot:?})"
+            "the log begins at index {first}, and no valid snapshot reaches that index (the \
+             newest ends at {snapshot:?})"
         ))
     };
 

@@ -225,7 +225,7 @@ fn a_log_that_no_snapshot_leads_to_is_refused() {
         drop((wal, data));
         let refused = refusal(dir.path());
         assert!(
-            refused.contains("no sound snapshot leads there"),
+            refused.contains("no valid snapshot reaches that index"),
             "{snapshot:?} {purged}: {refused:?}"
         );
     }
@@ -281,5 +281,5 @@ fn a_disk_without_a_cluster_of_another_or_of_the_future_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let future = batch(vec![Command::RaiseRules { version: u32::MAX }]);
     drop(disk(dir.path(), &[born(CLUSTER), future], 1, None));
-    assert!(refusal(dir.path()).starts_with("the log asks for a newer version"));
+    assert!(refusal(dir.path()).starts_with("the log requires a newer version"));
 }

@@ -166,7 +166,7 @@ fn a_backup_that_is_not_what_it_says_is_refused() {
             .unwrap_err()
             .to_string();
         error
-            .strip_prefix("the backup does not hold what it says about itself")
+            .strip_prefix("the backup does not match its own summary")
             .unwrap()
             .to_owned()
     };
@@ -505,7 +505,7 @@ fn sources_of_another_cluster_or_chain_are_refused() {
     assert_refused(refused, "signs for the chain");
     assert_refused(
         combine(Vec::new(), Vec::new()),
-        "there is neither a backup nor a survivor",
+        "no backup, survivor, archive or interchange file was given",
     );
 }
 

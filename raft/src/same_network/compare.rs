@@ -128,7 +128,7 @@ impl Cluster {
             {
                 Ok(()) => network.is_noted.store(true, Ordering::Relaxed),
                 Err(error) => {
-                    tracing::warn!(%error, "the network cannot be noted in the data directory yet")
+                    tracing::warn!(%error, "failed to record the network in the data directory; will retry")
                 }
             }
         };

@@ -62,7 +62,10 @@ pub fn changes(changes: &[Change]) {
         } else if let Change::NodeRetired { node } = change {
             tracing::info!(node, "a node id was retired");
         } else if let Change::Resumed(floor) = change {
-            tracing::warn!(?floor, "the restored cluster signs again, above this floor");
+            tracing::warn!(
+                ?floor,
+                "the restored cluster has resumed signing above this floor"
+            );
         } else if let Change::FloorSet {
             public_key: None,
             floor,

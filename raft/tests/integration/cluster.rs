@@ -485,7 +485,7 @@ async fn a_node_whose_log_was_emptied_beside_its_state_does_not_start() {
     };
     let error = error.to_string();
     assert!(
-        error.contains("has a past but no vote in its log")
+        error.contains("has run before but has no vote in its log")
             || error.contains("the log lost its end"),
         "{error}"
     );

@@ -784,9 +784,7 @@ async fn members_get_other_addresses_and_names_one_by_one() {
     };
     let told_by_a_member = refusal(lab.cluster(3 - leader).change(renamed.clone()).await);
     assert!(
-        told_by_a_member
-            .to_string()
-            .contains("has another name now"),
+        told_by_a_member.to_string().contains("has been renamed to"),
         "{told_by_a_member}"
     );
     lab.cluster(leader).change(renamed).await.unwrap();

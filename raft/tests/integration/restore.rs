@@ -400,7 +400,7 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
     assert!(
         refused
             .to_string()
-            .starts_with("somebody answers where the old cluster was"),
+            .starts_with("something answers at an address of the old cluster"),
         "{refused}"
     );
     assert!(refused.to_string().contains(&addresses[0]), "{refused}");

@@ -181,7 +181,10 @@ async fn a_disk_from_before_an_earlier_start_is_noticed() {
     let mut lab = Lab::steady(3, 1_000).await;
     let (leader, behind) = (lab.leader().await, lab.follower().await);
     let older = image(&lab, behind, "older");
-    for (starts, says) in [(1, "two starts of node"), (2, "comes after start")] {
+    for (starts, says) in [
+        (1, "two starts of node"),
+        (2, "is older than the admitted start"),
+    ] {
         for _ in 0..starts {
             lab.stop(behind).await;
             lab.start(behind).await;
@@ -413,7 +416,11 @@ async fn a_process_that_slept_while_its_successor_started_stops() {
         !old.fatal().is_empty()
     })
     .await;
-    assert!(old.fatal().contains("comes after start"), "{}", old.fatal());
+    assert!(
+        old.fatal().contains("is older than the admitted start"),
+        "{}",
+        old.fatal()
+    );
     assert!(old.cluster.rejoin_waits_for().is_some() && old.cluster.ready().is_err());
     sign_targets(&lab, leader, 4..=6).await;
     assert_eq!(successor.fatal(), "");
@@ -547,10 +554,7 @@ async fn a_disk_that_lost_what_names_it_does_not_start() {
     let Err(error) = lab.try_start(one).await else {
         panic!("started under another name")
     };
-    assert!(
-        error.to_string().contains("it is not the disk it was"),
-        "{error:?}"
-    );
+    assert!(error.to_string().contains("but this is disk"), "{error:?}");
     assert!(
         error.to_string().contains("consigner cluster replace"),
         "{error}"

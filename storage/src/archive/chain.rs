@@ -28,7 +28,7 @@ impl Archive {
         &mut self,
         cluster: &ArchivedCluster,
     ) -> Result<Option<ArchiveCursor>, ArchiveError> {
-        head(&self.begin("say where its head is").await?, cluster).await
+        head(&self.begin("report its chain head").await?, cluster).await
     }
 
     /// Fails with [`ErrorKind::Behind`] unless the chain ends at `expected`.
@@ -38,7 +38,7 @@ impl Archive {
         expected: &ArchiveCursor,
     ) -> Result<(), ArchiveError> {
         check_head(
-            &self.begin("say where its head is").await?,
+            &self.begin("report its chain head").await?,
             cluster,
             expected,
         )
@@ -48,7 +48,7 @@ impl Archive {
     /// When any cluster last wrote, in Unix milliseconds by the database's clock; 0 if none has.
     pub async fn newest_ms(&mut self) -> Result<u64, ArchiveError> {
         let newest: i64 = self
-            .begin("say when it was last written")
+            .begin("report its last write time")
             .await?
             .value(NEWEST, &[])
             .await?;

@@ -59,8 +59,8 @@ pub(super) fn query_error(action: &str, limit: Duration, error: &Error) -> Archi
         ),
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
             let message = format!(
-                "the role lacks the right to {action}: the owner of the archive gives rights with `consigner archive \
-                 migrate --writer ROLE --reader ROLE`"
+                "the role lacks the right to {action}: the owner of the archive can grant it \
+                 with `consigner archive migrate --writer ROLE --reader ROLE`"
             );
             with_cause(ErrorKind::Auth, &message, error)
         }
@@ -153,12 +153,13 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
         .map(|error| (error.code(), error.message()))
     {
         Some((_, text)) if text.contains("valid client certificate") => {
-            rejected("it asks for one and got none that it knows")
+            rejected("it requires one and received none that it trusts")
         }
         Some((code, text))
             if code.code().starts_with("28") || text.contains("authentication failed") =>
         {
-            let message = "the archive's database does not let this role in (password, or the name in the client certificate)";
+            let message = "the archive's database rejected the login of this role (check the password, or \
+                 the name in the client certificate)";
             with_cause(ErrorKind::Auth, message, error)
         }
         None if cause == "server does not support TLS" => untrusted("it does not speak TLS"),
@@ -172,7 +173,7 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
                  kind of password";
             with_cause(ErrorKind::Auth, message, error)
         }
-        Some(_) | None => query_error("let this node in", limit, error),
+        Some(_) | None => query_error("authenticate this node", limit, error),
     }
 }
 
@@ -187,20 +188,23 @@ fn alert_reason(alert: AlertDescription) -> Option<&'static str> {
     [
         (
             AlertDescription::CertificateRequired,
-            "it asks for one and got none",
+            "it requires one and received none",
         ),
         // The TLS 1.2 equivalent.
         (
             AlertDescription::HandshakeFailure,
-            "it asks for one and got none that it knows",
+            "it requires one and received none that it trusts",
         ),
         (
             AlertDescription::UnknownCA,
-            "it is of a CA that the server does not know",
+            "it was issued by a CA that the server does not know",
         ),
         (AlertDescription::CertificateExpired, "it has expired"),
         (AlertDescription::CertificateRevoked, "it was revoked"),
-        (AlertDescription::BadCertificate, "the server finds it bad"),
+        (
+            AlertDescription::BadCertificate,
+            "the server reports a bad certificate",
+        ),
         (
             AlertDescription::UnsupportedCertificate,
             "it is of a kind that the server does not support",

@@ -74,7 +74,7 @@ impl Archive {
         cluster: &ArchivedCluster,
         within: Duration,
     ) -> Result<Option<ClusterId>, ArchiveError> {
-        let transaction = self.begin("name the clusters that write to it").await?;
+        let transaction = self.begin("list the clusters that write to it").await?;
         let values: [Parameter<'_>; 2] = [
             (&cluster.id, Type::INT4),
             (&within.as_secs_f64(), Type::FLOAT8),
@@ -113,8 +113,8 @@ fn admitted(
             .map(|cluster| cluster.cluster_id.to_string())
             .collect();
         return Err(ErrorKind::Foreign.error(format!(
-            "the archive holds the records of another cluster ({}); if this one goes on in its place, run `consigner \
-             archive migrate --adopt {}`",
+            "the archive holds the records of another cluster ({}); if this cluster replaces it, \
+             run `consigner archive migrate --adopt {}`",
             others.join(", "),
             identity.cluster_id
         )));

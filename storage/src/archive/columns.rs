@@ -65,7 +65,7 @@ impl<'a> TableRows<'a> {
             .filter(|(_, projection)| projection.table() == table)
         {
             let ordinal = i32::try_from(row.ordinal).map_err(|_| {
-                ArchiveError::bad_batch("an entry has more than 31 bits of changes")
+                ArchiveError::bad_batch("a change's ordinal does not fit in 31 bits")
             })?;
 
             table_rows.push("log_index", Type::INT8_ARRAY, signed_index(row.index)?);

@@ -37,7 +37,7 @@ impl Archive {
         skipped.skip(after.index);
         if skipped != *after || before.index >= after.index {
             return Err(ArchiveError::bad_batch(
-                "the cursor behind the gap does not follow from the cursor before it",
+                "the cursor after the gap does not follow from the cursor before it",
             ));
         }
 

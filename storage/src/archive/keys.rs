@@ -60,7 +60,7 @@ impl Archive {
         &mut self,
         cluster: &ArchivedCluster,
     ) -> Result<Vec<(PublicKey, Option<u64>, Option<u64>)>, ArchiveError> {
-        let transaction = self.begin_read("name the keys that were deleted").await?;
+        let transaction = self.begin_read("list the deleted keys").await?;
         transaction
             .query(REMOVED, &[(&cluster.id, Type::INT4)])
             .await?
@@ -75,7 +75,7 @@ impl Archive {
         cluster: &ArchivedCluster,
     ) -> Result<Vec<PublicKey>, ArchiveError> {
         held(
-            &self.begin_read("name the keys that were held").await?,
+            &self.begin_read("list the cluster's keys").await?,
             cluster.id,
             None,
         )
@@ -90,7 +90,7 @@ impl Archive {
         among: Option<&[PublicKey]>,
     ) -> Result<Option<OtherWriter>, ArchiveError> {
         let transaction = self
-            .begin_read("say which cluster wrote to it last")
+            .begin_read("report which cluster wrote to it last")
             .await?;
         let writers = transaction
             .query(LAST_WRITER, &[(&own.0.as_slice(), Type::BYTEA)])

@@ -105,7 +105,7 @@ impl Archive {
         selector: Parameter<'_>,
     ) -> Result<Vec<HistoryImport>, ArchiveError> {
         let transaction = self
-            .begin_read("say what each validator signed at most")
+            .begin_read("report each validator's highest signed slot and epochs")
             .await?;
         let values = [selector];
 
@@ -179,7 +179,7 @@ pub(super) fn key(row: &Row) -> Result<PublicKey, ArchiveError> {
     let known: Option<&[u8]> = column(row, 0)?;
     if known.is_none() {
         return Err(ArchiveError::content(
-            "a row is of a validator that is not in the table validators",
+            "a row refers to a validator that is not in the table validators",
         ));
     }
 

@@ -84,9 +84,7 @@ pub struct Plan {
 impl Archive {
     /// Fails unless the tables are those that this binary knows.
     pub async fn check_schema(&mut self) -> Result<(), ArchiveError> {
-        let problem = match schema_version(&self.begin("say the version of its tables").await?)
-            .await?
-        {
+        let problem = match schema_version(&self.begin("report its schema version").await?).await? {
             VERSION => return Ok(()),
             0 => "the database has no archive schema".to_owned(),
             older => format!("the archive has schema version {older}, this binary needs {VERSION}"),
@@ -97,12 +95,12 @@ impl Archive {
     /// Like [`Archive::check_schema`], but creates the tables in a database that has none. Existing
     /// tables are never upgraded, because that would lock out the nodes with an older binary.
     pub async fn ensure_schema(&mut self) -> Result<(), ArchiveError> {
-        if schema_version(&self.begin("say the version of its tables").await?).await? > 0 {
+        if schema_version(&self.begin("report its schema version").await?).await? > 0 {
             return self.check_schema().await;
         }
 
         let may_create: bool = self
-            .begin("say the rights of this role")
+            .begin("report this role's privileges")
             .await?
             .value(MAY_CREATE, &[])
             .await?;
@@ -174,7 +172,8 @@ pub async fn adopt(
     }
 
     let Some(first) = known.first() else {
-        let message = "nothing to adopt: the archive holds no cluster yet, so the first cluster enters by itself";
+        let message = "nothing to adopt: the archive holds no cluster yet, and the first cluster registers \
+             itself";
         return Err(ErrorKind::Foreign.error(message));
     };
 
@@ -238,9 +237,8 @@ async fn schema_version(transaction: &Transaction<'_>) -> Result<i32, ArchiveErr
             .iter()
             .any(|own| own.version == newest && own.checksum() != checksum)
         {
-            let message = format!(
-                "migration {newest} of the archive was applied with another content than this binary's"
-            );
+            let message =
+                format!("migration {newest} of the archive differs from the one in this binary");
             return Err(ErrorKind::Schema.error(message));
         }
     }
@@ -305,8 +303,8 @@ async fn check_roles(
         }
         if is_too_powerful {
             return Err(ErrorKind::Schema.error(format!(
-                "the role \"{role}\" owns the archive's tables, or is a superuser or a member of pg_write_all_data: \
-                 choose one that may do nothing yet"
+                "the role \"{role}\" owns the archive's tables, or is a superuser or a member of \
+                 pg_write_all_data: choose a role without privileges"
             )));
         }
     }

@@ -167,7 +167,7 @@ pub enum ProjectionError {
     #[error("its columns do not agree with its content")]
     Columns,
     /// A text is not a valid output of [`escape`].
-    #[error("the text of its client is not one that was written")]
+    #[error("its client name is not correctly escaped")]
     Text,
 }
 

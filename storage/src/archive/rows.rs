@@ -26,7 +26,7 @@ pub enum RowFault {
     #[error("a column was altered: {0}")]
     Unreadable(String),
     /// It names a validator that `consigner.validators` does not have.
-    #[error("it is of validator number {0}, which is not in the table validators")]
+    #[error("it refers to validator number {0}, which is not in the table validators")]
     Validator(i32),
     /// The content is damaged, or contradicts the columns.
     #[error("it was altered: {0}")]
@@ -71,7 +71,7 @@ impl Stored {
 
     /// The row as it was archived.
     pub(super) fn archived(self) -> Result<ArchiveRow, RowFault> {
-        let negative = |_| RowFault::Unreadable("its place is below zero".to_owned());
+        let negative = |_| RowFault::Unreadable("its log index or ordinal is negative".to_owned());
         let index = u64::try_from(self.index).map_err(negative)?;
         let ordinal = u32::try_from(self.ordinal).map_err(negative)?;
 

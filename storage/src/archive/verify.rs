@@ -221,7 +221,8 @@ async fn check_unknown_clusters(
 
             if !clusters.iter().any(|cluster| cluster.id == number) {
                 let message = format!(
-                    "rows lie there under the cluster number {number}, which the table clusters does not have"
+                    "there are rows with the cluster number {number}, which the table clusters \
+                     does not have"
                 );
                 walk.fault(
                     RowLocation {

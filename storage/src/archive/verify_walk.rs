@@ -175,7 +175,7 @@ impl<'a> Walk<'a> {
         if of_same_entry.is_some_and(|(_, _, time)| time != row.proposed_at_ms) {
             self.fault(
                 location,
-                "its time is another than that of the row before it, which is of the same entry",
+                "its time differs from that of the previous row of the same entry",
             );
         }
 
@@ -302,7 +302,10 @@ impl<'a> Walk<'a> {
         if listed != recorded {
             self.fault(
                 location,
-                format!("the table clusters says {listed}, the row by which the cluster began says {recorded}"),
+                format!(
+                    "the table clusters says {listed}, but the cluster's initialisation row says \
+                     {recorded}"
+                ),
             );
         }
     }

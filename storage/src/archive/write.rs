@@ -179,7 +179,7 @@ fn check(
         Ok(())
     } else {
         Err(ArchiveError::bad_batch(
-            "the cursor behind it does not follow from its rows",
+            "the cursor after it does not follow from its rows",
         ))
     }
 }
@@ -235,7 +235,7 @@ fn place(row: &Row) -> Result<(u64, u32), ArchiveError> {
 
 fn conflict((index, ordinal): (u64, u32)) -> ArchiveError {
     ErrorKind::Conflict.error(format!(
-        "the archive holds another content at log index {index}, place {ordinal}: it was altered, or is another's; \
-         see `consigner archive verify`"
+        "the archive holds different content at log index {index}, place {ordinal}: it was \
+         altered, or belongs to another cluster; see `consigner archive verify`"
     ))
 }

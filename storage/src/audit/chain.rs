@@ -11,7 +11,8 @@ use crate::records::{Break, Finding, Verifier};
 const NO_CHECKPOINT: &str = "a file begins with a checkpoint; its first line is missing";
 
 /// Anybody could write an unsigned deletion to hide the removal of a file.
-const UNSIGNED_DELETION: &str = "forged: this line says that a file was deleted, and no signed checkpoint stands right behind it";
+const UNSIGNED_DELETION: &str =
+    "forged: this line says that a file was deleted, and no signed checkpoint directly follows it";
 
 /// The lines so far. The first fault ends the chain, so the verifier's findings are notices.
 pub(super) struct LineChain {
@@ -147,7 +148,7 @@ impl LineChain {
         match self.verifier.follow(&link) {
             None => Ok(()),
             Some(Break::Skips) if following == Some(expected) => location.fault(format!(
-                "moved: line {expected} belongs here, and stands behind it"
+                "moved: line {expected} belongs here, but comes after this line"
             )),
             Some(Break::Skips) => location.fault(format!(
                 "removed: lines {expected} to {} are missing before this line",
@@ -165,7 +166,7 @@ impl LineChain {
                 } else {
                     &location.with_seq(Some(0))
                 };
-                before.fault("replaced: the next line follows another line than this one")
+                before.fault("replaced: the next line does not chain to this one")
             }
         }
     }

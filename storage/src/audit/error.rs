@@ -26,7 +26,7 @@ pub enum AuditError {
     #[error("audit log: {0}")]
     Options(String),
     /// Too many lines wait for the disk.
-    #[error("audit log: the queue is full, the disk does not keep up")]
+    #[error("audit log: the queue is full, the disk cannot keep up")]
     Full,
     /// An earlier write failed; the log will try a fresh file.
     #[error("audit log: the disk failed: {0}")]

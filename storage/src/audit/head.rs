@@ -81,19 +81,19 @@ fn parse(bytes: &[u8]) -> Result<HeadFile, &'static str> {
     let (signed, signature) = text
         .and_then(|text| text.rsplit_once(SIGNATURE_FIELD))
         .ok_or("it is not a head file")?;
-    let signature = unhex(signature).ok_or("its signature is not one")?;
+    let signature = unhex(signature).ok_or("its signature is malformed")?;
 
     let fields: HeadJson =
         serde_json::from_str(&format!("{signed}}}")).map_err(|_| "it is not a head file")?;
-    let hash = unhex(&fields.hash).ok_or("its hash is not one")?;
-    let public_key = unhex(&fields.public_key).ok_or("its public key is not one")?;
-    let cluster = unhex(&fields.cluster).ok_or("its cluster is not one")?;
+    let hash = unhex(&fields.hash).ok_or("its hash is malformed")?;
+    let public_key = unhex(&fields.public_key).ok_or("its public key is malformed")?;
+    let cluster = unhex(&fields.cluster).ok_or("its cluster id is malformed")?;
 
     if !is_signed(&public_key, PURPOSE, signed, &signature) {
         return Err("its signature does not fit: it was altered");
     }
     if fields.seq > SEQ_MAX {
-        return Err("its number is none that a line can have");
+        return Err("its line number is out of range");
     }
 
     Ok(HeadFile {

@@ -109,7 +109,7 @@ pub(super) struct RawLine {
 impl RawLine {
     /// Checks the line by itself.
     pub(super) fn parse(&self) -> Result<Record<'_>, String> {
-        let damaged = |reason: &str| format!("damaged: this is no line of an audit log ({reason})");
+        let damaged = |reason: &str| format!("damaged: this is not an audit log line ({reason})");
         if self.bytes.len() > LINE_BYTES_MAX {
             return Err(damaged("longer than any line"));
         }
@@ -118,7 +118,7 @@ impl RawLine {
         let (hashed, hash) =
             split_hash(text).ok_or_else(|| damaged("it does not end with a hash"))?;
         if hash_of(hashed.as_bytes()) != hash {
-            return Err("altered: the bytes of this line do not give its hash".to_owned());
+            return Err("altered: this line does not match its hash".to_owned());
         }
 
         let fields: Fields =

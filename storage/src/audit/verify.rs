@@ -161,7 +161,7 @@ impl AuditFiles<'_> {
             }
             self.notice(
                 &location,
-                "empty: the node stopped, or is, just beginning it",
+                "empty: the node is just starting this file, or stopped while doing so",
             );
             return Ok(());
         }

@@ -371,6 +371,6 @@ const _: () = assert!(FRAMES_START.is_multiple_of(SECTOR as u64));
 /// rewrites the last segment even without the mark.
 pub(crate) fn mark_suspect(disk: &dyn Disk, dir: &Path, reason: &str) {
     if let Err(error) = disk::write_file_durably(disk, &dir.join(SUSPECT_MARK), reason.as_bytes()) {
-        tracing::error!(%error, reason, "could not leave the mark that the log's pages are not to be trusted");
+        tracing::error!(%error, reason, "could not write the marker that flags the log as suspect after a disk failure");
     }
 }

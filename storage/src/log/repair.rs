@@ -49,7 +49,7 @@ pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Resu
     if log.suspect {
         tracing::warn!(
             segments = count,
-            "an earlier run met a failing disk: the live log was rewritten"
+            "rewrote the live log segments after a disk failure in an earlier run"
         );
         disk.remove(&dir.join(SUSPECT_MARK))
             .map_err(WalError::io("removing the suspect mark"))?;
@@ -94,7 +94,7 @@ fn report_cut(segment: &Segment, offset: u64, torn: &Torn) {
         offset,
         bytes = torn.bytes.len(),
         why = torn.why,
-        "the log ends in an interrupted write, which was never acknowledged: it is cut"
+        "truncating an interrupted write at the end of the log; it was never acknowledged"
     );
 }
 

@@ -116,11 +116,14 @@ impl Replay {
                     .purged
                     .is_some_and(|purged| upto.index <= purged.index)
                 {
-                    return Err(format!("purge up to {} goes back", upto.index));
+                    return Err(format!(
+                        "purge up to {} does not advance the purged position",
+                        upto.index
+                    ));
                 }
                 self.index.purge(*upto);
             }
-            Record::Last(_) => return Err("a checkpoint record among the others".into()),
+            Record::Last(_) => return Err("a checkpoint record outside of a checkpoint".into()),
             Record::Vote(_) | Record::Committed(_) => {}
         }
 

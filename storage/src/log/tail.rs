@@ -42,7 +42,7 @@ pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
 
     if let Some((offset, sequence)) = later_frame(tail, expected) {
         return Tail::Corrupt(format!(
-            "frame {sequence} stands {offset} bytes behind the broken frame {}",
+            "frame {sequence} starts {offset} bytes after the broken frame {}",
             expected.sequence
         ));
     }
@@ -71,7 +71,7 @@ pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
             "frame {} was wholly written and its header is damaged",
             expected.sequence
         )),
-        None => torn("bytes that are no frame"),
+        None => torn("bytes that are not a frame"),
     }
 }
 
@@ -96,7 +96,9 @@ fn classify_with_header(
         ));
     };
     if used > extent {
-        return Tail::Corrupt(format!("bytes behind the broken frame {sequence}"));
+        return Tail::Corrupt(format!(
+            "unexpected bytes after the broken frame {sequence}"
+        ));
     }
 
     if bytes.last() == Some(&0) {

@@ -343,7 +343,7 @@ fn read_entry(
     match Record::decode(&Bytes::from(bytes)) {
         Ok((Record::Entry(position, payload), _)) if position == expected => Ok(payload),
         Ok(_) => Err(WalError::Corrupt(format!(
-            "{}: another record stands there",
+            "{}: found a different record",
             action()
         ))),
         Err(bad_record) => Err(WalError::Corrupt(format!("{}: {}", action(), bad_record.0))),

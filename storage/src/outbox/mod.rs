@@ -179,7 +179,7 @@ impl Outbox {
         faults.extend(
             lock(&self.conflicts)
                 .iter()
-                .map(|index| row_fault(index, "its row is not that of a segment")),
+                .map(|index| row_fault(index, "its row differs from the copy in a segment")),
         );
 
         // Rows that the archive has confirmed, or that retention removed, are no loss any more.

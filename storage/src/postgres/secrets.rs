@@ -18,20 +18,21 @@ const FORBIDDEN_MODE_BITS: u32 = 0o027;
 
 /// The password, or why it cannot be used. Blocking.
 pub(super) fn password(source: &PasswordSource) -> Result<Option<Zeroizing<String>>, String> {
-    let text = match source {
-        PasswordSource::None => return Ok(None),
-        PasswordSource::File(path) => {
-            let read = |file| {
-                text::read_open(&file, PASSWORD_BYTES_MAX).map_err(|error| error.to_string())
-            };
-            open_private(path)
-                .and_then(read)
-                .map_err(|error| format!("{}: {error}", path.display()))?
-        }
-        PasswordSource::Env(name) => Zeroizing::new(
-            std::env::var(name).map_err(|_| format!("no variable {name} with a text"))?,
-        ),
-    };
+    let text =
+        match source {
+            PasswordSource::None => return Ok(None),
+            PasswordSource::File(path) => {
+                let read = |file| {
+                    text::read_open(&file, PASSWORD_BYTES_MAX).map_err(|error| error.to_string())
+                };
+                open_private(path)
+                    .and_then(read)
+                    .map_err(|error| format!("{}: {error}", path.display()))?
+            }
+            PasswordSource::Env(name) => Zeroizing::new(std::env::var(name).map_err(|_| {
+                format!("the environment variable {name} is not set, or is not UTF-8")
+            })?),
+        };
 
     let password = text.lines().next().unwrap_or_default();
     if password.is_empty() {
@@ -54,7 +55,7 @@ pub(super) fn open_private(path: &Path) -> Result<File, String> {
 
     let metadata = file.metadata().map_err(|error| error.to_string())?;
     if !metadata.is_file() {
-        return Err("it is no file".to_owned());
+        return Err("it is not a regular file".to_owned());
     }
 
     let mode = metadata.permissions().mode() & 0o777;

@@ -40,8 +40,8 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
     // password.
     let Ok(config) = Config::from_str(&url) else {
         return refuse(
-            "it is not understood as postgres://USER@HOST:PORT/DATABASE; of the parameters behind a \"?\", \
-             certificates and passwords have settings of their own",
+            "it is not understood as postgres://USER@HOST:PORT/DATABASE; of the parameters after \
+             a \"?\", certificates and passwords have settings of their own",
         );
     };
 
@@ -61,7 +61,7 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
     let addresses = config.get_hostaddrs().len();
     if (ports > 1 && ports != hosts) || (addresses > 0 && addresses != hosts) {
         return refuse(
-            "it must name as many ports, and as many of hostaddr, as hosts: HOST:PORT,HOST:PORT",
+            "it must name as many ports and hostaddr values as hosts: HOST:PORT,HOST:PORT",
         );
     }
 
@@ -70,7 +70,7 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
         .iter()
         .any(|host| matches!(host, Host::Unix(_)));
     if is_local && *server != ServerProof::None {
-        return refuse("TLS cannot be spoken over a local socket; name a host");
+        return refuse("TLS cannot be used over a local socket; name a host");
     }
 
     Ok((config, mode))

@@ -121,7 +121,8 @@ pub(super) fn explain(fault: &CertificateError) -> &'static str {
         ),
         (
             CertificateError::UnknownIssuer,
-            "its certificate is of no CA that is given for it, is valid and may issue it; name the server's CA",
+            "its certificate was not issued by a configured CA that is valid and may issue it; \
+             name the server's CA",
         ),
         (
             CertificateError::InvalidPurpose,

@@ -76,7 +76,7 @@ impl fmt::Display for SegmentFault {
         if upto > after {
             write!(
                 f,
-                " (entries after log index {after}, up to and with {upto})"
+                " (entries after log index {after}, up to and including {upto})"
             )?;
         }
         Ok(())

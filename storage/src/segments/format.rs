@@ -122,7 +122,7 @@ impl Footer {
         check_seal(bytes, FOOTER, FOOTER_MAGIC, "footer")?;
         let blocks = u32_at(bytes, 12);
         if blocks > BLOCKS_MAX {
-            return Err(format!("its footer speaks of {blocks} blocks"));
+            return Err(format!("its footer claims {blocks} blocks"));
         }
 
         let info = SegmentInfo {
@@ -262,7 +262,7 @@ impl BlockHeader {
             entries: to_u32(rows.len()),
         }) != Some(self.extent)
         {
-            return Err("its entries are not those of its header".into());
+            return Err("its entries do not match its header".into());
         }
 
         Ok(rows)

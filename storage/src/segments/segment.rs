@@ -46,7 +46,7 @@ impl Segment {
 
         if header.cluster_id != *cluster_id {
             let reason = format!(
-                "it is of another cluster, {}: it does not belong into this directory",
+                "it is of another cluster, {}: it does not belong in this directory",
                 header.cluster_id
             );
             return Err(SegmentFault {
@@ -83,7 +83,7 @@ impl Segment {
         {
             return Err(whole_file_fault(
                 name,
-                "its name, header and footer are not of the same entries".into(),
+                "its name, header and footer disagree about its entries".into(),
             )
             .into());
         }
@@ -112,7 +112,7 @@ impl Segment {
             || footer.info.bytes != self.info.bytes
         {
             return Err(ReadError::Damaged(
-                "its length is not that of its footer".into(),
+                "its length does not match its footer".into(),
             ));
         }
 
@@ -226,7 +226,7 @@ impl Segment {
             Ok((found, rows)) if found.extent == entry.extent && found.number == block => {
                 return Ok(Some(rows));
             }
-            Ok(_) => "it is not the block of the directory".to_owned(),
+            Ok(_) => "it does not match its directory entry".to_owned(),
             Err(error) => error.into_damage(&self.path)?,
         };
 

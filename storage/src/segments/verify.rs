@@ -161,7 +161,7 @@ impl Walk<'_> {
         let file = segment.file(self.disk)?;
         let actual_hash = self.hash(&*file, segment)?;
         if segment.sha256.is_some_and(|sha256| sha256 != actual_hash) {
-            self.fault(segment, "its SHA-256 is not that of its footer");
+            self.fault(segment, "its SHA-256 does not match its footer");
         }
 
         // Holes and overlaps are judged by coverage. A gap before this segment may have been filled
@@ -183,7 +183,7 @@ impl Walk<'_> {
 
         own_chain.pass(info.upto);
         if own_chain != info.end && segment.faults().is_empty() {
-            self.fault(segment, "its rows do not give the chain of its footer");
+            self.fault(segment, "its rows do not match the chain in its footer");
         }
 
         self.skip_damaged(segment, info.upto);
@@ -255,7 +255,7 @@ impl Walk<'_> {
                 self.fault(
                     segment,
                     &format!(
-                        "its row of log index {index} is not that of {}",
+                        "its row of log index {index} differs from that in {}",
                         previous.info.name
                     ),
                 );

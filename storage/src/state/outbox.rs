@@ -218,7 +218,8 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
         let Some(index) = keys::row_index(&key) else {
             whole = false;
             tracing::error!(
-                "a key of the old state store's outbox is damaged: whose row it was is not known"
+                "a key of the old state store's outbox is damaged: the log index of its row is \
+                 unknown"
             );
             continue;
         };

@@ -36,7 +36,7 @@ impl Web3SignerError {
 
     pub(super) fn deadline(limit: Duration) -> Self {
         Self::transient(format!(
-            "the database did not answer everything within {} s",
+            "the database did not finish answering within {} s",
             limit.as_secs()
         ))
     }

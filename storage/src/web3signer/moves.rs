@@ -157,7 +157,8 @@ pub async fn known(
         if let Some(row) = missing_grants.map_err(reading("the rights of the role"))? {
             let text = |index| row.try_get::<_, &str>(index).map_err(reading("the rights of the role"));
             return Err(Web3SignerError::permanent(format!(
-                "the role {} may not do in the database what a move needs; let the owner of the database run this once: {}",
+                "the role {} lacks privileges that a move needs; have the owner of the database \
+                 run this once: {}",
                 text(0)?,
                 text(1)?
             )));
@@ -242,7 +243,7 @@ pub async fn ask(
         let rows = transaction
             .query(ASK, &[&key_bytes(keys), &cluster])
             .await
-            .map_err(failed("noting what the cluster is asked"))?;
+            .map_err(failed("recording the import request"))?;
         rows.iter().map(public_key).collect()
     })
     .await
@@ -308,7 +309,7 @@ pub async fn leave(
         transaction.execute(register, &[&key_bytes(keys)]).await.map_err(failed("registering validators"))?;
 
         let ids = ids(transaction, keys).await?;
-        transaction.execute(LEAVE, &[&ids, &cluster]).await.map_err(failed("noting the moves"))?;
+        transaction.execute(LEAVE, &[&ids, &cluster]).await.map_err(failed("recording the moves"))?;
 
         same_chain(transaction, signed.genesis_validators_root()).await?;
         raise(transaction, &signed.reduce()).await
@@ -415,7 +416,7 @@ async fn ensure_table(transaction: &Transaction<'_>) -> Result<(), Web3SignerErr
     transaction
         .batch_execute(CREATE)
         .await
-        .map_err(failed("making the table of moves"))
+        .map_err(failed("creating the table of moves"))
 }
 
 async fn ids(
@@ -454,7 +455,7 @@ async fn same_chain(transaction: &Transaction<'_>, root: &Root) -> Result<(), We
     transaction
         .execute(insert, &[&root.0.as_slice()])
         .await
-        .map_err(failed("noting the chain"))?;
+        .map_err(failed("recording the chain"))?;
 
     match read::metadata(transaction).await? {
         (Some(found), _) if found == *root => Ok(()),

@@ -35,7 +35,8 @@ ORDER BY v.public_key";
 
 const METADATA: &str = "SELECT genesis_validators_root, high_watermark_epoch::text, high_watermark_slot::text FROM metadata WHERE id = 1";
 
-pub(super) const NO_ROOT: &str = "the database has records but no genesis validators root: nobody can say for which chain they are";
+pub(super) const NO_ROOT: &str =
+    "the database has records but no genesis validators root: their chain is unknown";
 
 const NOT_WEB3SIGNER: &str = "this is no slashing-protection database of Web3Signer: it has no table \"database_version\" with a row";
 
@@ -268,7 +269,7 @@ fn number(row: &Row, index: usize) -> Result<Option<u64>, String> {
         .map_or("a number", |column| column.name());
     text.map(|text| {
         text.parse()
-            .map_err(|_| format!("{name} is {text}, which is no number of 64 bits"))
+            .map_err(|_| format!("{name} is {text}, which is not a 64-bit number"))
     })
     .transpose()
 }

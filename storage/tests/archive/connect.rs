@@ -67,10 +67,16 @@ async fn who_is_not_right_gets_the_reason() {
             "unknown CA",
             with("other-ca.pem", Some(WRITER)),
             "tls",
-            "no CA that is given",
+            "not issued by a configured CA",
         )
         .await;
-        refused("no certificate", with("ca.pem", None), "tls", "got none").await;
+        refused(
+            "no certificate",
+            with("ca.pem", None),
+            "tls",
+            "received none",
+        )
+        .await;
         refused(
             "no such file",
             with("ca.pem", Some("absent")),
@@ -82,7 +88,13 @@ async fn who_is_not_right_gets_the_reason() {
             password: PasswordSource::File(postgres.path("wrong-password")),
             ..right()
         };
-        refused("wrong password", other, "auth", "does not let this role in").await;
+        refused(
+            "wrong password",
+            other,
+            "auth",
+            "rejected the login of this role",
+        )
+        .await;
         let other = ArchiveDb {
             password: PasswordSource::File(postgres.path("absent")),
             ..right()
@@ -178,7 +190,10 @@ async fn direct(servers: &Servers) {
         (ServerCertificate::OtherName, "another name"),
         (ServerCertificate::Expired, "has expired"),
         (ServerCertificate::NotYet, "not valid yet"),
-        (ServerCertificate::UnknownCa, "no CA that is given"),
+        (
+            ServerCertificate::UnknownCa,
+            "not issued by a configured CA",
+        ),
     ] {
         postgres.show(certificate);
         refused("the server's certificate", right(), "tls", named).await;

@@ -246,7 +246,7 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
         let named = |fault: &Finding<RowLocation>| {
             fault
                 .to_string()
-                .contains("the row by which the cluster began says cluster")
+                .contains("but the cluster's initialisation row says cluster")
         };
         assert!(faults.iter().any(named), "{column}: {faults:#?}");
         bench.after(&["clusters"], "SELECT 1").await;
@@ -278,7 +278,8 @@ async fn rows_of_nobody_are_named_in_every_table() {
             .map(ToString::to_string)
             .collect();
         let named = format!(
-            "{table}: rows lie there under the cluster number {number}, which the table clusters does"
+            "{table}: there are rows with the cluster number {number}, which the table clusters \
+             does"
         );
         assert!(
             matches!(&told[..], [one] if one.starts_with(&named)),
@@ -370,7 +371,7 @@ async fn batches_ends_and_strangers_are_named() {
         ),
         (
             "DELETE FROM consigner.validators WHERE id = 1".to_owned(),
-            "it is of validator number 1, which is not in the table validators".to_owned(),
+            "it refers to validator number 1, which is not in the table validators".to_owned(),
         ),
     ];
     let names = Table::ALL.map(Table::name);

@@ -61,7 +61,7 @@ pub(crate) async fn post(
                 .as_ref()
                 .map(|follows| format!(" and follows {}", json!(follows)))
                 .unwrap_or_default();
-            let reason = format!("node {id} takes part without the word of {missing:?}{suffix}");
+            let reason = format!("node {id} rejoins without confirmation from {missing:?}{suffix}");
             Ok(Audited::done(RestartAccepted {
                 id,
                 accepted: true,

@@ -70,11 +70,11 @@ pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64,
         if name.is_empty() || !names.insert(name.clone()) {
             return refuse(
                 "name",
-                "must be the common name of this member's certificate, each once",
+                "must be the common name of this member's certificate, and unique",
             );
         }
         if !is_host_and_port(&peer_addr) || !addresses.insert(peer_addr.clone()) {
-            return refuse("peer_addr", "must be host:port, each once");
+            return refuse("peer_addr", "must be host:port, and unique");
         }
         if !api_url.is_empty() && !is_base_url(&api_url) {
             return refuse(
@@ -96,7 +96,7 @@ pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64,
                 )
                 .is_some()
         {
-            return refuse("id", "must be greater than 0, each once");
+            return refuse("id", "must be greater than 0, and unique");
         }
     }
 

@@ -74,7 +74,7 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
     let RevokeToken { id } = read_json(request, "{\"id\": \"..\"}").await?;
     let id: [u8; 8] = consigner_rules::primitives::decode_fixed(&id).map_err(|error| {
         ApiError::BadRequest(format!(
-            "id: not the id of a join token, 16 hexadecimal digits: {error}"
+            "id: not a join token id (16 hexadecimal digits): {error}"
         ))
     })?;
     admin.recheck_authorization().await?;

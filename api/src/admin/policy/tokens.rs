@@ -198,7 +198,8 @@ fn generate(params: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), Api
     let mut id = [0; TOKEN_ID_BYTES];
     let mut secret = Zeroizing::new([0; TOKEN_SECRET_BYTES]);
     let random = getrandom::fill(&mut id).and_then(|()| getrandom::fill(&mut *secret));
-    random.map_err(|_| ApiError::Unavailable("the system has no randomness".to_owned()))?;
+    random
+        .map_err(|_| ApiError::Unavailable("cannot get random bytes from the system".to_owned()))?;
 
     let mut digits = Zeroizing::new([0; 2 * TOKEN_SECRET_BYTES]);
     // Neither step can fail: the buffer is twice as long, and hexadecimal is UTF-8.
@@ -284,7 +285,7 @@ pub(crate) fn read_revoke(body: &[u8]) -> Result<[u8; TOKEN_ID_BYTES], ApiError>
     let digits = id.strip_prefix(TOKEN_PREFIX).unwrap_or(&id);
     consigner_rules::primitives::decode_fixed(digits).map_err(|error| {
         ApiError::BadRequest(format!(
-            "id: not the id of a token, 16 hexadecimal digits: {error}"
+            "id: not the id of a token (16 hexadecimal digits): {error}"
         ))
     })
 }
@@ -305,8 +306,8 @@ fn may_revoke(state: &Agreed, id: &[u8; TOKEN_ID_BYTES]) -> Result<(), ApiError>
     ) < write_access(policy, tokens(), now)
     {
         return Err(ApiError::Conflict(
-            "this token is the last one, or the last that does not expire, with which the policy can be changed: give \
-             admin.policy-write to a client of the policy first"
+            "this is the last token, or the last non-expiring token, that can change the policy: \
+             give admin.policy-write to a client of the policy first"
                 .to_owned(),
         ));
     }

@@ -146,7 +146,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
         )
         .map_err(|why| {
             ApiError::BadRequest(format!(
-                "{why}; if that is meant, say so (--allow-future, \"allow_future\": true)"
+                "{why}; if this is intended, pass --allow-future (\"allow_future\": true)"
             ))
         })?;
     }

@@ -90,7 +90,10 @@ async fn every_key_of_a_change_has_its_line_in_order() {
 async fn a_change_that_cannot_be_recorded_is_not_begun() {
     for (disk, why) in [
         (Disk::Full, "the disk is full"),
-        (Disk::Hanging, "no disk within 10 s"),
+        (
+            Disk::Hanging,
+            "the write did not reach the disk within 10 s",
+        ),
     ] {
         let (_, auditor) = auditor(disk, 0);
         let actor = Actor::node();

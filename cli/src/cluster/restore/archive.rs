@@ -26,7 +26,8 @@ pub(super) async fn read(
 
     let Some(config) = loaded.config.archive.postgres else {
         bail!(
-            "{path} names no database (archive.postgres.url); segments of old nodes come with --survivor"
+            "{path} names no database (archive.postgres.url); use --survivor to read the \
+             segments of old nodes"
         )
     };
     records(config.database, old, new).await
@@ -57,7 +58,8 @@ async fn records(
     use consigner_storage::archive::{ArchiveError, ArchivedCluster, check_network};
     let name = database.address();
     let failed = |source: ArchiveError| {
-        let hint = "with another source the restore goes on without --archive, and the floor stands for what the archive knew";
+        let hint = "if you have another source, you can restore without --archive; the floor then \
+             covers the archive's records";
         Error::new(format!("{name}: {hint}: {}", Error::from(source)))
     };
 

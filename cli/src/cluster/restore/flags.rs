@@ -65,7 +65,7 @@ const EXAMPLES: &str = "Examples:
     --archive new/consigner.yaml
   consigner cluster restore --config new/consigner.yaml --archive new/consigner.yaml
 
-Name everything that is left: the most advanced source gives keys and policy, every source raises histories, none lowers
+List every remaining source: the most advanced one provides keys and policy, and any can raise a history but none lowers
 one. Without a backup or a survivor no key is restored. A key that was deleted after the backup was made signs elsewhere by
 now: name it with --deleted. docs/runbooks/restore.md goes through a whole restore.
 Exit codes: 0 restored, 1 refused and nothing written, 2 usage.";

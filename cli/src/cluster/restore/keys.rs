@@ -75,8 +75,9 @@ pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
     let name = &base.name;
     let age = human(Duration::from_millis(age_ms));
     Some(format!(
-        "{count} keys come back from {name}, which is {age} old, and will sign: {}{more}. One that was deleted since signs \
-         elsewhere: name it with --deleted. Restore these?",
+        "{count} keys come back from {name}, which is {age} old, and will sign: {}{more}. A key \
+         that was deleted since then may be signing elsewhere: exclude it with --deleted. Restore \
+         these?",
         listed.join(" ")
     ))
 }

@@ -231,7 +231,7 @@ fn resume(state: &mut State, floor: Floor) -> CommandResult<()> {
         return Ok(());
     }
     Err(failed(format!(
-        "the floor was not taken: {:?}",
+        "the floor was rejected: {:?}",
         applied.outcomes
     )))
 }

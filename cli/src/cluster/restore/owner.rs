@@ -20,7 +20,7 @@ pub(super) fn chown_restored(dir: &Path) -> Option<String> {
 
     let reason = match owner.map(|owner| chown_recursively(&dir, owner.uid(), owner.gid())) {
         Some(Ok(())) => return None,
-        Some(Err(error)) => format!(" and cannot be given away ({error})"),
+        Some(Err(error)) => format!(" and their owner cannot be changed ({error})"),
         None => String::new(),
     };
     Some(format!(

@@ -55,7 +55,7 @@ pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Ad
         let applied = state.apply(&batch);
         if !matches!(applied.outcomes.first(), Some(Outcome::PolicyRenewed(_))) {
             bail!(
-                "--policy: {} was not taken: {:?}",
+                "--policy: {} was rejected: {:?}",
                 file.display(),
                 applied.outcomes
             );
@@ -76,8 +76,9 @@ pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Ad
         let allowed: Vec<String> = allowed.map(|client| client.name.clone()).collect();
         if allowed.is_empty() {
             bail!(
-                "the policy does not give admin.cluster and admin.policy-write to any client, and the old cluster's tokens are \
-                 left behind: nobody could resume the new cluster. Name a policy that lets somebody in with --policy FILE"
+                "the policy does not give admin.cluster and admin.policy-write to any client, \
+                 and the old cluster's tokens are left behind: nobody could resume the new \
+                 cluster. Use --policy FILE with a policy that grants them"
             );
         }
         clients.extend(allowed);

@@ -88,7 +88,8 @@ impl RestoreReport {
             let keys: Vec<String> = self.missing_keys.iter().map(ToString::to_string).collect();
             let keys = keys.join(" ");
             output::line(&format!(
-                "held at the end, and without a signer until `consigner keys import`: {keys}"
+                "held by the old cluster but found in no source, so without a signer until \
+                 `consigner keys import`: {keys}"
             ));
         }
 

@@ -128,7 +128,8 @@ fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Resul
         )
         .with_context(|| {
             format!(
-                "{name} is taken only with --allow-future, if the clock of this machine is right"
+                "{name} is accepted only with --allow-future; use that only if the clock of this \
+                 machine is right"
             )
         })?;
     }

@@ -52,11 +52,11 @@ pub fn tokens(tokens: &[TokenEntry], now: SystemTime) -> CheckResult {
         .as_millis();
     let check_token = |token: &TokenEntry| match token.expires_ms {
         None => CheckResult::warn(
-            format!("token {} ({}) never ends", token.id, token.name),
+            format!("token {} ({}) never expires", token.id, token.name),
             "`consigner policy token create --role .. --expires ..`, then revoke the old one",
         ),
         Some(end) if u128::from(end) <= now_ms => CheckResult::warn(
-            format!("token {} ({}) has ended", token.id, token.name),
+            format!("token {} ({}) has expired", token.id, token.name),
             "`consigner policy token revoke`",
         ),
         Some(_) => CheckResult::pass(""),
@@ -64,7 +64,7 @@ pub fn tokens(tokens: &[TokenEntry], now: SystemTime) -> CheckResult {
 
     let pass_reason = match tokens.len() {
         0 => "there is no token".to_owned(),
-        count => format!("{count} token(s), each with an end"),
+        count => format!("{count} token(s), each with an expiry"),
     };
     CheckResult::worst(tokens.iter().map(check_token), pass_reason)
 }
@@ -105,7 +105,7 @@ pub fn key_manager(config: &Config) -> CheckResult {
         ),
         fail(
             no_proof,
-            "neither certificate nor token is asked for",
+            "neither a certificate nor a token is required",
             "keymanager.tls.client-certificate",
         ),
         fail(
@@ -129,7 +129,7 @@ pub fn limits(config: &Config, policy: Option<u64>) -> CheckResult {
         }
         (None, Some(1..)) => CheckResult::pass("rates by the policy"),
         (None, _) => CheckResult::warn(
-            "an identity may ask as often as it likes",
+            "there is no rate limit per identity",
             "limits.identity.per-second, or `rate` of the client in the policy",
         ),
     };
@@ -144,7 +144,7 @@ pub fn limits(config: &Config, policy: Option<u64>) -> CheckResult {
             CheckResult::pass(format!("a pause after {} wrong tokens", back_off.free))
         }
         None => CheckResult::fail(
-            "wrong tokens cost no pause, and a listener asks for no certificate",
+            "wrong tokens cause no back-off, and a listener does not require a certificate",
             "limits.failed-credentials.free: 10",
         ),
     };

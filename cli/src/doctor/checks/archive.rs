@@ -17,7 +17,8 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> CheckResult {
     let database = &postgres.database;
     let ServerProof::Tls { identity, .. } = &database.server else {
         return CheckResult::fail(
-            "archive.postgres.insecure-no-tls: whoever is in between can read and change the archive",
+            "archive.postgres.insecure-no-tls: anyone on the network path can read and change \
+             the archive",
             "TLS on the server, archive.postgres.ca; remove the switch",
         );
     };
@@ -62,14 +63,14 @@ pub fn kept(archive: &ArchiveConfig) -> CheckResult {
 /// Whether the export keeps up on every node that answers; `None` for a node that reports no view.
 pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> CheckResult {
     if views.iter().all(|(_, view)| view.is_none()) {
-        return CheckResult::skip("no node says how its archive stands");
+        return CheckResult::skip("no node reports its archive status");
     }
 
     let check_node = |(node, view): &(String, Option<ArchiveView>)| match view {
         Some(view) => {
             CheckResult::worst([check_exporter(node, view), check_outbox(node, view)], "")
         }
-        None => CheckResult::skip(format!("{node} does not say how its archive stands")),
+        None => CheckResult::skip(format!("{node} does not report its archive status")),
     };
     let verdicts: Vec<CheckResult> = views.iter().map(check_node).collect();
 
@@ -92,8 +93,7 @@ fn check_exporter(node: &str, view: &ArchiveView) -> CheckResult {
         return CheckResult::pass("");
     };
 
-    let fix =
-        "`consigner archive status`; docs/concepts/archive.md has what to do about each class";
+    let fix = "`consigner archive status`; docs/concepts/archive.md explains each error class";
     match (&exporter.trouble, exporter.state) {
         (Some(trouble), _) => CheckResult::warn(
             format!("{node}: [{}] {}", trouble.class, trouble.reason),
@@ -101,7 +101,7 @@ fn check_exporter(node: &str, view: &ArchiveView) -> CheckResult {
         ),
         (None, ExporterState::Paused) => {
             let reason = exporter.reason.as_deref().unwrap_or("no reason given");
-            CheckResult::warn(format!("{node}: the export pauses: {reason}"), fix)
+            CheckResult::warn(format!("{node}: the export is paused: {reason}"), fix)
         }
         (None, ExporterState::Following | ExporterState::Exporting | ExporterState::Waiting) => {
             if exporter.lag_seconds > LAG_WARN_S {

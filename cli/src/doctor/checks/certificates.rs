@@ -45,11 +45,15 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> CheckResult {
             let name = format!("{listener}: revocation list {subject}");
             return match unix - now {
                 ..=0 => CheckResult::fail(
-                    format!("{name} ended {} hour(s) ago", (now - unix) / 3600),
+                    format!("{name} expired {} hour(s) ago", (now - unix) / 3600),
                     fix,
                 ),
-                1..CRL_OVERDUE_S => CheckResult::warn(format!("{name} ends within an hour"), fix),
-                seconds => CheckResult::pass(format!("{name} ends in {} hour(s)", seconds / 3600)),
+                1..CRL_OVERDUE_S => {
+                    CheckResult::warn(format!("{name} expires within an hour"), fix)
+                }
+                seconds => {
+                    CheckResult::pass(format!("{name} expires in {} hour(s)", seconds / 3600))
+                }
             };
         }
     };
@@ -58,16 +62,16 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> CheckResult {
     let date = consigner_base::time::format_secs(*unix);
     match days_left {
         ..0 => CheckResult::fail(
-            format!("{name} ended {} day(s) ago, {date}", -days_left),
+            format!("{name} expired {} day(s) ago, {date}", -days_left),
             fix,
         ),
         days_left if days_left < CRITICAL_DAYS => {
-            CheckResult::fail(format!("{name} ends in {days_left} day(s), {date}"), fix)
+            CheckResult::fail(format!("{name} expires in {days_left} day(s), {date}"), fix)
         }
         days_left if days_left < RENEW_DAYS => {
-            CheckResult::warn(format!("{name} ends in {days_left} day(s), {date}"), fix)
+            CheckResult::warn(format!("{name} expires in {days_left} day(s), {date}"), fix)
         }
-        days_left => CheckResult::pass(format!("{name} ends in {days_left} day(s), {date}")),
+        days_left => CheckResult::pass(format!("{name} expires in {days_left} day(s), {date}")),
     }
 }
 
@@ -103,7 +107,8 @@ fn length(listener: &str, certificate: &CertificateInfo, is_ca: bool) -> CheckRe
     CheckResult::warn(
         reason,
         format!(
-            "a {what} for at most {max} days: a stolen key works as long; renewing needs no restart"
+            "a {what} for at most {max} days: a stolen key stays usable for that long; renewing \
+             needs no restart"
         ),
     )
 }
@@ -183,7 +188,7 @@ pub fn files_and_lifetimes(config: &Config) -> (CheckResult, CheckResult) {
             Err(error) => {
                 files.push(CheckResult::fail(
                     format!("{section}: {}", one_line(&error)),
-                    "mend the file; a node would refuse it",
+                    "fix the file; a node would refuse it",
                 ));
             }
         }
@@ -191,7 +196,7 @@ pub fn files_and_lifetimes(config: &Config) -> (CheckResult, CheckResult) {
 
     (
         CheckResult::all(files),
-        CheckResult::worst(lifetimes, "none ends soon, none is valid for too long"),
+        CheckResult::worst(lifetimes, "none expires soon, none is valid for too long"),
     )
 }
 
@@ -227,7 +232,7 @@ pub fn names(config: &Config) -> CheckResult {
     }
 
     if verdicts.is_empty() {
-        CheckResult::skip("no certificate in PEM to look at")
+        CheckResult::skip("no PEM certificate to check")
     } else {
         CheckResult::all(verdicts)
     }
@@ -287,7 +292,8 @@ pub fn admin_ca(config: &Config) -> CheckResult {
     let fix = "api.tls.admin-ca: a separate CA for administrators";
     if tls.admin_ca.is_none() {
         return CheckResult::warn(
-            "one CA issues clients and administrators: whoever gets it to sign a name gets its rights",
+            "one CA issues clients and administrators: anyone who obtains a certificate for a \
+             name gets that name's rights",
             fix,
         );
     }
@@ -298,7 +304,8 @@ pub fn admin_ca(config: &Config) -> CheckResult {
         .any(|ca| clients.contains(ca))
     {
         return CheckResult::warn(
-            "api.tls.admin-ca and api.tls.client-ca share a CA: it keeps nobody apart",
+            "api.tls.admin-ca and api.tls.client-ca share a CA: it does not separate \
+             administrators from clients",
             fix,
         );
     }
@@ -311,7 +318,7 @@ pub fn revocation(config: &Config) -> CheckResult {
     let configured = config.client_listeners().into_iter().map(|Listener { section, tls, .. }| match tls.crls.len() {
         0 if tls.trust.ca().is_none() => CheckResult::pass(format!("{section}: clients are pinned by fingerprint")),
         0 => CheckResult::warn(
-            format!("{section}: no revocation list; a stolen certificate is good until it ends"),
+            format!("{section}: no revocation list; a stolen certificate stays valid until it expires"),
             format!(
                 "after a leak, `consigner init update --revoke`; with a CA of your own, its list in {section}.tls.crl"
             ),

@@ -21,7 +21,7 @@ pub fn one(endpoints: &[Endpoint]) -> CheckResult {
         .filter_map(|endpoint| Some(format!("{} {}", endpoint.url, endpoint.ids()?)))
         .collect();
     match (admin::are_one_cluster(endpoints), ids.first()) {
-        (_, None) => CheckResult::skip("no endpoint says its cluster"),
+        (_, None) => CheckResult::skip("no endpoint reports its cluster id"),
         (true, Some(first)) => CheckResult::pass(format!("{} endpoint(s): {first}", ids.len())),
         (false, Some(_)) => CheckResult::fail(
             format!(
@@ -41,7 +41,7 @@ pub fn size(voters: usize, answering: usize) -> CheckResult {
     match voters {
         0 => CheckResult::fail("there is no cluster yet", "`consigner cluster init`"),
         1 => CheckResult::warn(
-            "one node: nothing is lost when it dies but every duty until it is back; its disk is the only record, and if \
+            "one node: every duty is missed while it is down; its disk is the only record, and if \
              it is restored from an older copy, only its clock keeps it from signing twice",
             "three nodes on three machines; until then never start it on a restored disk, use `consigner cluster restore`",
         ),
@@ -57,7 +57,7 @@ pub fn size(voters: usize, answering: usize) -> CheckResult {
         ),
         even if even % 2 == 0 => CheckResult::warn(
             format!(
-                "{even} nodes bear no more failures than {}, but need one more for a quorum",
+                "{even} nodes tolerate no more failures than {}, but need one more for a quorum",
                 even - 1
             ),
             "an odd number of nodes",
@@ -100,7 +100,7 @@ pub fn ready(nodes: &[MemberStatus]) -> CheckResult {
 pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> CheckResult {
     let values: BTreeSet<&String> = by_node.values().collect();
     match (values.len(), values.first()) {
-        (0, _) | (_, None) => CheckResult::skip(format!("no node says its {what}")),
+        (0, _) | (_, None) => CheckResult::skip(format!("no node reports its {what}")),
         (1, Some(value)) if by_node.len() > 1 => {
             CheckResult::pass(format!("{what} {value} on all"))
         }
@@ -150,7 +150,7 @@ pub fn state(nodes: &[MemberStatus]) -> CheckResult {
         Some((index, nodes)) => {
             CheckResult::pass(format!("{} nodes agree at log index {index}", nodes.len()))
         }
-        None => CheckResult::skip("no two nodes stood at the same log index"),
+        None => CheckResult::skip("no two nodes were at the same log index"),
     }
 }
 

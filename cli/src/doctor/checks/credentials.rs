@@ -170,11 +170,22 @@ fn literals(directory: &Path) -> CheckResult {
 /// Whether every service is reached over TLS. The configuration accepts `http://` for loopback
 /// only.
 pub fn services(settings: &Settings) -> CheckResult {
-    let plain = KEYS.iter().filter(|key| matches!(key.form, Form::Url | Form::Link)).filter_map(|key| {
-        let address = settings.text(key.path).filter(|address| !address.starts_with("https://"))?;
-        let reason =
-            format!("{}: {address} is plain HTTP; every user of this machine may listen in or pose as it", key.path);
-        Some(CheckResult::warn(reason, "https:// and the CA of the server"))
-    });
+    let plain = KEYS
+        .iter()
+        .filter(|key| matches!(key.form, Form::Url | Form::Link))
+        .filter_map(|key| {
+            let address = settings
+                .text(key.path)
+                .filter(|address| !address.starts_with("https://"))?;
+            let reason = format!(
+                "{}: {address} is plain HTTP; every user of this machine can eavesdrop on it or \
+                 impersonate it",
+                key.path
+            );
+            Some(CheckResult::warn(
+                reason,
+                "https:// and the CA of the server",
+            ))
+        });
     CheckResult::worst(plain, "every configured service is reached over TLS")
 }

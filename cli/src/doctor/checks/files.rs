@@ -47,11 +47,11 @@ fn inspect(
     let label = format!("{what}: {}", path.display());
     match (path.metadata(), node.user.obstacle(path, user::READ)) {
         (Err(error), _) if error.kind() == ErrorKind::PermissionDenied => CheckResult::skip(
-            format!("{label} cannot be looked at: {error} (run doctor as the node's user)"),
+            format!("{label} cannot be inspected: {error} (run doctor as the node's user)"),
         ),
         (Err(error), _) => CheckResult::fail(
-            format!("{label} cannot be looked at: {error}"),
-            "name a file that is there",
+            format!("{label} cannot be inspected: {error}"),
+            "specify an existing file",
         ),
         (Ok(_), Some(obstacle)) => CheckResult::fail(
             format!("{label} cannot be read {obstacle}"),
@@ -124,7 +124,7 @@ pub fn data_dir(node: &NodeSetup) -> CheckResult {
         return CheckResult::skip("node.data-dir is not set");
     };
     if !dir.exists() {
-        return CheckResult::skip(format!("{} is not there yet", dir.display()));
+        return CheckResult::skip(format!("{} does not exist yet", dir.display()));
     }
 
     let fix = format!("chmod 700 {}", dir.display());

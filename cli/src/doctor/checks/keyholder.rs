@@ -24,7 +24,7 @@ fn accepted(config: &Config) -> Option<&Measurements> {
 pub fn enclave(config: &Config) -> CheckResult {
     match (accepted(config), &config.keys.keyholder) {
         (Some(_), _) => {
-            CheckResult::pass("the node takes only a keyholder that attests an enclave")
+            CheckResult::pass("the node accepts only a keyholder that attests an enclave")
         }
         (None, Some(_)) => {
             CheckResult::skip("the keyholder is a process, whose memory root can read")
@@ -126,7 +126,7 @@ pub fn running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
         Err(TrustError::Down(reason)) => {
             return CheckResult::fail(
                 reason,
-                "start the keyholder, or mend what the node refuses of it",
+                "start the keyholder, or fix the reason why the node rejects it",
             );
         }
         Err(doubt @ (TrustError::NoKeyholder | TrustError::Distrusted(_))) => {
@@ -166,7 +166,7 @@ pub fn running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
 }
 
 fn weaknesses_of(status: &KeyholderStatus, is_enclave: bool) -> Vec<CheckResult> {
-    let unlock = "`consigner keyholder unlock`, or mend the sealer";
+    let unlock = "`consigner keyholder unlock`, or fix the sealer";
     let weaknesses = [
         status
             .why_closed

@@ -160,12 +160,12 @@ pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
             let error = key.error.as_deref().unwrap_or("no reason given");
             return CheckResult::fail(
                 format!("data key {id} is not open: {error}"),
-                "mend the sealer that it names",
+                "fix the sealer that it names",
             );
         }
         if let Some(error) = &key.error {
             let reason = format!("data key {id} would not open after a restart: {error}");
-            return CheckResult::fail(reason, "mend the sealer that it names");
+            return CheckResult::fail(reason, "fix the sealer that it names");
         }
         if key.sealer != in_use {
             let reason = format!(
@@ -207,7 +207,7 @@ pub fn opening(nodes: &[&NodeStatus]) -> CheckResult {
                 .map(|error| format!("node {id}, sealer {}: {error}", sealer.kind));
             verdicts.extend(
                 reason.map(|reason| {
-                    CheckResult::fail(reason, "mend the sealer before a node restarts")
+                    CheckResult::fail(reason, "fix the sealer before a node restarts")
                 }),
             );
         }

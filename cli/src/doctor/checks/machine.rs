@@ -23,7 +23,7 @@ pub fn volume(directory: &str, volume: Option<&Volume>) -> CheckResult {
     }) = volume
     else {
         return CheckResult::warn(
-            format!("what lies below {directory} cannot be determined"),
+            format!("cannot determine the volume that holds {directory}"),
             fix,
         );
     };

@@ -3,7 +3,7 @@
 use super::ProbeResult;
 use crate::doctor::report::CheckResult;
 
-const NOT_OURS: &str = "something other than this program answers there, or stands in front of it";
+const NOT_OURS: &str = "another program listens at this address, or is a proxy in front of it";
 const USE_TLS: &str = "TLS on every listener but metrics";
 
 /// Whether a caller without a certificate gets in.

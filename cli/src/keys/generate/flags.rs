@@ -191,7 +191,7 @@ impl GenerateArgs {
             .with_context(|| format!("--withdrawal-address {text}"))?;
         if !Address::is_checksummed(text) {
             output::complain(&format!(
-                "warning: {text} has no checksum in its letters; look at it twice"
+                "warning: {text} has no checksum in its letters; double-check it"
             ));
         }
 

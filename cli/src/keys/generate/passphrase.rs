@@ -66,7 +66,8 @@ impl Passphrase {
             (_, Err(error), None) => bail!("{file}: {error}"),
             (_, Err(error), Some(_)) => {
                 bail!(
-                    "{file}: {error}; keys that were made of the whole file come again with --mnemonic-passphrase-as saved"
+                    "{file}: {error}; to derive keys that were made from the whole file, use \
+                     --mnemonic-passphrase-as saved"
                 );
             }
         };
@@ -196,7 +197,7 @@ impl EarlierKeys<'_> {
                 .map_err(|error| Error::new(error.to_string()))?;
             let entries = keys::list(&client)
                 .await
-                .context("the cluster does not say what it holds")?;
+                .context("cannot list the cluster's keys")?;
             known.extend(entries.into_iter().map(|entry| entry.pubkey));
         }
 

@@ -54,7 +54,8 @@ pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained> {
     } else {
         show(&text).map_err(|error| {
             Error::new(format!(
-                "there is no terminal to show the new mnemonic on ({error}); say --mnemonic-out or --show-mnemonic"
+                "there is no terminal to show the new mnemonic on ({error}); use --mnemonic-out \
+                 or --show-mnemonic"
             ))
         })?;
     }

@@ -87,6 +87,6 @@ fn unconfirmed(key: OpenedKey, reason: &str) -> KeyOutcome {
     KeyOutcome::failed(
         key.origin,
         Some(key.public_key),
-        format!("not known to be imported, repeat the command: {reason}"),
+        format!("could not confirm the import; repeat the command: {reason}"),
     )
 }

@@ -28,7 +28,7 @@ pub(in crate::keys) struct ImportArgs {
     #[arg(long, value_name = "FILE|DIR", num_args = 1..)]
     pub(super) slashing_protection: Option<Vec<PathBuf>>,
     /// Import these keys (comma-separated) although they were deleted here or ran on two signers;
-    /// nobody else has them
+    /// confirms that no other signer has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
     /// Highest epoch that your beacon nodes have justified; needed without a recent history while
@@ -215,7 +215,7 @@ impl SourceArgs {
 
         if config.is_empty() {
             let flags = "--from, --web3signer-config, --aws-secrets, --azure-vault, --gcp-secrets or --vault-kv";
-            return Err(format!("say where the keys are: {flags}"));
+            return Err(format!("no key source specified: use {flags}"));
         }
         Ok(config)
     }

@@ -223,7 +223,7 @@ mod tests {
             History::read(&files)
                 .unwrap_err()
                 .to_string()
-                .contains("history.json is no history")
+                .contains("history.json is not a usable interchange file")
         );
     }
 }

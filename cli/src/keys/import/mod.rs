@@ -240,7 +240,7 @@ async fn merge_unsent(
             }
             Ok(_) => {}
             Err(error) => outcome.append(&format!(
-                "what it has signed was not merged, give the file again: {error}"
+                "its signing history was not merged; pass the file again: {error}"
             )),
         }
     }

@@ -114,7 +114,7 @@ impl ImportReport {
         ));
         if let Some(reason) = &self.stopped {
             output::complain(&format!(
-                "broken off: {reason}; repeat the command to continue"
+                "aborted: {reason}; repeat the command to continue"
             ));
         }
     }

@@ -149,7 +149,7 @@ async fn move_batch(
     let refused = |reason| {
         (
             LEFT,
-            format!("it stays as it is, because it could not be handed over: {reason}"),
+            format!("not moved, because it could not be handed over: {reason}"),
         )
     };
 

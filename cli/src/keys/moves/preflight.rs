@@ -128,7 +128,7 @@ pub(super) async fn check(
     let behind: Vec<PublicKey> = arrived.iter().copied().filter(is_behind).collect();
     if !behind.is_empty() {
         report.warn(format!(
-            "{} sign in {} without their newest records from {}. Going on merges them",
+            "{} sign in {} without their newest records from {}. Continuing merges them",
             validators(&behind),
             destination.name,
             origin.name
@@ -149,8 +149,8 @@ fn warn_of_other_signers(
     report: &mut MoveReport,
 ) {
     if sides.found.other_sessions == 0 {
-        let warning = "nobody else is connected to this database: a Web3Signer that runs uses another one, where this \
-                   command neither stops it nor tells it what was signed";
+        let warning = "nobody else is connected to this database: any running Web3Signer uses another one, \
+             so this command can neither stop it nor tell it what was signed";
         report.warn(warning.to_owned());
     }
 
@@ -166,11 +166,14 @@ fn warn_of_other_signers(
         .held_and_known()
         .filter(|key| sides.signers.is_doubled(key));
     let (included, others): (Vec<_>, Vec<_>) = doubled.partition(|key| moving.contains(key));
-    for (keys, advice) in [(included, "Going on ends that"), (others, "Move these too")] {
+    for (keys, advice) in [
+        (included, "Continuing resolves this"),
+        (others, "Move these too"),
+    ] {
         if !keys.is_empty() {
             report.warn(format!(
-                "{} CAN SIGN IN BOTH PLACES NOW, which costs money for ever: the cluster holds them, and Web3Signer has \
-                 them switched on. {advice}",
+                "{} CAN SIGN IN BOTH PLACES NOW, which risks slashing: the cluster holds them, \
+                 and Web3Signer has them switched on. {advice}",
                 validators(&keys)
             ));
         }

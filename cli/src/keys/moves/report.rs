@@ -171,7 +171,8 @@ pub(super) async fn move_all<T>(
     let mut is_aborted = false;
     for batch in batches(all) {
         let lines = if is_aborted {
-            let reason = "it stays as it is, because others did not arrive; repeat the command when that is settled";
+            let reason = "not moved, because others did not arrive; repeat the command when that is \
+                 resolved";
             batch
                 .iter()
                 .map(|item| MoveOutcome::new(name(item), LEFT, Some(reason.to_owned())))

@@ -97,7 +97,8 @@ impl Signers {
         });
         if arrives_for > 0 {
             return MoveDecision::Left(format!(
-                "a `take-over` that was broken off may still bring it to the cluster: repeat this in {arrives_for} s"
+                "a `take-over` that was interrupted may still bring it to the cluster: repeat \
+                 this in {arrives_for} s"
             ));
         }
 
@@ -108,9 +109,9 @@ impl Signers {
             return MoveDecision::Unchanged;
         }
         MoveDecision::Left(
-            "the cluster does not hold it, and no move of it was broken off in the last hour: it may sign elsewhere. If \
-             it does not, Web3Signer needs the history that `consigner keys delete` wrote, and the keystore by its key \
-             manager API"
+            "the cluster does not hold it, and no move of it was interrupted in the last hour: \
+             it may sign elsewhere. If it does not, Web3Signer needs the history that `consigner \
+             keys delete` wrote, and the keystore by its key manager API"
                 .to_owned(),
         )
     }
@@ -144,7 +145,7 @@ impl Signers {
             .iter()
             .find(|reason| reason.contains(&key.to_string()))?;
         Some(format!(
-            "its row in Web3Signer's database is not understood, correct it there: {reason}"
+            "its row in Web3Signer's database cannot be parsed; correct it there: {reason}"
         ))
     }
 
@@ -164,9 +165,9 @@ impl Signers {
         };
         let other = self.moves.get(key).filter(is_elsewhere)?;
         Some(format!(
-            "a move of it between Web3Signer and another cluster was broken off: repeat the command there (instance {}). If \
-             that cluster is gone for good, bring the key here with `consigner history import --web3signer-db`, then \
-             `consigner keys import`",
+            "a move of it between Web3Signer and another cluster was interrupted: repeat the \
+             command there (instance {}). If that cluster is gone for good, bring the key here \
+             with `consigner history import --web3signer-db`, then `consigner keys import`",
             other.cluster
         ))
     }

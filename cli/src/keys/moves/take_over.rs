@@ -37,7 +37,7 @@ const EXAMPLES: &str = "Examples:
 Web3Signer goes on running. Its database switches each validator off for every instance that uses it, and only then the
 cluster signs with the key, above everything that was signed there: about a second later. The first key goes alone; if
 it does not arrive, the others stay where they are. A Web3Signer without slashing protection, or with another database,
-would sign on: there must be none.
+would keep signing: make sure that there is none.
 
 The command may be stopped and repeated at any time; `consigner keys hand-back` is the way back. Exit codes: 0 every key
 signs in the cluster, 1 none does, 2 usage, 3 some do not (each is reported with the reason).";
@@ -214,7 +214,7 @@ fn refusal(signers: &Signers, key: PublicKey, reason: &str) -> MoveOutcome {
             key,
             LEFT,
             Some(format!(
-                "it stays as it is, because the cluster refuses it: {reason}"
+                "not moved, because the cluster refuses it: {reason}"
             )),
         )
     } else {

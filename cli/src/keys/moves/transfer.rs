@@ -21,8 +21,8 @@ pub(super) const REFUSED: &str =
     "it is without a signer: repeat the command, or give it back with `consigner keys hand-back`";
 
 /// The message for a key whose import got no answer.
-const UNKNOWN: &str = "it is off in Web3Signer, and the cluster may have it: switch it on nowhere by hand, and repeat the \
-                       command, or give it back with `consigner keys hand-back`";
+const UNKNOWN: &str = "it is off in Web3Signer, and the cluster may have it: do not enable it anywhere by hand; \
+     repeat the command, or give it back with `consigner keys hand-back`";
 
 /// The message for a key that is enabled on both sides.
 const DOUBLED: &str = "IT MAY SIGN IN BOTH PLACES: somebody has switched it on in Web3Signer again while the cluster took it; \
@@ -45,8 +45,7 @@ impl Transfer<'_> {
     pub(super) async fn batch(&self, batch: &[OpenedKey]) -> Vec<MoveOutcome> {
         let keys: Vec<PublicKey> = batch.iter().map(|ready| ready.public_key).collect();
         if let Err(reason) = self.cluster_is_ready().await {
-            let reason =
-                format!("it stays as it is, because the cluster would not take it: {reason}");
+            let reason = format!("not moved, because the cluster would not take it: {reason}");
             return keys
                 .iter()
                 .map(|key| MoveOutcome::new(*key, LEFT, Some(reason.clone())))
@@ -63,7 +62,8 @@ impl Transfer<'_> {
             Err(error) => {
                 let reason = one_line(&error);
                 let reason = format!(
-                    "it is not known to be switched off in Web3Signer's database, repeat the command: {reason}"
+                    "could not confirm that it is switched off in Web3Signer's database; repeat \
+                     the command: {reason}"
                 );
                 return keys
                     .iter()

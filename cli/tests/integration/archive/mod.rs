@@ -65,7 +65,10 @@ async fn certificates(site: &mut Site<'_>, postgres: &Postgres) {
     for (shown, reason) in [
         (ServerCertificate::OtherName, "another name"),
         (ServerCertificate::Expired, "has expired"),
-        (ServerCertificate::UnknownCa, "no CA that is given"),
+        (
+            ServerCertificate::UnknownCa,
+            "not issued by a configured CA",
+        ),
     ] {
         postgres.show(shown);
         postgres.end_sessions();

@@ -275,7 +275,7 @@ fn shown(place: &Place, key: PublicKey) {
         &["show"],
         &["--client", "nobody"],
     ));
-    assert!(exit == 0 && stderr.contains("no row fits"), "{stderr}");
+    assert!(exit == 0 && stderr.contains("no rows match"), "{stderr}");
 }
 
 /// Exports the complete interchange, although no node has its rows: from the cluster, and from the

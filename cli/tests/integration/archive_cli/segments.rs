@@ -63,7 +63,10 @@ fn a_node_is_its_own_archive() {
     let data = deployment(&dir).nodes[0].data_dir.clone();
     let (data_dir, dev_dir) = (data.to_str().unwrap(), dir.to_str().unwrap());
     let (exit, _, stderr) = archive(&["show", "--data-dir", data_dir]);
-    assert!(exit == 0 && stderr.contains("the node runs"), "{stderr}");
+    assert!(
+        exit == 0 && stderr.contains("the node is running"),
+        "{stderr}"
+    );
     let (exit, stdout, stderr) = archive(&["status", "--dir", dev_dir]);
     assert!(
         exit == 0 && stdout.contains("keeps its own"),

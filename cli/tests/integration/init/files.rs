@@ -128,20 +128,20 @@ fn bad_input_is_named_and_leaves_nothing() {
             "--host localhost:9000,127.0.0.1:9002,localhost:9010",
             "at least 3 apart",
         ),
-        ("--host a,b,localhost", "cannot call each other"),
+        ("--host a,b,localhost", "cannot reach each other"),
         ("--host a,,b", "neither a DNS name"),
         ("--host 10.0.0.256", "'10.0.0.256'"),
         ("--host a;b", "neither a DNS name"),
         ("--host http://a", "neither a DNS name"),
-        ("--host 0.0.0.0", "no machine is reached"),
+        ("--host 0.0.0.0", "does not identify a machine"),
         ("--host a:65534", "from 1024 to 65533"),
-        ("--host a:x", "\"x\" is no port"),
+        ("--host a:x", "\"x\" is not a valid port"),
         ("--host a=b", "only an IP address"),
         ("--host a --balancer a:9001", "is a port of node1"),
         ("--host a --client ../b", "a name has"),
         ("--host a --client b,B", "the name B is taken"),
         ("--host a --client admin", "the name admin is taken"),
-        ("--host a --client Node7", "kept for a node"),
+        ("--host a --client Node7", "reserved for a node"),
         ("--host a --allow 10.0.0.0/33", "10.0.0.0/33"),
         ("--host a --metrics-from prometheus", "--metrics-from"),
         ("--host a --days 0", "--valid-for"),
@@ -269,7 +269,7 @@ fn renewal_tells_of_a_ca_that_ends_or_is_gone() {
     reissue_ca(Validity::days(100));
     assert_says(
         &site.ends(0, "init renew --dir cluster"),
-        &["warning: the nodes' CA ends at"],
+        &["warning: the nodes' CA expires at"],
     );
     let end = |file| site.certificate(file).not_after;
     assert_eq!(
@@ -290,7 +290,7 @@ fn renewal_tells_of_a_ca_that_ends_or_is_gone() {
     let before = site.files("cluster/node1");
     assert_says(
         &site.ends(1, "init renew --dir cluster"),
-        &["the nodes' CA ended at 2004"],
+        &["the nodes' CA expired at 2004"],
     );
     site.shell("cp cluster/ca/admins.key cluster/ca/nodes.key");
     assert_says(

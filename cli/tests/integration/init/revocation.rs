@@ -123,7 +123,7 @@ fn an_administrator_is_revoked_only_once_the_cluster_obeys_another() {
     site.ends(0, "policy apply --dir cluster --grant second=operator");
     // The test has edited it, for a data directory of its own.
     std::fs::remove_file(site.path("cluster/node1/consigner.yaml")).unwrap();
-    assert!(!site.ends(0, &revoke).contains("cannot be asked"));
+    assert!(!site.ends(0, &revoke).contains("could not be queried"));
 }
 
 #[test]

@@ -157,7 +157,7 @@ fn what_run_refuses_the_checks_refuse_and_only_a_lasting_mistake_is_exit_code_2(
             node("data-dir: data, pid-file: later/pid"),
             1,
             ":1: node.pid-file",
-            "is not there",
+            "does not exist",
         ),
         (
             node("data-dir: data, pid-file: certs"),
@@ -169,7 +169,7 @@ fn what_run_refuses_the_checks_refuse_and_only_a_lasting_mistake_is_exit_code_2(
             node("data-dir: short/data"),
             1,
             ":1: node.data-dir",
-            "is no directory",
+            "is not a directory",
         ),
         (
             node("data-dir: second"),
@@ -297,7 +297,7 @@ fn what_others_will_refuse_is_a_warning() {
         ),
         (
             api("advertise-url: https://signer.example"),
-            "api.host-allowlist: does not hold the host of api.advertise",
+            "api.host-allowlist: does not include the host of api.advertise",
         ),
         (
             api("listen: 0.0.0.0:9000"),

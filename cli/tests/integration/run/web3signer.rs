@@ -58,7 +58,7 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
 
         let (code, yaml, notes) = convert(&["--to", dir.path().to_str().unwrap()], &line);
         assert_eq!(code, 0, "{notes}");
-        assert!(!notes.contains("mend this"), "{notes}");
+        assert!(!notes.contains("fix this before"), "{notes}");
         assert_eq!(
             std::fs::read_to_string(dir.path().join("consigner.yaml")).unwrap(),
             yaml
@@ -125,7 +125,7 @@ fn what_was_printed_gets_its_files_and_nothing_is_overwritten() {
     assert_eq!(convert(&to, &line).0, 0);
     let (code, stdout, stderr) = convert(&to, &command_line(9500, "localhost"));
     assert!(
-        code == 2 && stdout.is_empty() && stderr.contains("is there already"),
+        code == 2 && stdout.is_empty() && stderr.contains("already exists with different settings"),
         "{stderr}"
     );
     assert_eq!(kept(), before);

@@ -112,7 +112,7 @@ impl Target {
 /// Uses the cluster in `options.dir` if it is running, and starts everything else in a temporary
 /// directory. Cleans up even after an error or a signal. Progress goes to `say`.
 pub async fn run(options: &BenchOptions, others: &Others, say: fn(&str)) -> Result<Comparison> {
-    let catch = |kind| signal(kind).context("signals cannot be caught");
+    let catch = |kind| signal(kind).context("cannot install signal handlers");
     let mut interrupt = catch(SignalKind::interrupt())?;
     let mut terminate = catch(SignalKind::terminate())?;
     let mut hangup = catch(SignalKind::hangup())?;

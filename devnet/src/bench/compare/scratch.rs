@@ -62,7 +62,7 @@ impl Scratch {
             .tempdir_in(&parent);
         let dir = created.with_context(|| {
             format!(
-                "no directory can be made in {} (set TMPDIR)",
+                "cannot create a directory in {} (set TMPDIR)",
                 parent.display()
             )
         })?;

@@ -124,7 +124,7 @@ fn words_are_read_as_people_write_them_down() {
             .unwrap_err()
             .to_string();
         assert!(
-            refusal.contains(&format!("not exactly one has the number {position}:")),
+            refusal.contains(&format!("number {position} is missing or repeated:")),
             "{refusal}"
         );
     }

@@ -194,7 +194,7 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
 
         let abandoned = || {
             Built::new(
-                Err("the search was abandoned".to_owned()),
+                Err("the search for credentials was abandoned".to_owned()),
                 SystemTime::now(),
             )
         };

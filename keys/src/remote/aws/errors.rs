@@ -34,9 +34,10 @@ where
     let mut call_error = failed_with(call, endpoint, classify(error), cause(error));
 
     if code(error) == Some("KMSInvalidStateException") {
-        call_error.hint = "see the key's state (aws kms describe-key): it may wait for deletion or for its material, or \
-                       its key store may be disconnected"
-            .to_owned();
+        call_error.hint =
+            "check the key's state (aws kms describe-key): it may be pending deletion or pending \
+             import, or its key store may be disconnected"
+                .to_owned();
     }
 
     call_error.retry_after = error

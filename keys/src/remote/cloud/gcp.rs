@@ -245,7 +245,7 @@ fn assertions(
             signing_input.as_bytes(),
             &mut signature,
         )
-        .map_err(|_| Error::new(format!("{FILE}: private_key does not sign")))?;
+        .map_err(|_| Error::new(format!("{FILE}: cannot sign with private_key")))?;
 
         Ok([
             signing_input.as_str(),

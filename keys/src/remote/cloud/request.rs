@@ -45,9 +45,9 @@ pub(super) fn metadata_address(what: &str, text: &str) -> Result<Url, Error> {
 }
 
 fn checked(what: &str, text: &str, may_be_plain: impl Fn(&str) -> bool) -> Result<Url, Error> {
-    const ALLOWED: &str = "allowed is https://HOST[:PORT], or http:// to this machine";
+    const ALLOWED: &str = "use https://HOST[:PORT], or http:// to this machine";
     if text.contains(['@', '?']) {
-        bail!("{what}: an address with a password or a query does not fit; {ALLOWED}");
+        bail!("{what}: an address must not contain a password or a query; {ALLOWED}");
     }
 
     let allows_http =
@@ -56,7 +56,7 @@ fn checked(what: &str, text: &str, may_be_plain: impl Fn(&str) -> bool) -> Resul
         Ok(url) if url.scheme() == "https" || (url.scheme() == "http" && allows_http(&url)) => {
             Ok(url)
         }
-        Ok(_) | Err(_) => bail!("{what}: {text:?} does not fit; {ALLOWED}"),
+        Ok(_) | Err(_) => bail!("{what}: {text:?} is not allowed; {ALLOWED}"),
     }
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn name<'t>(what: &str, text: &'t str, marks: &str) -> Result<&'t str
     }
 
     bail!(
-        "{what}: \"{:.80}\" does not fit; allowed are letters, digits and {marks}",
+        "{what}: \"{:.80}\" is not allowed; use only letters, digits and {marks}",
         text.escape_debug().to_string()
     )
 }

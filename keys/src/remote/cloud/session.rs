@@ -350,10 +350,11 @@ fn call_error(error: RequestError, call: Call<'_>, server: &Url, hint: &str) -> 
     let server = server.origin().ascii_serialization();
     let hint = if error.failure == Failure::Unreachable && hint.is_empty() {
         format!(
-            "is {server} right, reachable from this node, and its CA the system's or in SSL_CERT_FILE?"
+            "is {server} correct and reachable from this node, and is its CA in the system store \
+             or in SSL_CERT_FILE?"
         )
     } else if error.failure == Failure::Malformed {
-        format!("is {server} the right service, and is no proxy in the way?")
+        format!("check that {server} is the right service and that no proxy interferes")
     } else {
         hint.to_owned()
     };

@@ -130,7 +130,8 @@ impl Client {
                 String::new()
             } else {
                 format!(
-                    "is {} up, reachable from this node, and its certificate of the right CA?",
+                    "is {} up, reachable from this node, and its certificate signed by the right \
+                     CA?",
                     self.address
                 )
             };
@@ -176,7 +177,7 @@ pub(super) fn check(config: &VaultConfig, pins: Option<&Pins>) -> Result<(), Err
         bail!("Vault address: neither https://host:port nor http://host:port");
     }
     if !matches!(url.path(), "" | "/") || url.query().is_some() || !url.username().is_empty() {
-        bail!("Vault address: more than scheme, host and port");
+        bail!("Vault address: must contain only scheme, host and port");
     }
     if config
         .namespace

@@ -328,7 +328,7 @@ async fn keep_alive(session: Weak<Session>, mut changes: watch::Receiver<()>) {
                     .map_or_else(|| Instant::now() + IDLE, |lease| lease.renew_at)
             }
             Err(error) => {
-                tracing::warn!(%error, "no login at Vault; trying again");
+                tracing::warn!(%error, "Vault login failed; retrying");
                 Instant::now() + jitter(retry.next_pause())
             }
         };

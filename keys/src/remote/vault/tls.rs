@@ -97,7 +97,7 @@ pub(super) fn config(
         != private.public_key()
     {
         bail!(
-            "the first certificate of {} is not for the key {}; name a pair",
+            "the first certificate of {} is not for the key {}; use a matching certificate and key",
             cert.display(),
             key.display()
         );

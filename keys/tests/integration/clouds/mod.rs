@@ -154,7 +154,7 @@ async fn a_vault_is_read_page_by_page_with_one_login() {
         ("junk", "32 bytes of hexadecimal"),
         ("windows", "key 5"),
         ("expired", "key 6; the secret expired has expired"),
-        ("damaged", "makes no sense"),
+        ("damaged", "returned an invalid response"),
     ];
     expect(
         azure(&address).read(&HashSet::new()).await.unwrap(),
@@ -207,7 +207,7 @@ async fn key_files_share_their_logins_also_a_refused_one() {
         (&right, "one", "key 1"),
         (&right, "untagged", "key 4"),
         (&right, "absent", "are the names of vault and secret right"),
-        (&right, "../keys", "allowed are letters"),
+        (&right, "../keys", "use only letters"),
         (&wrong, "one", "AADSTS7000215"),
         (&wrong, "untagged", "check tenant id and client id"),
         (&gcp, "windows", "key 5"),

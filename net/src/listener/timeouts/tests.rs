@@ -123,7 +123,10 @@ fn an_answer_that_nobody_takes_is_cut_though_bytes_move() {
     case.activity.read(17);
     assert_eq!(case.after(119), TimeoutAction::Keep);
     case.activity.read(17);
-    assert_eq!(case.after(1), TimeoutAction::Cut("no answer was taken"));
+    assert_eq!(
+        case.after(1),
+        TimeoutAction::Cut("the client stopped reading responses")
+    );
 }
 
 #[test]

@@ -106,7 +106,7 @@ pub(super) const NODE: &[Key] = &[
         "cluster.clock-protection",
         Switch,
         "true",
-        "The ceiling, and the floor after an outage; turn off only on test networks.",
+        "Enforce the ceiling, and the floor after an outage; turn off only on test networks.",
     ),
     optional(
         "cluster.pause-after-outage",
@@ -136,7 +136,7 @@ pub(super) const ALLOWLISTS: &[Key] = &[
         "host-allowlist",
         Hosts,
         "localhost,127.0.0.1",
-        "Values of the Host header that are served.",
+        "Allowed values of the Host header.",
     ),
     defaulted(
         "ip-allowlist",
@@ -260,9 +260,14 @@ pub(super) const API: &[Key] = &[
         "sign-requests-max",
         Id,
         "4096",
-        "Most sign requests in flight; further ones get 503 at once.",
+        "Maximum number of sign requests in flight; further ones get 503 at once.",
     ),
-    defaulted("connections-max", Id, "1024", "Most open connections."),
+    defaulted(
+        "connections-max",
+        Id,
+        "1024",
+        "Maximum number of open connections.",
+    ),
     defaulted(
         "idle-timeout",
         Duration,
@@ -528,7 +533,7 @@ pub(super) const SOURCE: &[Key] = &[
         "allow-loose-permissions",
         Switch,
         "false",
-        "Whether key files that others can read only get a warning.",
+        "Whether to accept, with a warning, key files that other users can read.",
     ),
 ];
 
@@ -629,7 +634,7 @@ pub(super) const VAULT_KV: &[Key] = &[
     optional(
         "address",
         Url,
-        "Vault server from whose KV v2 engine keys are read.",
+        "Vault server whose KV v2 engine holds the keys to read.",
     ),
     defaulted("mount", Text, "secret", "Mount path of the KV v2 engine."),
     defaulted(
@@ -651,7 +656,7 @@ pub(super) const DECRYPT_AND_IMPORT: &[Key] = &[
         "decrypt.memory-max",
         Bytes,
         "512MiB",
-        "Most memory for all key derivations together.",
+        "Maximum memory for all key derivations together.",
     ),
     defaulted(
         "import.interop-count",
@@ -676,7 +681,7 @@ pub(super) const OAUTH: &[Key] = &[
         "audience",
         Texts,
         "",
-        "Audiences, of which a token must name one.",
+        "Accepted audiences; a token must name one of them.",
     ),
     optional(
         "jwks-file",
@@ -798,7 +803,7 @@ pub(super) const AUDIT: &[Key] = &[
     optional(
         "dir",
         Path,
-        "Directory of the audit log; audit below node.data-dir if not set.",
+        "Directory of the audit log; the `audit` directory in node.data-dir if not set.",
     ),
     defaulted(
         "rotate-size",
@@ -822,7 +827,7 @@ pub(super) const AUDIT: &[Key] = &[
         "checkpoint-lines",
         Id,
         "1000",
-        "Most lines between signed checkpoints.",
+        "Maximum number of lines between signed checkpoints.",
     ),
     defaulted(
         "checkpoint-interval",
@@ -858,7 +863,7 @@ pub(super) const ARCHIVE: &[Key] = &[
     optional(
         "retention-bytes",
         Bytes,
-        "Without a database: most disk space for records; unlimited if not set.",
+        "Without a database: maximum disk space for records; unlimited if not set.",
     ),
 ];
 
@@ -904,7 +909,7 @@ pub(super) const POSTGRES: &[Key] = &[
         "batch-rows",
         Id,
         "5000",
-        "Records at which a batch is written.",
+        "Number of records at which a batch is written.",
     ),
     defaulted(
         "flush-interval",
@@ -956,7 +961,7 @@ pub(super) const TRACES: &[Key] = &[
         "sample-ratio",
         Ratio,
         "1",
-        "Share of sign requests that are traced, of those without a traceparent.",
+        "Fraction of the sign requests without a traceparent that are traced.",
     ),
     optional(
         "ca",
@@ -1035,7 +1040,7 @@ pub(super) const RAFT: &[Key] = &[
         "snapshot-bytes",
         Bytes,
         "64MiB",
-        "Most log between snapshots, and most log kept behind the newest.",
+        "Maximum log size between snapshots, and maximum log size kept behind the newest snapshot.",
     ),
 ];
 

@@ -222,14 +222,14 @@ fn every_problem_is_told_at_once_and_no_password_is() {
     let said = site.refusal(&line, &[("WEB3SIGNER_ETH2_XSIGNING_EXT_ENABLED", "true")]);
     for part in [
         "flag --tls-allow-any-client: not done here: whoever reaches the port could sign",
-        "flag --http-listen-port: api.listen: \"127.0.0.1:x\" does not fit",
+        "flag --http-listen-port: api.listen: \"127.0.0.1:x\" is invalid",
         "flag --metrics-port: needs a value",
         "flag --metrics-enabled: must be true or false",
         "flag --slashing-protection-enabled: slashing protection is always on",
         "did you mean --slashing-protection-db-password?",
         "a word after --slashing-protection-db-password belongs to no option",
         "flag --network: is given twice",
-        "flag --aws-endpoint-override: this URL is not taken",
+        "flag --aws-endpoint-override: this URL is not accepted",
         "WEB3SIGNER_ETH2_XSIGNING_EXT_ENABLED: /api/v1/eth2/ext/sign is not served",
         "theirs.yaml:1: network: no key of Web3Signer's file; did you mean \"eth2.network\"?",
         "theirs.yaml:2: logging: takes one plain value",

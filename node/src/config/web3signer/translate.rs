@@ -93,7 +93,7 @@ impl<'s> Translation<'s> {
         if text.contains("://") && (text.contains(['@', '?']) || key.form == Form::Network) {
             return self.complain(
                 given,
-                &format!("this URL is not taken; {path} is {}", key.form.allowed()),
+                &format!("this URL is not accepted; {path} is {}", key.form.allowed()),
             );
         }
 
@@ -279,7 +279,7 @@ impl<'s> Translation<'s> {
         } else if matches!(given.origin, Origin::Flag(_)) {
             self.note(
                 given,
-                &format!("the list of processes shows this secret: prefer {ours}"),
+                &format!("this secret is visible in the process list: prefer {ours}"),
             );
         }
     }

@@ -52,9 +52,12 @@ async fn give(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
     keyholder
         .identity()?
         .document
-        .context("its keyholder is no enclave")?;
+        .context("its keyholder is not an enclave")?;
     if document.len() > DOCUMENT_BYTES_MAX {
-        bail!("{} bytes are no attestation document", document.len());
+        bail!(
+            "{} bytes is too large for an attestation document",
+            document.len()
+        );
     }
 
     let Answer::HandOver(secrets) = keyholder.ask(Request::HandOver(document.into())).await? else {
@@ -101,7 +104,11 @@ pub(super) async fn keep_asking(
                 ),
                 Err(why) if last_errors.get(&node) == Some(&why) => {}
                 Err(why) => {
-                    tracing::warn!(node, why, "a member hands no keys to this enclave");
+                    tracing::warn!(
+                        node,
+                        why,
+                        "could not get keys for this enclave from a member"
+                    );
                     last_errors.insert(node, why);
                 }
             }
@@ -150,7 +157,7 @@ async fn take(
         .attest(identity::nonce()?)
         .await?
         .document
-        .context("this keyholder is no enclave")?;
+        .context("this keyholder is not an enclave")?;
     let secrets = codec::decode(
         &cluster
             .ask_keyholder(giver, document.into_vec())

@@ -182,7 +182,7 @@ impl Link {
 
         let unreachable = |error| {
             ConnectError::Failed(Error::new(format!(
-                "it cannot be reached ({error}); does it run?"
+                "it cannot be reached ({error}); is it running?"
             )))
         };
         let expected = self.configured.expected.as_ref();
@@ -258,7 +258,7 @@ impl Reporter {
                 reason = label,
                 why,
                 times,
-                "a refusal between this node and its keyholder"
+                "the keyholder refused this node's request, or this node refused the keyholder"
             );
         }
 

@@ -51,7 +51,7 @@ pub fn start(config: &LogConfig) {
     let report_dropped = |count: u64| {
         tracing::error!(
             count,
-            "log lines were dropped: standard error did not take them"
+            "log lines were dropped: they could not be written to standard error"
         )
     };
 

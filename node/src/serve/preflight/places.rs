@@ -43,8 +43,8 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
 
     if is_in_memory(data_dir) {
         let warning = format!(
-            "{} lies in memory (tmpfs or ramfs): after a restart of the machine the node has forgotten what it voted and \
-             signed. Name a directory on a disk",
+            "{} lies in memory (tmpfs or ramfs): after a reboot the node would forget what it \
+             voted for and signed. Name a directory on a disk",
             data_dir.display()
         );
         diagnostics.warn("node.data-dir", warning);
@@ -84,7 +84,12 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
     } else if dir.try_exists().unwrap_or(true) {
         unusable(dir, user)
     } else {
-        (!is_made).then(|| format!("the directory of {} is not there: make it", file.display()))
+        (!is_made).then(|| {
+            format!(
+                "the directory of {} does not exist: create it",
+                file.display()
+            )
+        })
     };
 
     if let Some(problem) = problem {
@@ -130,7 +135,7 @@ fn unusable(dir: &Path, user: &User) -> Option<String> {
     let problem = if existing.is_dir() {
         unwritable(existing, user)?
     } else {
-        format!("{} is no directory", existing.display())
+        format!("{} is not a directory", existing.display())
     };
 
     Some(if existing == dir {

@@ -130,7 +130,7 @@ impl Sources {
                 summary.left_alone += 1;
                 if summary.left_alone <= NAMED_MAX {
                     let why = "it was deleted from the cluster and may sign elsewhere; `consigner keys import` brings it back";
-                    tracing::info!(validator = %known, origin, why, "a key of a source is left alone");
+                    tracing::info!(validator = %known, origin, why, "skipped a key from a key source");
                 }
             }
             // An imported history is not enough: only `take-over` also switches the key off in
@@ -280,11 +280,7 @@ impl Summary {
 
     fn failed(&self, origin: &str, why: &str, is_transient: bool) -> Entry {
         if self.sources_failed + self.keys_failed <= NAMED_MAX {
-            tracing::error!(
-                origin,
-                why,
-                "a key source, or a key of one, cannot be imported"
-            );
+            tracing::error!(origin, why, "cannot import a key source or one of its keys");
         }
 
         Entry {

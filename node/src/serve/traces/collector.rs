@@ -141,7 +141,8 @@ fn parse(text: &str) -> Result<Headers> {
 
         let not_a_header = || {
             format!(
-                "line {number} is no header; write `Name: value`, e.g. `Authorization: Bearer TOKEN`"
+                "line {number} is not a header; write `Name: value`, e.g. `Authorization: Bearer \
+                 TOKEN`"
             )
         };
         let (name, value) = header(line).with_context(not_a_header)?;
@@ -153,7 +154,7 @@ fn parse(text: &str) -> Result<Headers> {
     }
 
     if headers.is_empty() {
-        bail!("holds no header; write one `Name: value` to a line");
+        bail!("holds no header; write one `Name: value` per line");
     }
     Ok(headers)
 }
@@ -192,11 +193,11 @@ mod tests {
     #[test]
     fn a_wrong_line_is_named_but_not_shown() {
         for (text, expected) in [
-            ("hunter2", "line 1 is no header"),
-            ("a: b\napi-key=hunter2", "line 2 is no header"),
-            ("a b: hunter2", "line 1 is no header"),
-            ("hunter2:", "line 1 is no header"),
-            ("a: hunter2\u{7f}", "line 1 is no header"),
+            ("hunter2", "line 1 is not a header"),
+            ("a: b\napi-key=hunter2", "line 2 is not a header"),
+            ("a b: hunter2", "line 1 is not a header"),
+            ("hunter2:", "line 1 is not a header"),
+            ("a: hunter2\u{7f}", "line 1 is not a header"),
             ("Content-Length: hunter2", "sets content-length"),
             ("# hunter2\n", "holds no header"),
         ] {

@@ -96,7 +96,7 @@ impl Exporter {
         resource: Resource,
         stop: CancellationToken,
     ) -> (Self, impl Fn(Box<Record>) + Send + Sync + 'static) {
-        describe_counter!(EXPORTED, "Spans that the collector took");
+        describe_counter!(EXPORTED, "Spans that the collector accepted");
         describe_counter!(DROPPED, "Spans that were lost, by reason");
         counter!(EXPORTED).increment(0);
         for reason in [QUEUE_FULL, UNREACHABLE, REFUSED] {
@@ -218,7 +218,7 @@ impl Exporter {
             tracing::warn!(
                 reason = failure.what,
                 error = error.to_string(),
-                "a file for the collector is not reloaded"
+                "cannot reload a file for the trace collector"
             );
         }
     }

@@ -62,7 +62,7 @@ impl Traces {
     pub(super) async fn flush(self) {
         drop(self.stop);
         if tokio::time::timeout(FLUSH, self.ended).await.is_err() {
-            tracing::warn!("the collector did not take the last spans in time");
+            tracing::warn!("timed out sending the last spans to the collector");
         }
     }
 }

@@ -185,7 +185,7 @@ fn foreign_callers_are_told_why() {
         (
             headers(&[(wire::HEADER_PROTOCOL, "1")]),
             "node2",
-            "peer protocol 1 is not spoken here",
+            "unsupported peer protocol 1",
         ),
         (
             headers(&[(wire::HEADER_CLUSTER, "0x00")]),
@@ -285,12 +285,12 @@ fn another_disk_an_older_start_and_a_copy_are_refused_on_every_path_for_good() {
         (
             boot(2, 2, 0xAA),
             "an older start",
-            "start 2 of node 2 comes after start 3",
+            "start 2 of node 2 is older than the admitted start 3",
         ),
         (
             boot(2, 2, 0xBB),
             "an older start",
-            "start 2 of node 2 comes after start 3",
+            "start 2 of node 2 is older than the admitted start 3",
         ),
         (
             boot(2, 3, 0xBC),

@@ -9,10 +9,11 @@ use consigner_testkit::seed;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-const ALTERED: &str = "altered: the bytes of this line do not give its hash";
-const REPLACED: &str = "replaced: the next line follows another line than this one";
+const ALTERED: &str = "altered: this line does not match its hash";
+const REPLACED: &str = "replaced: the next line does not chain to this one";
 const UNFINISHED: &str = "cut off: this line has no end";
-const UNSIGNED_DELETION: &str = "forged: this line says that a file was deleted, and no signed checkpoint stands right behind it";
+const UNSIGNED_DELETION: &str =
+    "forged: this line says that a file was deleted, and no signed checkpoint directly follows it";
 
 fn removed(seq: u64) -> String {
     format!("removed: lines {seq} to {seq} are missing before this line")
@@ -177,7 +178,7 @@ fn swapped_and_repeated_lines_are_named() {
         (place(&failure), failure.what),
         (
             (path(1), 5, Some(expected + 1)),
-            format!("moved: line {expected} belongs here, and stands behind it")
+            format!("moved: line {expected} belongs here, but comes after this line")
         )
     );
     rewrite(&other, 1, |lines| lines.insert(5, lines[4].clone()));
@@ -698,7 +699,7 @@ fn numbers_that_no_log_reaches_are_refused() {
         assert!(
             broken(&disk)
                 .what
-                .starts_with("damaged: this is no line of an audit log (its number is above")
+                .starts_with("damaged: this is not an audit log line (its number is above")
         );
         drop(open(&disk).unwrap());
     }
