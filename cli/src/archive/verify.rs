@@ -20,7 +20,7 @@ pub(super) struct VerifyArgs {
     source: SourceArgs,
     #[command(flatten)]
     access: AccessArgs,
-    /// Do not compare with the cluster of --dir, the environment or a profile
+    /// Do not compare with the cluster of --dir or --profile
     #[arg(long, conflicts_with = "endpoint")]
     offline: bool,
 }
