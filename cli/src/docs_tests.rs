@@ -3,6 +3,7 @@
 use crate::Cli;
 use crate::doctor::catalog::CHECKS;
 use clap::{Arg, Command, CommandFactory as _};
+use consigner_testkit::files::read_tree;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -104,14 +105,12 @@ fn the_reference_of_the_doctor_is_current() {
 #[test]
 fn the_commands_in_the_examples_are_understood() {
     let mut commands = 0;
-    for page in std::fs::read_dir(root().join("docs"))
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-    {
+    for (page, content) in read_tree(&root().join("docs")) {
         if page.extension().is_none_or(|extension| extension != "md") {
             continue;
         }
-        let text = std::fs::read_to_string(&page)
+
+        let text = String::from_utf8(content)
             .unwrap()
             .replace("\\\n", " ")
             .replace("\"$PCR0\"", &"a0".repeat(48));
