@@ -187,5 +187,4 @@ const fn is_block(content: Content) -> bool {
 }
 
 #[cfg(test)]
-#[path = "s4_tests.rs"]
 mod tests;

@@ -153,5 +153,4 @@ fn line(deletion: &Deletion, promise: &DeletionAck) -> String {
 }
 
 #[cfg(test)]
-#[path = "s6_tests.rs"]
 mod tests;
