@@ -1,7 +1,7 @@
 //! Backups, and a new cluster from what is left of a lost one.
 //!
 //! ```text
-//! backups, survivors' disks -> sources -> combine -> State (reborn by the caller) -> write -> a data directory of one
+//! backups, survivors' disks -> sources -> combine -> State (with a new identity)  -> write -> a data directory of one
 //! interchange files, the archive ------------^            ^-- a floor from the clock
 //! ```
 //! Every watermark is the greatest of all sources (S3). The sources are never assumed to be
