@@ -7,12 +7,17 @@ use consigner_rules::{PublicKey, Root};
 use consigner_testkit::wait::until;
 use std::time::Duration;
 
-pub async fn lab_with_roads() -> Lab {
+async fn lab_with_roads() -> Lab {
+    lab_with_roads_and(Timing::default()).await
+}
+
+pub async fn lab_with_roads_and(timing: Timing) -> Lab {
     let mut lab = Lab::new(3, 1_000);
     lab.timing = Timing {
         leader_wait: DEADLINE,
-        ..Timing::default()
+        ..timing
     };
+
     lab.build_roads().await;
     lab.found().await;
     lab

@@ -1,14 +1,22 @@
 //! A stable cluster sends no heartbeats and few polls. It must still notice every change.
 
-use crate::links::{all_sign, lab_with_roads};
+use crate::links::{all_sign, lab_with_roads_and};
 use crate::support::{Lab, attestation, try_sign};
-use consigner_raft::{Change, Role};
+use consigner_raft::{Change, Role, Timing};
 use consigner_rules::Root;
 use consigner_testkit::wait::until;
 use std::time::{Duration, Instant};
 
+/// With the default timers, stability needs round trips of 20 ms, which a busy machine does not
+/// give. These timers allow 160 ms.
 async fn stable_lab() -> Lab {
-    let lab = lab_with_roads().await;
+    let lab = lab_with_roads_and(Timing {
+        heartbeat: Duration::from_millis(400),
+        lease: Duration::from_secs(2),
+        ..Timing::default()
+    })
+    .await;
+
     until_stable(&lab).await;
     lab
 }
@@ -72,7 +80,7 @@ async fn a_link_that_becomes_slow_ends_stability() {
 
     // Too short a delay to endanger a lease, so only the probes show it.
     lab.road(lab.follower().await)
-        .delay(Duration::from_millis(15));
+        .delay(Duration::from_millis(100));
 
     let leader = lab.leader().await;
     until("the leader to notice", async || {
@@ -104,7 +112,7 @@ async fn a_member_with_another_lease_keeps_the_heartbeats_on() {
     let follower = lab.follower().await;
     lab.stop(follower).await;
     until_unstable(&lab).await;
-    lab.timing.lease = Duration::from_millis(760);
+    lab.timing.lease += Duration::from_millis(10);
     lab.start(follower).await;
     all_sign(&lab, 2).await;
 
