@@ -39,12 +39,14 @@ async fn no_descriptors_left_neither_kills_nor_spins_the_listener() {
         },
     )
     .unwrap();
+
     // Each caller takes one descriptor, and one more at the listener, which runs out while callers
     // still connect.
     let (began, mut callers) = (std::time::Instant::now(), Vec::new());
     while let Ok(stream) = TcpStream::connect(server.addr).await {
         callers.push(stream);
     }
+
     until("the listener to notice", async || {
         !logs::warnings("descriptors").is_empty()
     })

@@ -13,6 +13,7 @@ fn compares_exactly_without_port_and_case() {
         "::1",
         "[2001:db8::1]",
     ]);
+
     let allowed = [
         "localhost",
         "localhost:9000",
@@ -33,6 +34,7 @@ fn compares_exactly_without_port_and_case() {
     for host in allowed {
         assert!(list.allows(host), "{host:?} should be allowed");
     }
+
     let refused = [
         "",
         " ",
@@ -80,6 +82,7 @@ fn wildcards_stand_alone() {
             Err(invalid(wildcard, "must be its only entry"))
         );
     }
+
     assert!(!list(&["none"]).allows("localhost"));
     assert!(!list(&[]).allows("localhost"));
     assert_eq!(
@@ -109,8 +112,8 @@ fn an_entry_that_could_never_match_is_refused() {
     }
 }
 
-fn invalid(entry: &str, why: &str) -> Invalid {
-    Invalid(format!("\"{entry}\" in a host allowlist {why}"))
+fn invalid(entry: &str, reason: &str) -> Invalid {
+    Invalid(format!("\"{entry}\" in a host allowlist {reason}"))
 }
 
 fn judged(target: &str, hosts: &[&str]) -> Result<(), HostProblem> {
@@ -118,6 +121,7 @@ fn judged(target: &str, hosts: &[&str]) -> Result<(), HostProblem> {
     for host in hosts {
         request = request.header(HOST, *host);
     }
+
     let allowlist = HostAllowlist::parse(&["localhost", "127.0.0.1"]).unwrap();
     allowlist.check(&request.body(()).unwrap().into_parts().0)
 }
@@ -155,6 +159,7 @@ fn every_host_that_is_named_must_be_allowed() {
             refused("user@localhost"),
         ),
     ];
+
     for (target, hosts, expected) in cases {
         assert_eq!(judged(target, hosts), *expected, "{target} {hosts:?}");
     }

@@ -44,6 +44,7 @@ impl Counting {
             }
         })
         .await;
+
         Self { listener, served }
     }
 
@@ -56,6 +57,7 @@ impl Counting {
         let mut stream = TcpStream::connect(self.listener.addr).await.unwrap();
         // A listener that has refused a head does not read the rest.
         let _cut_short = stream.write_all(bytes).await;
+
         let mut answer = Vec::new();
         let read = timeout(PATIENCE, stream.read_to_end(&mut answer)).await;
         let _reset = read
@@ -84,6 +86,7 @@ async fn malformed_requests_get_a_4xx_and_a_closed_connection_and_reach_nobody()
     let chunked = |body: &str| {
         format!("POST /x HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n{body}")
     };
+
     for (what, request) in [
         (
             "two lengths",
@@ -170,6 +173,7 @@ async fn malformed_requests_get_a_4xx_and_a_closed_connection_and_reach_nobody()
         assert!(is_4xx || answer.is_empty(), "{what}: {answer}");
         assert_eq!(server.served(), 0, "{what} reached the program");
     }
+
     server.serves_others().await;
     assert_eq!(server.served(), 1);
 }
@@ -179,6 +183,7 @@ async fn whatever_two_parsers_could_split_differently_is_one_request() {
     let server = Counting::open(config("smuggling", None)).await;
     let smuggled = "GET /smuggled HTTP/1.1\r\nHost: a\r\n\r\n";
     let both = "POST /x HTTP/1.1\r\nHost: a\r\n";
+
     for (what, request) in [
         // RFC 9112, 6.3: the coding overrides the length, and the connection is closed after the
         // answer.
@@ -226,6 +231,7 @@ async fn whatever_two_parsers_could_split_differently_is_one_request() {
     ] {
         let before = server.served();
         let answer = server.says(request.as_bytes()).await;
+
         assert_eq!(server.served(), before + 1, "{what}: {answer}");
         assert_eq!(answer.matches("path: /").count(), 1, "{what}: {answer}");
         assert!(answer.contains("path: /x\r\n"), "{what}: {answer}");
@@ -237,6 +243,7 @@ async fn oversized_heads_are_refused_before_they_are_whole() {
     let server = Counting::open(config("oversized", None)).await;
     let before = resident_mib();
     let head = |more: &str| format!("GET / HTTP/1.1\r\nHost: a\r\n{more}\r\n\r\n");
+
     for (what, request) in [
         ("a long value", head(&format!("X: {}", "x".repeat(1 << 20)))),
         ("a long name", head(&format!("{}: x", "x".repeat(1 << 20)))),
@@ -259,6 +266,7 @@ async fn oversized_heads_are_refused_before_they_are_whole() {
         );
         assert_eq!(server.served(), 0, "{what}");
     }
+
     server.serves_others().await;
     assert!(
         resident_mib() < before + 128,
@@ -271,6 +279,7 @@ async fn oversized_heads_are_refused_before_they_are_whole() {
 async fn a_body_that_stops_is_cut_and_one_that_is_longer_than_it_says_ends_there() {
     let server = Counting::open(limited("slow-body", |limits| limits.stall_timeout = SHORT)).await;
     let begin = "POST /x HTTP/1.1\r\nHost: a\r\n";
+
     for body in [
         "Content-Length: 1000\r\n\r\nhello",
         "Transfer-Encoding: chunked\r\n\r\n5\r\nhel",
@@ -284,6 +293,7 @@ async fn a_body_that_stops_is_cut_and_one_that_is_longer_than_it_says_ends_there
         })
         .await;
     }
+
     let answer = server
         .says(format!("{begin}Content-Length: 2\r\n\r\nhi<garbage>\r\n\r\n").as_bytes())
         .await;
@@ -307,6 +317,7 @@ async fn answers_that_nobody_reads_hold_little_memory_and_the_connection_is_cut(
         "POST /x HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
+
     let mut stream = TcpStream::connect(server.listener.addr).await.unwrap();
     // Pipelined: 4 GiB, if somebody took it all.
     let mut sent = 0;
@@ -316,12 +327,14 @@ async fn answers_that_nobody_reads_hold_little_memory_and_the_connection_is_cut(
             Ok(Err(_)) | Err(_) => break,
         }
     }
+
     assert!(sent < 65_536, "nothing held the caller up");
     assert!(
         resident_mib() < before + 128,
         "{} MiB after {before}, {sent} sent",
         resident_mib()
     );
+
     until("the connection to be gone", async || {
         server.listener.counters.open() == 0
     })
@@ -337,6 +350,7 @@ async fn a_handshake_byte_by_byte_ends_at_its_deadline_and_others_shake_hands_me
     config.limits.handshake_timeout = Duration::from_secs(5);
     let server = Counting::open(config).await;
     let hello = client_hello(&pki);
+
     let begun = Instant::now();
     let mut dripping = tokio::task::JoinSet::new();
     for _ in 0..DRIPPING {
@@ -356,13 +370,15 @@ async fn a_handshake_byte_by_byte_ends_at_its_deadline_and_others_shake_hands_me
                 .expect("the listener should have closed it");
         });
     }
+
     until("all of them to be in", async || {
         server.listener.counters.open() >= DRIPPING as u64
     })
     .await;
+
     for _ in 0..5 {
-        let answer = HttpsClient::new(pki.client_tls("honest"), 0);
-        let answer = answer
+        let client = HttpsClient::new(pki.client_tls("honest"), 0);
+        let answer = client
             .request(
                 Method::GET,
                 &server.listener.url("/"),
@@ -374,6 +390,7 @@ async fn a_handshake_byte_by_byte_ends_at_its_deadline_and_others_shake_hands_me
             .unwrap();
         assert_eq!(answer.status, StatusCode::OK);
     }
+
     dripping.join_all().await;
     // At 50 ms per byte the greeting alone would take longer.
     assert!(

@@ -54,6 +54,7 @@ impl Counting {
         let pki = Pki::new();
         let mut config = config(name, pki.server());
         change(&mut config.limits);
+
         let [served, running, running_max] = [(); 3].map(|()| Arc::new(AtomicUsize::new(0)));
         let counts = (served.clone(), running.clone(), running_max.clone());
         let listener = open_with(config, move |request| {
@@ -73,6 +74,7 @@ impl Counting {
             }
         })
         .await;
+
         Self {
             pki,
             listener,
@@ -105,6 +107,7 @@ impl Counting {
             .await
             .unwrap();
         assert_eq!(answer.status, StatusCode::OK);
+
         let grown = resident_mib().saturating_sub(self.memory);
         assert!(grown < MEMORY_MIB, "{grown} MiB more");
     }
@@ -114,6 +117,7 @@ impl Counting {
 async fn rapid_resets_never_run_more_than_the_streams_allowed() {
     let server = Counting::open("rapid-reset", |_| {}).await;
     let mut hostile = server.hostile().await;
+
     let end = hostile
         .flood(50_000, |number| {
             let stream = 2 * number + 1;
@@ -121,12 +125,14 @@ async fn rapid_resets_never_run_more_than_the_streams_allowed() {
             [request, frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes())].concat()
         })
         .await;
+
     server.is_unaffected().await;
-    let most = server.running_max.load(Ordering::SeqCst);
+    let peak_running = server.running_max.load(Ordering::SeqCst);
     assert!(
-        most <= ListenerLimits::default().http2_streams_max as usize + 1,
-        "{most} at one time ({end:?})"
+        peak_running <= ListenerLimits::default().http2_streams_max as usize + 1,
+        "{peak_running} at one time ({end:?})"
     );
+
     drop(hostile);
     until("all of them to be dropped", async || {
         server.running.load(Ordering::SeqCst) == 0
@@ -142,16 +148,18 @@ async fn rapid_resets_never_run_more_than_the_streams_allowed() {
 async fn streams_beyond_the_limit_are_refused() {
     let server = Counting::open("many-streams", |_| {}).await;
     let mut hostile = server.hostile().await;
+
     hostile
         .flood(5000, |number| {
             frame(HEADERS, END_HEADERS | END_STREAM, 2 * number + 1, GET)
         })
         .await;
+
     server.is_unaffected().await;
-    let most = server.running_max.load(Ordering::SeqCst);
+    let peak_running = server.running_max.load(Ordering::SeqCst);
     assert!(
-        most <= ListenerLimits::default().http2_streams_max as usize + 1,
-        "{most} at one time"
+        peak_running <= ListenerLimits::default().http2_streams_max as usize + 1,
+        "{peak_running} at one time"
     );
 }
 
@@ -165,6 +173,7 @@ async fn a_head_without_an_end_closes_the_connection() {
     ] {
         let server = Counting::open(name, |_| {}).await;
         let mut hostile = server.hostile().await;
+
         hostile
             .writer
             .write_all(&frame(HEADERS, END_STREAM, 1, GET))
@@ -173,6 +182,7 @@ async fn a_head_without_an_end_closes_the_connection() {
         let end = hostile
             .flood(200_000, |_| frame(CONTINUATION, 0, 1, payload))
             .await;
+
         assert_eq!(end, End::Closed, "{name}");
         server.is_unaffected().await;
         assert_eq!(server.served(), 1, "the honest one only");
@@ -186,7 +196,8 @@ async fn floods_of_control_frames_meet_back_pressure_or_an_end() {
     let settings = frame(SETTINGS, 0, 0, &[0, 3, 0, 0, 0, 100]);
     let update = frame(WINDOW_UPDATE, 0, 0, &1_u32.to_be_bytes());
     let unknown = frame(0x42, 0, 0, &[0; 100]);
-    for (name, one) in [
+
+    for (name, control_frame) in [
         ("pings", ping),
         ("settings", settings),
         ("window-updates", update),
@@ -195,7 +206,8 @@ async fn floods_of_control_frames_meet_back_pressure_or_an_end() {
         let server =
             Counting::open(name, |limits| limits.idle_timeout = Duration::from_secs(3)).await;
         let mut hostile = server.hostile().await;
-        let hundred = one.repeat(100);
+        let hundred = control_frame.repeat(100);
+
         // Nothing is read: whatever the listener answers piles up.
         let end = hostile.flood(20_000, |_| hundred.clone()).await;
         server.is_unaffected().await;
@@ -216,6 +228,7 @@ async fn a_header_list_over_the_limit_reaches_nobody() {
         .collect();
     // Each reference to a remembered header takes one byte and means four thousand.
     let bomb = [remembered("x", &"y".repeat(3900)), vec![0xbe; 4000]].concat();
+
     for (what, headers) in [("many", many), ("bomb", bomb)] {
         let mut hostile = server.hostile().await;
         let block = [GET, &header("answer-me", "")[..], &headers].concat();
@@ -233,6 +246,7 @@ async fn a_header_list_over_the_limit_reaches_nobody() {
                 part,
             ));
         }
+
         hostile.writer.write_all(&request).await.unwrap();
         let refused = loop {
             let Ok(frame) = hostile.frame().await else {
@@ -245,9 +259,11 @@ async fn a_header_list_over_the_limit_reaches_nobody() {
                 _other => {}
             }
         };
+
         assert!(refused, "{what}");
         assert_eq!(server.served(), 0, "{what}");
     }
+
     server.is_unaffected().await;
 }
 
@@ -259,6 +275,7 @@ async fn a_closed_window_does_not_hold_a_connection_open_for_ever() {
     .await;
     // SETTINGS_INITIAL_WINDOW_SIZE = 0: no byte of any answer may be sent.
     let mut hostile = Hostile::greeted(&server.pki, &server.listener, &[(4, 0)]).await;
+
     let ask = |number: u32| {
         frame(
             HEADERS,
@@ -269,6 +286,7 @@ async fn a_closed_window_does_not_hold_a_connection_open_for_ever() {
     };
     assert_eq!(hostile.flood(100, ask).await, End::Taken);
     until("all to be answered", async || server.served() == 100).await;
+
     // It looks alive all the while.
     let pinging = async {
         while hostile
@@ -283,6 +301,7 @@ async fn a_closed_window_does_not_hold_a_connection_open_for_ever() {
     tokio::time::timeout(PATIENCE, pinging)
         .await
         .expect("the listener should have cut it");
+
     until("the cut", async || {
         server.listener.counters.cut.get() == 1 && server.listener.counters.open() == 0
     })
@@ -294,6 +313,7 @@ async fn a_closed_window_does_not_hold_a_connection_open_for_ever() {
 async fn empty_data_frames_do_not_pile_up() {
     let server = Counting::open("empty-data", |_| {}).await;
     let mut hostile = server.hostile().await;
+
     hostile
         .writer
         .write_all(&frame(HEADERS, END_HEADERS, 1, POST))
@@ -301,6 +321,7 @@ async fn empty_data_frames_do_not_pile_up() {
         .unwrap();
     let hundred = frame(DATA, 0, 1, &[]).repeat(100);
     let end = hostile.flood(20_000, |_| hundred.clone()).await;
+
     server.is_unaffected().await;
     drop(hostile);
     until("it to be gone", async || {
@@ -315,6 +336,7 @@ async fn empty_data_frames_do_not_pile_up() {
 async fn malformed_frames_end_the_connection_with_a_reason() {
     let server = Counting::open("malformed-frames", |_| {}).await;
     let get = |stream: u32| frame(HEADERS, END_HEADERS | END_STREAM, stream, GET);
+
     for (what, bytes) in [
         (
             "a frame longer than allowed",
@@ -369,6 +391,7 @@ async fn malformed_frames_end_the_connection_with_a_reason() {
         let frames = hostile.frames().await;
         assert!(goaway(&frames).is_some_and(|code| code != 0), "{what}");
     }
+
     for what in [
         &b"GET / HTTP/1.1\r\n\r\n"[..],
         b"PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n",
@@ -379,6 +402,7 @@ async fn malformed_frames_end_the_connection_with_a_reason() {
         let _closed = hostile.writer.shutdown().await;
         hostile.frames().await;
     }
+
     server.is_unaffected().await;
     assert_eq!(server.served(), 1, "the honest one only");
 }

@@ -36,15 +36,17 @@ async fn open(
     rules: Arc<AddressRules>,
     balancers: &[&str],
 ) -> (Open, Told) {
-    let told = Told::default();
+    let refusals = Told::default();
     let listener = {
-        let told = told.clone();
+        let refusals = refusals.clone();
         Arc::new(move |refusal: &RefusedConnection<'_>| {
-            told.lock()
+            refusals
+                .lock()
                 .unwrap()
                 .push((refusal.kind, refusal.addr, refusal.reason.to_owned()));
         })
     };
+
     let balancers = (!balancers.is_empty()).then(|| Balancers::parse(balancers).unwrap());
     let build = |server: consigner_net::HttpListener| {
         server
@@ -52,7 +54,8 @@ async fn open(
             .on_refusal(listener)
             .with_balancers(balancers)
     };
-    (open_built(config, build, echo).await, told)
+
+    (open_built(config, build, echo).await, refusals)
 }
 
 /// Connects from another address of this machine.
@@ -73,33 +76,35 @@ fn header(client: [u8; 4]) -> Vec<u8> {
 }
 
 /// Sends bytes and reads until the listener closes the connection, which it must do by itself.
-async fn closed_after(mut stream: TcpStream, says: &[u8]) -> Vec<u8> {
+async fn closed_after(mut stream: TcpStream, bytes: &[u8]) -> Vec<u8> {
     // A listener that has closed already may answer with a reset.
-    let _closed = stream.write_all(says).await;
-    let mut heard = Vec::new();
-    let _reset = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut heard))
+    let _closed = stream.write_all(bytes).await;
+    let mut received = Vec::new();
+    let _reset = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut received))
         .await
         .expect("left open");
-    heard
+    received
 }
 
 #[tokio::test]
 async fn a_stranger_is_closed_before_the_handshake_counted_logged_and_told() {
     let pki = Pki::new();
-    let (server, told) = open(
+    let (server, refusals) = open(
         config("strangers", pki.server()),
         rules(&["127.0.0.2", "10.0.0.0/8"]),
         &[],
     )
     .await;
+
     let stranger = TcpStream::connect(server.addr).await.unwrap();
     let from = stranger.local_addr().unwrap();
     assert!(
         closed_after(stranger, b"\x16\x03\x01").await.is_empty(),
         "not even a TLS alert"
     );
+
     assert_eq!(
-        told.lock().unwrap().clone(),
+        refusals.lock().unwrap().clone(),
         [(RefusalKind::Address, from, "address not allowed".to_owned())]
     );
     assert_eq!(
@@ -110,11 +115,13 @@ async fn a_stranger_is_closed_before_the_handshake_counted_logged_and_told() {
         (1, 0)
     );
     assert!(logs::warnings("strangers")[0].contains("address not allowed"));
+
     let client = pki.raw_client(Some(&pki.issue("alice")), &[&TLS13]);
     let (answer, ..) = visit_over(connect_from([127, 0, 0, 2], server.addr).await, client)
         .await
         .unwrap();
     assert!(answer.contains("address: 127.0.0.2:"), "{answer}");
+
     until("both to be gone", async || server.counters.open() == 0).await;
 }
 
@@ -129,7 +136,8 @@ async fn an_ipv4_client_of_an_ipv6_socket_is_told_as_ipv4() {
     if let Err(error) = std::net::TcpListener::bind(config.addr) {
         need::missing("ipv6", error);
     }
-    let (server, told) = open(config, rules(&["::1"]), &[]).await;
+
+    let (server, refusals) = open(config, rules(&["::1"]), &[]).await;
     let stranger = match TcpStream::connect((Ipv4Addr::LOCALHOST, server.addr.port())).await {
         Ok(stranger) => stranger,
         Err(error) => need::missing(
@@ -139,8 +147,9 @@ async fn an_ipv4_client_of_an_ipv6_socket_is_told_as_ipv4() {
     };
     let from = stranger.local_addr().unwrap();
     closed_after(stranger, b"").await;
+
     assert_eq!(
-        told.lock().unwrap().clone(),
+        refusals.lock().unwrap().clone(),
         [(RefusalKind::Address, from, "address not allowed".to_owned())]
     );
 }
@@ -149,17 +158,20 @@ async fn an_ipv4_client_of_an_ipv6_socket_is_told_as_ipv4() {
 async fn a_flood_of_strangers_writes_few_lines() {
     const FLOOD: usize = 200;
     let pki = Pki::new();
-    let (server, told) = open(config("stranger-flood", pki.server()), rules(&[]), &[]).await;
+    let (server, refusals) = open(config("stranger-flood", pki.server()), rules(&[]), &[]).await;
+
     for _ in 0..FLOOD {
         closed_after(TcpStream::connect(server.addr).await.unwrap(), b"").await;
     }
+
     assert_eq!(
         (
             server.counters.address_refused.get(),
-            told.lock().unwrap().len()
+            refusals.lock().unwrap().len()
         ),
         (FLOOD as u64, FLOOD)
     );
+
     let single = || {
         logs::warnings("stranger-flood")
             .iter()
@@ -173,7 +185,7 @@ async fn a_flood_of_strangers_writes_few_lines() {
 async fn a_policy_narrows_and_cuts_those_it_no_longer_allows() {
     let pki = Pki::new();
     let rules = rules(&["127.0.0.0/8"]);
-    let (server, told) = open(config("policy", pki.server()), rules.clone(), &[]).await;
+    let (server, refusals) = open(config("policy", pki.server()), rules.clone(), &[]).await;
     let client = pki.https("client");
     let ask = || {
         let client = client.clone();
@@ -184,7 +196,9 @@ async fn a_policy_narrows_and_cuts_those_it_no_longer_allows() {
                 .await
         }
     };
+
     ask().await.unwrap();
+
     rules.set_policy(list(&["127.0.0.0/8", "192.0.2.0/24"]));
     ask().await.unwrap();
     assert_eq!(
@@ -195,19 +209,21 @@ async fn a_policy_narrows_and_cuts_those_it_no_longer_allows() {
         (1, 0),
         "still the first connection"
     );
+
     rules.set_policy(list(&["192.0.2.0/24"]));
     until("the connection to be cut", async || {
         server.counters.expelled.get() == 1 && server.counters.open() == 0
     })
     .await;
     ask().await.expect_err("not from here");
-    let kinds: Vec<RefusalKind> = told
+    let kinds: Vec<RefusalKind> = refusals
         .lock()
         .unwrap()
         .iter()
         .map(|(kind, ..)| *kind)
         .collect();
     assert_eq!(kinds, [RefusalKind::Expelled, RefusalKind::Address]);
+
     rules.set_policy(IpAllowlist::default());
     ask().await.unwrap();
 }
@@ -216,7 +232,7 @@ async fn a_policy_narrows_and_cuts_those_it_no_longer_allows() {
 async fn a_balancer_names_its_client() {
     let pki = Pki::new();
     let allowed = rules(&["192.0.2.0/24", "127.0.0.3"]);
-    let (server, told) = open(config("behind", pki.server()), allowed, &["127.0.0.9"]).await;
+    let (server, refusals) = open(config("behind", pki.server()), allowed, &["127.0.0.9"]).await;
     let client = || pki.raw_client(Some(&pki.issue("alice")), &[&TLS13]);
 
     let mut stream = connect_from(BALANCER, server.addr).await;
@@ -253,9 +269,9 @@ async fn a_balancer_names_its_client() {
         "198.51.100.1:443".parse().unwrap(),
         "address not allowed".to_owned(),
     );
-    until("the refusal", async || !told.lock().unwrap().is_empty()).await;
+    until("the refusal", async || !refusals.lock().unwrap().is_empty()).await;
     assert_eq!(
-        told.lock().unwrap().clone(),
+        refusals.lock().unwrap().clone(),
         [(RefusalKind::Address, outside.0, outside.1)]
     );
     assert!(
@@ -274,12 +290,13 @@ async fn headers_are_required_of_balancers_and_refused_from_others() {
     let mut config = config("headers", pki.server());
     config.limits.first_byte_timeout = SHORT;
     config.limits.handshake_timeout = SHORT;
-    let (server, told) = open(config, rules(&["*"]), &["127.0.0.9"]).await;
+    let (server, refusals) = open(config, rules(&["*"]), &["127.0.0.9"]).await;
     let mut twice = header([192, 0, 2, 7]);
     twice.extend(header([192, 0, 2, 7]));
     let whole = header([192, 0, 2, 7]);
     let long = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\xff\xff".to_vec();
-    for (source, says, reason) in [
+
+    for (source, bytes, reason) in [
         (BALANCER, b"\x16\x03\x01\x02\0".to_vec(), "no PROXY header"),
         (
             BALANCER,
@@ -302,15 +319,19 @@ async fn headers_are_required_of_balancers_and_refused_from_others() {
         (BALANCER, whole.clone(), "no byte within"),
         ([127, 0, 0, 1], whole, "a PROXY header where none belongs"),
     ] {
-        let before = told.lock().unwrap().len();
-        closed_after(connect_from(source, server.addr).await, &says).await;
-        until("the refusal", async || told.lock().unwrap().len() > before).await;
-        let (kind, _, said) = told.lock().unwrap().last().unwrap().clone();
+        let before = refusals.lock().unwrap().len();
+        closed_after(connect_from(source, server.addr).await, &bytes).await;
+        until("the refusal", async || {
+            refusals.lock().unwrap().len() > before
+        })
+        .await;
+        let (kind, _, reported) = refusals.lock().unwrap().last().unwrap().clone();
         assert!(
-            kind == RefusalKind::Unproved && said.contains(reason),
-            "{reason:?} is missing in {said:?}"
+            kind == RefusalKind::Unproved && reported.contains(reason),
+            "{reason:?} is missing in {reported:?}"
         );
     }
+
     let failed = server.counters.handshakes_failed.get();
     drop(connect_from(BALANCER, server.addr).await);
     until("the health check to be gone", async || {
@@ -329,7 +350,8 @@ async fn no_list_shuts_out_the_health_checks_of_a_balancer() {
     const LOCAL: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0";
     let pki = Pki::new();
     let rules = rules(&["*"]);
-    let (server, told) = open(config("local", pki.server()), rules.clone(), &["127.0.0.9"]).await;
+    let (server, refusals) =
+        open(config("local", pki.server()), rules.clone(), &["127.0.0.9"]).await;
     let answer_to = async |header: &[u8]| {
         let mut stream = connect_from(BALANCER, server.addr).await;
         stream.write_all(header).await.unwrap();
@@ -341,11 +363,13 @@ async fn no_list_shuts_out_the_health_checks_of_a_balancer() {
         .unwrap()
         .0
     };
+
     let answer = answer_to(LOCAL).await;
     assert!(
         answer.contains("address: 127.0.0.9:") && !answer.contains("health-only"),
         "{answer}"
     );
+
     rules.set_policy(list(&["192.0.2.0/24"]));
     // Some balancers name themselves as the client of a check.
     for header in [LOCAL, &header(BALANCER)] {
@@ -355,11 +379,13 @@ async fn no_list_shuts_out_the_health_checks_of_a_balancer() {
             "{answer}"
         );
     }
+
     assert!(
         !answer_to(&header([192, 0, 2, 7]))
             .await
             .contains("health-only")
     );
+
     assert!(
         closed_after(
             connect_from(BALANCER, server.addr).await,
@@ -369,7 +395,8 @@ async fn no_list_shuts_out_the_health_checks_of_a_balancer() {
         .is_empty()
     );
     until("the refusal", async || {
-        told.lock()
+        refusals
+            .lock()
             .unwrap()
             .iter()
             .any(|(kind, ..)| *kind == RefusalKind::Address)

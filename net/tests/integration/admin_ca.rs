@@ -74,6 +74,7 @@ async fn who(request: Request<Incoming>) -> Response<Full<Bytes>> {
         .certificate
         .as_ref()
         .is_some_and(|certificate| certificate.from_admin_ca);
+
     let mut answer = status(http::StatusCode::OK);
     answer
         .headers_mut()
@@ -92,6 +93,7 @@ async fn is_admin(client: &HttpsClient, server: &Open) -> Result<bool, consigner
 async fn a_certificate_of_either_ca_gets_in_and_only_one_makes_an_administrator() {
     let (cas, foreign) = (Cas::new(), Pki::named("staking ca"));
     let server = open_with(config("two-cas", Some(load(cas.tls()))), who).await;
+
     for only in [&TLS12, &TLS13] {
         let enter = async |pki: &Pki, name: &str| {
             let identity = pki.issue(name);
@@ -102,6 +104,7 @@ async fn a_certificate_of_either_ca_gets_in_and_only_one_makes_an_administrator(
             .await
             .map(|(answer, ..)| answer)
         };
+
         assert!(
             enter(&cas.clients, "vc")
                 .await
@@ -150,6 +153,7 @@ async fn administrators_are_checked_like_everybody() {
         .await;
         visited.map(|(answer, ..)| answer.contains("admin: true"))
     };
+
     // The lists of two CAs of one name are not mixed up.
     for (pki, serial, expected) in [
         (&cas.clients, 1, None),
@@ -163,17 +167,21 @@ async fn administrators_are_checked_like_everybody() {
             "serial {serial}"
         );
     }
+
     enter(cas.admins.expired("late"))
         .await
         .expect_err("expired");
+
     let early = cas.admins.issue_with("early", |params| {
         params.not_before = rcgen::date_time_ymd(2400, 1, 1)
     });
     enter(early).await.expect_err("not yet valid");
+
     let misused = cas.admins.issue_with("misused", |params| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]
     });
     enter(misused).await.expect_err("a server's");
+
     until("the refusals", async || {
         server.counters.handshakes_failed.get() == 5
     })
@@ -217,10 +225,12 @@ async fn known_clients_and_an_admin_ca_go_together() {
         crls,
         ..cas.tls()
     };
+
     assert!(matches!(
         ReloadableTls::load(ListenerTls { admin_ca: None, ..tls.clone() }, ALPN_API),
-        Err(TlsError::Unusable(why)) if why.contains("but no client CA")
+        Err(TlsError::Unusable(reason)) if reason.contains("but no client CA")
     ));
+
     let server = open_with(config("pins-and-admins", Some(load(tls))), who).await;
     let enter = async |identity: &Identity| {
         let visited = visit(
@@ -230,6 +240,7 @@ async fn known_clients_and_an_admin_ca_go_together() {
         .await;
         visited.map(|(answer, ..)| answer.contains("admin: true"))
     };
+
     assert!(!enter(&pinned).await.unwrap());
     assert!(enter(&cas.admins.issue("admin")).await.unwrap());
     enter(&revoked).await.expect_err("pinned, but revoked");
@@ -247,6 +258,7 @@ async fn where_a_certificate_is_optional_nobody_is_no_administrator() {
     });
     let server = open_with(config("optional-admins", Some(tls)), who).await;
     let admin = cas.admins.issue("admin");
+
     for (identity, expected) in [(None, "admin: false"), (Some(&admin), "admin: true")] {
         let (answer, ..) = visit(server.addr, cas.clients.raw_client(identity, &[&TLS13]))
             .await
@@ -264,8 +276,10 @@ async fn a_reload_judges_the_mark_of_open_connections_anew() {
         cas.client(&cas.clients, "vc"),
         cas.client(&cas.admins, "admin"),
     );
+
     assert!(!is_admin(&vc, &server).await.unwrap());
     assert!(is_admin(&admin, &server).await.unwrap());
+
     tls.reload().unwrap();
     assert!(is_admin(&admin, &server).await.unwrap());
     let accepted = server.counters.accepted.get();
@@ -278,8 +292,10 @@ async fn a_reload_judges_the_mark_of_open_connections_anew() {
     };
     let both = bundle(&[&cas.clients, &cas.admins]);
     let only_admins = bundle(&[&cas.admins]);
+
     std::fs::write(&cas.admins.ca_file, &both).unwrap();
     tls.reload().unwrap();
+
     let end = std::time::Instant::now() + PATIENCE;
     while !is_admin(&vc, &server).await.unwrap() {
         assert!(std::time::Instant::now() < end, "the mark is never raised");
@@ -296,11 +312,13 @@ async fn a_reload_judges_the_mark_of_open_connections_anew() {
         server.counters.expelled.get() == 1
     })
     .await;
+
     assert!(
         !is_admin(&vc, &server).await.unwrap(),
         "comes back as nobody special"
     );
     assert!(is_admin(&admin, &server).await.unwrap());
+
     let line = &logs::warnings("mark")[0];
     assert!(
         line.contains("no longer issued by an admin CA") && line.contains("vc sha256:"),
@@ -316,16 +334,18 @@ async fn an_administrator_that_is_revoked_is_cut_in_the_middle_of_a_request() {
         cas.admins.crl("admins.pem", &List::of(&[])),
     ];
     let tls = load(ListenerTls { crls, ..cas.tls() });
+
     let entered = Arc::new(Notify::new());
-    let told = entered.clone();
+    let on_entry = entered.clone();
     let server = open_with(config("cut-admin", Some(tls.clone())), move |_request| {
-        let told = told.clone();
+        let on_entry = on_entry.clone();
         async move {
-            told.notify_one();
+            on_entry.notify_one();
             std::future::pending::<Response<Full<Bytes>>>().await
         }
     })
     .await;
+
     let Identity { cert, key } = cas.admins.issue_numbered("admin", 7);
     let files = ClientTls {
         cert,
@@ -334,10 +354,13 @@ async fn an_administrator_that_is_revoked_is_cut_in_the_middle_of_a_request() {
     };
     let config = client_config(&files, ALPN_PEER).unwrap();
     let channel = PeerChannel::new(server.host_port(), "localhost".to_owned(), config).unwrap();
+
     let call = tokio::spawn(async move { channel.call("/", &[], Bytes::new(), LONG, 1000).await });
     entered.notified().await;
+
     cas.admins.crl("admins.pem", &List::of(&[7]));
     tls.reload().unwrap();
+
     call.await.unwrap().expect_err("cut");
     assert_eq!(server.counters.expelled.get(), 1);
 }
@@ -346,10 +369,12 @@ async fn an_administrator_that_is_revoked_is_cut_in_the_middle_of_a_request() {
 fn the_bundle_is_checked_watched_and_its_ends_are_known() {
     let cas = Cas::new();
     let tls = cas.tls();
+
     assert!(
         tls.files().contains(&cas.admins.ca_file),
         "a change of it is noticed"
     );
+
     let loaded = load(tls.clone());
     let ends = loaded
         .expiries()
@@ -357,12 +382,14 @@ fn the_bundle_is_checked_watched_and_its_ends_are_known() {
         .filter(|end| end.what == consigner_net::tls::ExpiryKind::Ca)
         .count();
     assert_eq!(ends, 2);
+
     std::fs::write(&cas.admins.ca_file, "").unwrap();
     let error = loaded.reload().unwrap_err();
     assert!(
         matches!(&error, TlsError::Pem(PemError::Missing { path, .. }) if *path == cas.admins.ca_file),
         "{error}"
     );
+
     let leaf = cas.clients.issue("leaf").cert;
     let error = ReloadableTls::load(
         ListenerTls {

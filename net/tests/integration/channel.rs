@@ -72,6 +72,7 @@ async fn a_call_carries_path_headers_and_body_both_ways() {
     .await;
     let channel = pki.channel("node2", &server.host_port());
     assert!(!channel.is_connected(), "connects at the first call");
+
     let headers = [(
         HeaderName::from_static("cluster"),
         HeaderValue::from_static("abc"),
@@ -86,6 +87,7 @@ async fn a_call_carries_path_headers_and_body_both_ways() {
         )
         .await
         .unwrap();
+
     assert_eq!(
         answer,
         (StatusCode::CONFLICT, Bytes::from_static(b"entries"))
@@ -98,6 +100,7 @@ async fn hundreds_of_concurrent_calls_share_one_connection() {
     let pki = Pki::new();
     let server = open(peer_listener("concurrent", &pki)).await;
     let channel = pki.channel("node2", &server.host_port());
+
     let mut calls = JoinSet::new();
     for number in 0..200_usize {
         let channel = channel.clone();
@@ -118,6 +121,7 @@ async fn hundreds_of_concurrent_calls_share_one_connection() {
         });
     }
     calls.join_all().await;
+
     assert_eq!(server.counters.accepted.get(), 1);
 }
 
@@ -129,6 +133,7 @@ async fn a_restarted_server_is_found_again() {
     let server = open(first).await;
     let addr = server.addr;
     let channel = pki.channel("node2", &server.host_port());
+
     for _ in 0..3 {
         call(&channel, b"up").await.unwrap();
     }
@@ -140,6 +145,7 @@ async fn a_restarted_server_is_found_again() {
         "{error:?}"
     );
     assert!(error.is_unreachable() && error.source().is_some());
+
     // A dead peer is not hammered: calls in the pause get the last failure, those who can wait do.
     let impatient = channel
         .call("/", &[], Bytes::new(), Duration::ZERO, LIMIT)
@@ -150,6 +156,7 @@ async fn a_restarted_server_is_found_again() {
     let mut again = peer_listener("restarted", &pki);
     again.addr = addr;
     let server = open(again).await;
+
     let began = Instant::now();
     let (_, body) = call(&channel, b"again").await.unwrap();
     assert_eq!(body.as_ref(), b"again");
@@ -189,29 +196,33 @@ async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
     unless_held_up(async || {
         call(&channel, b"warm").await.unwrap();
         let before = server.counters.accepted.get();
+
         let began = Instant::now();
         let error = channel
             .call("/never", &[], Bytes::new(), short, LIMIT)
             .await
             .expect_err("no answer");
-        let took = began.elapsed();
+        let elapsed = began.elapsed();
+
         assert!(
             matches!(error, ChannelError::Deadline { sent: true, .. }),
             "{error:?}"
         );
         assert!(!error.is_unreachable(), "it may have been processed");
         call(&channel, b"still").await.unwrap();
-        (took, server.counters.accepted.get() == before)
+        (elapsed, server.counters.accepted.get() == before)
     })
     .await;
 
     let before = server.counters.accepted.get();
     let long = Duration::from_millis(300);
+
     channel
         .call("/never", &[], Bytes::new(), long, LIMIT)
         .await
         .expect_err("no answer");
     assert!(channel.fell_silent());
+
     call(&channel, b"fresh").await.unwrap();
     assert!(!channel.fell_silent());
     assert_eq!(
@@ -247,6 +258,7 @@ async fn a_slow_answer_among_others_does_not_cost_the_connection() {
     unless_held_up(async || {
         call(&channel, b"before").await.unwrap();
         let before = server.counters.accepted.get();
+
         let slow = tokio::spawn({
             let channel = channel.clone();
             async move {
@@ -261,12 +273,14 @@ async fn a_slow_answer_among_others_does_not_cost_the_connection() {
                     .await
             }
         });
+
         let mut longest = Duration::ZERO;
         while !slow.is_finished() {
             let began = Instant::now();
             call(&channel, b"others").await.unwrap();
             longest = longest.max(began.elapsed());
         }
+
         slow.await.unwrap().expect_err("no answer");
         call(&channel, b"after").await.unwrap();
         (longest, server.counters.accepted.get() == before)
@@ -280,12 +294,14 @@ async fn a_frozen_server_costs_only_the_callers_deadline() {
     // Accepted by the kernel, never by a program: what a stopped process looks like.
     let frozen = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let channel = pki.channel("node2", &frozen.local_addr().unwrap().to_string());
+
     let began = Instant::now();
     let deadline = Duration::from_millis(100);
     let error = channel
         .call("/", &[], Bytes::new(), deadline, LIMIT)
         .await
         .expect_err("frozen");
+
     assert!(
         matches!(error, ChannelError::Deadline { sent: false, .. }),
         "{error:?}"
@@ -300,6 +316,7 @@ async fn an_oversized_answer_is_refused_without_losing_the_connection() {
     let server = open(peer_listener("oversized", &pki)).await;
     let channel = pki.channel("node2", &server.host_port());
     let body = Bytes::from(vec![7; 1 << 20]);
+
     let error = channel
         .call("/", &[], body.clone(), LONG, (1 << 20) - 1)
         .await
@@ -314,6 +331,7 @@ async fn an_oversized_answer_is_refused_without_losing_the_connection() {
         ),
         "{error:?}"
     );
+
     let (_, whole) = channel.call("/", &[], body, LONG, 1 << 20).await.unwrap();
     assert_eq!((whole.len(), server.counters.accepted.get()), (1 << 20, 1));
 }
@@ -324,6 +342,7 @@ async fn dropped_calls_reset_only_themselves() {
     let server = open_with_silence(peer_listener("dropped", &pki)).await;
     let channel = pki.channel("node2", &server.host_port());
     call(&channel, b"warm").await.unwrap();
+
     for _ in 0..3 {
         let mut calls = JoinSet::new();
         for _ in 0..300 {
@@ -335,6 +354,7 @@ async fn dropped_calls_reset_only_themselves() {
         calls.shutdown().await;
         call(&channel, b"after").await.unwrap();
     }
+
     assert_eq!(server.counters.accepted.get(), 1);
 }
 
@@ -343,17 +363,20 @@ async fn one_attempt_serves_all_who_wait_and_survives_those_who_leave() {
     let pki = Pki::new();
     let server = open(peer_listener("single-flight", &pki)).await;
     let channel = pki.channel("node2", &server.host_port());
+
     let impatient = channel
         .call("/", &[], Bytes::new(), Duration::ZERO, LIMIT)
         .await
         .expect_err("no time to connect");
     assert!(impatient.is_unreachable(), "{impatient:?}");
+
     let mut calls = JoinSet::new();
     for _ in 0..50 {
         let channel = channel.clone();
         calls.spawn(async move { call(&channel, b"x").await.unwrap() });
     }
     calls.join_all().await;
+
     assert_eq!(server.counters.accepted.get(), 1);
 }
 
@@ -426,16 +449,19 @@ async fn a_server_that_dies_under_a_call_is_closed_not_unreachable() {
     let server = open_with_silence(config).await;
     let channel = pki.channel("node2", &server.host_port());
     call(&channel, b"warm").await.unwrap();
+
     let pending = tokio::spawn({
         let channel = channel.clone();
         async move { channel.call("/never", &[], Bytes::new(), LONG, LIMIT).await }
     });
     // Ordered behind the pending call on the same connection.
     call(&channel, b"behind").await.unwrap();
+
     server.close().await;
     let error = pending.await.unwrap().expect_err("cut");
     assert!(matches!(error, ChannelError::Closed { .. }), "{error:?}");
     assert!(!error.is_unreachable(), "it may have been processed");
+
     until("the end to be noticed", async || !channel.is_connected()).await;
     assert!(!channel.fell_silent());
 }
@@ -474,9 +500,11 @@ async fn an_address_that_swallows_everything_is_given_up_with_and_without_a_deto
     }
     // The first connections are established; the rest keep retrying, as a caller would.
     let _stands = waiting.join_next().await;
+
     let channel = Pki::new().channel("node1", &addr.to_string());
     let nowhere: Detour =
         Arc::new(|| Box::pin(async { Err(std::io::ErrorKind::HostUnreachable.into()) }));
+
     for channel in [channel.clone(), channel.with_detour(nowhere)] {
         for _ in 0..2 {
             let error = call(&channel, b"").await.unwrap_err();
@@ -494,6 +522,7 @@ async fn slow_to_connect(pki: &Pki, server: &Open, delay: Duration) -> PeerChann
     let inside = server.host_port();
     let outside = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let channel = pki.channel("node1", &outside.local_addr().unwrap().to_string());
+
     tokio::spawn(async move {
         while let Ok((mut caller, _)) = outside.accept().await {
             let inside = inside.clone();
@@ -504,6 +533,7 @@ async fn slow_to_connect(pki: &Pki, server: &Open, delay: Duration) -> PeerChann
             });
         }
     });
+
     channel
 }
 
@@ -512,6 +542,7 @@ async fn a_busy_connection_outlasts_a_stall_that_is_shorter_than_connecting() {
     let pki = Pki::new();
     let server = open_with_silence(peer_listener("stall", &pki)).await;
     let channel = slow_to_connect(&pki, &server, Duration::from_millis(800)).await;
+
     let mut calls = tokio::task::JoinSet::new();
     for _ in 0..200 {
         let channel = channel.clone();
@@ -524,11 +555,13 @@ async fn a_busy_connection_outlasts_a_stall_that_is_shorter_than_connecting() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     calls.join_all().await;
+
     channel
         .call("/never", &[], Bytes::new(), SILENCE * 2, LIMIT)
         .await
         .expect_err("no answer");
     assert!(channel.is_connected());
+
     channel
         .call("/never", &[], Bytes::new(), SILENCE * 8, LIMIT)
         .await
@@ -542,8 +575,10 @@ async fn a_node_too_far_for_the_usual_attempts_is_reached_in_the_end() {
     let server = open(peer_listener("far", &pki)).await;
     // Longer than a greeting may usually take.
     let channel = slow_to_connect(&pki, &server, Duration::from_millis(2_500)).await;
+
     let answered = async { while call(&channel, b"").await.is_err() {} };
     tokio::time::timeout(LONG, answered).await.unwrap();
+
     assert!(
         channel.is_connected(),
         "a quick attempt that fails afterwards leaves the connection alone"

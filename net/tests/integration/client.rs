@@ -35,6 +35,7 @@ async fn open_redirect(name: &str, pki: &Pki, code: StatusCode, to: String) -> O
 async fn a_307_is_followed_with_method_and_body() {
     let pki = Pki::new();
     let leader = open(config("leader", pki.server())).await;
+
     for code in [
         StatusCode::TEMPORARY_REDIRECT,
         StatusCode::PERMANENT_REDIRECT,
@@ -42,10 +43,12 @@ async fn a_307_is_followed_with_method_and_body() {
         let follower = open_redirect("follower", &pki, code, leader.url("")).await;
         let client = pki.https("vc").follow_redirects(true);
         let url = follower.url("/api/v1/eth2/sign/0xab");
+
         let response = client
             .request(Method::POST, &url, &[], Bytes::from_static(BODY), LONG)
             .await
             .unwrap();
+
         assert_eq!(
             (response.status, response.body.as_ref()),
             (StatusCode::OK, BODY)
@@ -70,11 +73,13 @@ async fn a_redirect_is_an_answer_unless_following_was_asked_for() {
         "https://leader".to_owned(),
     )
     .await;
+
     let response = pki
         .https("vc")
         .request(Method::GET, &server.url("/x"), &[], Bytes::new(), LONG)
         .await
         .unwrap();
+
     assert_eq!(response.status, StatusCode::TEMPORARY_REDIRECT);
     assert_eq!(response.headers[header::LOCATION], "https://leader/x");
 }
@@ -83,6 +88,7 @@ async fn a_redirect_is_an_answer_unless_following_was_asked_for() {
 async fn loops_and_downgrades_are_not_followed() {
     let pki = Pki::new();
     let client = pki.https("vc").follow_redirects(true);
+
     // An empty base: a relative Location on the same server, for ever.
     let circle = open_redirect(
         "circle",
@@ -96,6 +102,7 @@ async fn loops_and_downgrades_are_not_followed() {
         .await
         .expect_err("a loop");
     assert!(error.to_string().contains("more than 5 hops"), "{error}");
+
     let down = open_redirect(
         "down",
         &pki,
@@ -115,6 +122,7 @@ async fn connections_are_kept_alive_and_used_again() {
     let pki = Pki::new();
     let server = open(config("keep-alive", pki.server())).await;
     let client = pki.https("vc");
+
     for round in 0..20 {
         let body = Bytes::from(vec![round; 1000 * usize::from(round)]);
         let response = client
@@ -123,6 +131,7 @@ async fn connections_are_kept_alive_and_used_again() {
             .unwrap();
         assert!(response.body == body);
     }
+
     assert_eq!(server.counters.accepted.get(), 1);
 }
 
@@ -131,6 +140,7 @@ async fn concurrent_requests_get_connections_of_their_own_and_keep_a_few() {
     let pki = Pki::new();
     let server = open(config("concurrent", pki.server())).await;
     let client = pki.https("vc");
+
     let mut requests = tokio::task::JoinSet::new();
     for number in 0..32_u8 {
         let client = client.clone();
@@ -145,6 +155,7 @@ async fn concurrent_requests_get_connections_of_their_own_and_keep_a_few() {
         });
     }
     requests.join_all().await;
+
     until("all but four to be closed", async || {
         server.counters.open() <= 4
     })
@@ -164,12 +175,14 @@ async fn a_restarted_server_is_found_with_stale_connections_in_the_pool() {
         .request(Method::GET, &url, &[], Bytes::new(), LONG)
         .await
         .unwrap();
+
     server.close().await;
     let error = client
         .request(Method::GET, &url, &[], Bytes::new(), LONG)
         .await
         .expect_err("nobody listens");
     assert!(matches!(error, ClientError::Connect { .. }), "{error:?}");
+
     let mut again = config("after", pki.server());
     again.addr = addr;
     let _server = open(again).await;
@@ -185,11 +198,13 @@ async fn a_host_header_can_be_chosen() {
     let pki = Pki::new();
     let server = open(config("host", pki.server())).await;
     let headers = [(header::HOST, HeaderValue::from_static("evil.example"))];
+
     let response = pki
         .https("vc")
         .request(Method::GET, &server.url("/"), &headers, Bytes::new(), LONG)
         .await
         .unwrap();
+
     assert_eq!(response.headers["host-seen"], "evil.example");
 }
 
@@ -207,12 +222,14 @@ async fn a_deadline_covers_the_whole_answer() {
     )
     .await;
     let client = pki.https("vc");
+
     let short = Duration::from_millis(50);
     let error = client
         .request(Method::GET, &server.url("/never"), &[], Bytes::new(), short)
         .await
         .expect_err("late");
     assert!(matches!(error, ClientError::Deadline { .. }), "{error:?}");
+
     let response = client
         .request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG)
         .await
@@ -224,9 +241,11 @@ async fn a_deadline_covers_the_whole_answer() {
 async fn a_server_of_another_ca_is_a_tls_error() {
     let (pki, foreign) = (Pki::new(), Pki::new());
     let server = open(config("foreign", pki.server())).await;
+
     let error = foreign
         .https("vc")
         .request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG)
         .await;
+
     assert!(matches!(error, Err(ClientError::Tls { .. })), "{error:?}");
 }

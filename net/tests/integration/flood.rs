@@ -43,6 +43,7 @@ impl Flood {
                 }
             }))
         };
+
         Self {
             _callers: (0..callers).map(caller).collect(),
             opened,
@@ -67,9 +68,10 @@ async fn serves(server: &Open, pki: &Pki) {
                     assert_eq!(answer.status, StatusCode::OK);
                     break;
                 }
-                Err(why) => refusals.push(why),
+                Err(error) => refusals.push(error),
             }
         }
+
         assert!(
             refusals.len() < TRIES,
             "honest caller {round} was kept out: {refusals:?}"
@@ -84,17 +86,20 @@ async fn silent_flood(name: &str, limits: ListenerLimits) {
     let callers = limits.waiting_max / 4 + 30;
     config.limits = limits;
     let server = open(config).await;
+
     let flood = Flood::new(server.addr, callers, b"");
     until("the flood to be displaced", async || {
         server.counters.refused_full.get() > 0
     })
     .await;
+
     let before = flood.opened();
     serves(&server, &pki).await;
     until("the flood to come again", async || {
         flood.opened() > before + callers as u64
     })
     .await;
+
     let open = server.counters.open() as usize;
     assert!(open < callers + HONEST, "{open} are open");
     // Those that were not evicted ran into their deadline.
@@ -129,6 +134,7 @@ async fn silent_callers_below_the_cap_hold_no_handshake() {
     ) = (1, 4 * LONG);
     config.limits.handshake_timeout = 4 * LONG;
     let server = open(config).await;
+
     let mut silent = Vec::new();
     for _ in 0..60 {
         silent.push(TcpStream::connect(server.addr).await.unwrap());
@@ -137,6 +143,7 @@ async fn silent_callers_below_the_cap_hold_no_handshake() {
         server.counters.open() == 60
     })
     .await;
+
     serves(&server, &pki).await;
     assert_eq!(server.counters.refused_full.get(), 0);
 }
@@ -151,14 +158,17 @@ async fn who_stops_in_its_handshake_makes_room() {
         config.limits.handshake_timeout,
     ) = (4, 4 * LONG);
     let server = open(config).await;
+
     let mut halfway = TcpStream::connect(server.addr).await.unwrap();
     halfway.write_all(HALF_A_HELLO).await.unwrap();
     until("it to be in", async || server.counters.open() == 1).await;
+
     // One source may hold one of the four slots.
     let honest = pki.https("honest");
     let answer = honest
         .request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG)
         .await;
+
     assert_eq!(answer.unwrap().status, StatusCode::OK);
     assert_eq!(server.counters.refused_full.get(), 1);
     assert!(

@@ -59,11 +59,14 @@ async fn a_caller_that_never_shakes_hands_is_closed_at_the_deadline() {
         limits.handshake_timeout = SHORT;
     }))
     .await;
+
     let mut silent = TcpStream::connect(server.addr).await.unwrap();
     assert!(read_to_end(&mut silent).await.is_empty());
+
     let mut halfway = TcpStream::connect(server.addr).await.unwrap();
     halfway.write_all(&[22, 3, 1, 2, 0, 1]).await.unwrap();
     read_to_end(&mut halfway).await;
+
     until("both lines", async || logs::warnings("silent").len() == 2).await;
     let lines = logs::warnings("silent");
     assert!(lines[0].contains("no byte within 200ms"), "{}", lines[0]);
@@ -72,6 +75,7 @@ async fn a_caller_that_never_shakes_hands_is_closed_at_the_deadline() {
         "{}",
         lines[1]
     );
+
     until("both slots to be free", async || {
         server.counters.open() == 0
     })
@@ -83,11 +87,13 @@ async fn a_caller_that_is_slow_to_send_its_first_byte_is_served() {
     let pki = Pki::new();
     let server = open(config("slow", pki.server())).await;
     let client = pki.raw_client(Some(&pki.issue("slow")), &[&rustls::version::TLS13]);
+
     let stream = TcpStream::connect(server.addr).await.unwrap();
     timeout(Duration::from_millis(1500), stream.peek(&mut [0]))
         .await
         .expect_err("the listener waits");
     let (answer, ..) = support::visit_over(stream, client).await.unwrap();
+
     assert!(answer.contains("peer: slow"), "{answer}");
 }
 
@@ -101,6 +107,7 @@ async fn connections_over_the_cap_are_closed_at_once() {
     let (first, second) = (pki.https("first"), pki.https("second"));
     get(&first, &server).await.unwrap();
     get(&second, &server).await.unwrap();
+
     let third = pki.https("third");
     get(&third, &server)
         .await
@@ -111,11 +118,13 @@ async fn connections_over_the_cap_are_closed_at_once() {
         "{:?}",
         logs::warnings("cap")
     );
+
     assert_eq!(
         get(&first, &server).await.unwrap(),
         StatusCode::OK,
         "those who are in stay in"
     );
+
     drop(first);
     until("a free slot", async || server.counters.open() == 1).await;
     assert_eq!(get(&third, &server).await.unwrap(), StatusCode::OK);
@@ -146,6 +155,7 @@ async fn a_flood_of_refusals_writes_few_lines_and_counts_the_rest() {
     const FLOOD: u64 = 60;
     let pki = Pki::new();
     let server = open(config("flood", pki.server())).await;
+
     let mut callers = tokio::task::JoinSet::new();
     for _ in 0..FLOOD {
         let addr = server.addr;
@@ -156,6 +166,7 @@ async fn a_flood_of_refusals_writes_few_lines_and_counts_the_rest() {
         });
     }
     callers.join_all().await;
+
     let accounted = || {
         let lines = logs::warnings("flood");
         let counts = lines.iter().filter_map(|line| {
@@ -169,6 +180,7 @@ async fn a_flood_of_refusals_writes_few_lines_and_counts_the_rest() {
         let single = lines.iter().filter(|line| !line.contains("count=")).count();
         (single, counts.sum::<u64>())
     };
+
     until("every refusal to be accounted for", async || {
         accounted().0 as u64 + accounted().1 == FLOOD
     })
@@ -191,6 +203,7 @@ async fn a_dripped_request_head_is_cut() {
             stream.read_exact(&mut start).await.unwrap();
             assert_eq!(&start, b"HTTP/1.1 200 OK");
         }
+
         let (reader, mut writer) = stream.split();
         let mut reader = tokio::io::BufReader::new(reader);
         let drip = async {
@@ -205,11 +218,13 @@ async fn a_dripped_request_head_is_cut() {
             let mut rest = Vec::new();
             let _reset = reader.read_to_end(&mut rest).await;
         };
+
         timeout(PATIENCE, async {
             tokio::select! { () = drip => {}, () = ended => {} }
         })
         .await
         .unwrap();
+
         until("the cut to be counted", async || {
             server.counters.cut.get() == 1 && server.counters.open() == 0
         })
@@ -226,6 +241,7 @@ async fn an_idle_connection_is_closed_and_the_client_connects_again() {
     }))
     .await;
     let client = pki.https("client");
+
     for round in 1..=2 {
         assert_eq!(get(&client, &server).await.unwrap(), StatusCode::OK);
         assert_eq!(server.counters.accepted.get(), round);
@@ -234,6 +250,7 @@ async fn an_idle_connection_is_closed_and_the_client_connects_again() {
         })
         .await;
     }
+
     assert_eq!(server.counters.cut.get(), 0, "idle is no fault");
 }
 
@@ -245,6 +262,7 @@ async fn a_connection_does_not_outlive_its_certificate() {
         limits.head_timeout = SHORT
     }))
     .await;
+
     let now = || {
         std::time::SystemTime::now()
             .duration_since(std::time::UNIX_EPOCH)
@@ -266,6 +284,7 @@ async fn a_connection_does_not_outlive_its_certificate() {
             end,
         )
     };
+
     // A busy machine may need longer to connect than the certificate lives.
     for seconds in [3, 10, 30] {
         let (client, end) = brief(seconds);
@@ -274,11 +293,13 @@ async fn a_connection_does_not_outlive_its_certificate() {
             Err(error) if now() < end => panic!("{error}"),
             Err(_expired) => continue,
         }
+
         assert_eq!(
             server.counters.accepted.get(),
             1,
             "the connection stands, or stood"
         );
+
         until("the connection to be closed", async || {
             server.counters.open() == 0
         })
@@ -287,6 +308,7 @@ async fn a_connection_does_not_outlive_its_certificate() {
         get(&client, &server).await.expect_err("expired");
         return;
     }
+
     panic!("no connection within 30 s");
 }
 
@@ -319,6 +341,7 @@ async fn shutdown_lets_a_request_in_flight_finish() {
     let pki = Pki::new();
     let slow = Slow::default();
     let server = slow.open(config("drain", pki.server())).await;
+
     let idle = pki.https("idle");
     get(&idle, &server).await.unwrap();
     let busy = pki.https("busy");
@@ -328,6 +351,7 @@ async fn shutdown_lets_a_request_in_flight_finish() {
             .await
     });
     slow.entered.notified().await;
+
     server.shutdown.cancel();
     let addr = server.addr;
     until("the listener to be closed", async || {
@@ -339,6 +363,7 @@ async fn shutdown_lets_a_request_in_flight_finish() {
     })
     .await;
     assert!(!request.is_finished());
+
     slow.go_on.notify_one();
     let response = request.await.unwrap().unwrap();
     assert_eq!(
@@ -357,6 +382,7 @@ async fn shutdown_cuts_what_does_not_finish() {
             limits.drain_timeout = SHORT
         }))
         .await;
+
     let busy = pki.https("busy");
     let url = server.url("/slow");
     let request = tokio::spawn(async move {
@@ -364,6 +390,7 @@ async fn shutdown_cuts_what_does_not_finish() {
             .await
     });
     slow.entered.notified().await;
+
     assert_eq!(timeout(PATIENCE, server.close()).await.unwrap(), 1);
     request.await.unwrap().expect_err("cut");
 }
@@ -373,10 +400,12 @@ async fn a_plain_listener_serves_metrics_and_names_nobody() {
     let server = open(config("plain", None)).await;
     let client = Pki::new().https("client");
     let url = format!("http://{}/metrics", server.addr);
+
     let response = client
         .request(Method::GET, &url, &[], Bytes::new(), LONG)
         .await
         .unwrap();
+
     assert_eq!(
         (response.status, response.headers["peer"].to_str().unwrap()),
         (StatusCode::OK, "anonymous")
@@ -388,10 +417,12 @@ async fn a_taken_address_is_an_error_that_names_it() {
     let server = open(config("first-here", None)).await;
     let mut second = config("second", None);
     second.addr = server.addr;
+
     let error = consigner_net::HttpListener::bind(second)
         .await
         .err()
         .expect("the address is taken");
+
     assert_eq!(
         error.to_string(),
         format!("the second listener cannot listen on {}", server.addr)
@@ -405,6 +436,7 @@ async fn answers_without_a_body_keep_their_status() {
         status(StatusCode::NOT_FOUND)
     })
     .await;
+
     assert_eq!(
         get(&pki.https("client"), &server).await.unwrap(),
         StatusCode::NOT_FOUND

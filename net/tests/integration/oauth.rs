@@ -41,6 +41,7 @@ impl Issuer {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("keys.json");
         std::fs::write(&file, set(&[&rsa, &ec, &ed])).unwrap();
+
         let verifier = TokenVerifier::new(oauth(KeySet::File(file))).unwrap();
         let stop = CancellationToken::new();
         tokio::spawn(verifier.clone().run(stop.clone()));
@@ -62,21 +63,23 @@ impl Issuer {
         self.verifier
             .verify(token)
             .await
-            .unwrap_or_else(|why| panic!("{why}: {token}"))
+            .unwrap_or_else(|error| panic!("{error}: {token}"))
     }
 
     /// Returns the error, which must not reveal any part of the token.
     async fn refuses(&self, token: &str) -> JwtError {
-        let why = self.verifier.verify(token).await.expect_err(token);
-        let said = format!("{why} {why:?}");
+        let error = self.verifier.verify(token).await.expect_err(token);
+        let rendered = format!("{error} {error:?}");
+
         for part in token
             .split('.')
             .filter(|part| part.len() > 3)
             .chain(["ops@example", ISSUER])
         {
-            assert!(!said.contains(part), "{said:?} gives {part:?} away");
+            assert!(!rendered.contains(part), "{rendered:?} gives {part:?} away");
         }
-        why
+
+        error
     }
 
     async fn refuses_claims(&self, claims: &str) -> JwtError {
@@ -90,13 +93,15 @@ async fn tokens_of_all_three_algorithms_are_believed_with_their_claims() {
     for signer in issuer.signers() {
         let more = r#","groups":["ops","dev"],"scope":"read  write","level":3,"half":0.5,"admin":true,"nested":{"a":1},
             "mixed":["a",1,true],"deep":[["a"]],"none":null,"email":"a@b","scp":"keys sign""#;
-        let read = issuer.accepts(&signer.token(&claims(more))).await;
+        let verified = issuer.accepts(&signer.token(&claims(more))).await;
+
         assert_eq!(
-            (read.issuer.as_str(), read.subject.as_str()),
+            (verified.issuer.as_str(), verified.subject.as_str()),
             (ISSUER, "ops@example")
         );
-        assert!((now() + 590..=now() + 600).contains(&read.expires_unix));
-        let value = |name: &str| read.values.get(name).map(|all| all.join("|"));
+        assert!((now() + 590..=now() + 600).contains(&verified.expires_unix));
+
+        let value = |name: &str| verified.values.get(name).map(|all| all.join("|"));
         for (name, expected) in [
             ("groups", Some("ops|dev")),
             ("scope", Some("read|write")),
@@ -124,7 +129,8 @@ async fn a_forged_token_is_refused() {
         let good = signer.token(&claims(""));
         let (message, signature) = good.rsplit_once('.').unwrap();
         let (header, payload) = message.split_once('.').unwrap();
-        let others = encode(claims(r#","groups":"admins""#).as_bytes());
+        let other_payload = encode(claims(r#","groups":"admins""#).as_bytes());
+
         for (what, token) in [
             (
                 "of a stranger with the same key id",
@@ -132,7 +138,7 @@ async fn a_forged_token_is_refused() {
             ),
             (
                 "other claims under an old signature",
-                format!("{header}.{others}.{signature}"),
+                format!("{header}.{other_payload}.{signature}"),
             ),
             ("no signature", format!("{header}.{payload}.")),
             (
@@ -155,6 +161,7 @@ async fn a_forged_token_is_refused() {
                 signer.algorithm()
             );
         }
+
         issuer.accepts(&good).await;
     }
 }
@@ -164,6 +171,7 @@ async fn the_algorithm_is_that_of_the_key() {
     let issuer = Issuer::new();
     for signer in issuer.signers() {
         let payload = encode(claims("").as_bytes());
+
         for public in signer.public_forms() {
             let header = encode(
                 format!(r#"{{"alg":"HS256","typ":"JWT","kid":"{}"}}"#, signer.id).as_bytes(),
@@ -180,6 +188,7 @@ async fn the_algorithm_is_that_of_the_key() {
                 "HMAC with the public key"
             );
         }
+
         for name in [
             "none", "None", "NONE", "", "HS512", "rs256", "RS384", "PS256", "ES384", "Ed448",
             "RSA1_5",
@@ -190,6 +199,7 @@ async fn the_algorithm_is_that_of_the_key() {
                 JwtError::Algorithm,
                 "{name}"
             );
+
             let unsigned = format!("{}.{payload}.", encode(header.as_bytes()));
             assert_eq!(
                 issuer.refuses(&unsigned).await,
@@ -197,6 +207,7 @@ async fn the_algorithm_is_that_of_the_key() {
                 "{name}, unsigned"
             );
         }
+
         for other in issuer
             .signers()
             .into_iter()
@@ -205,17 +216,19 @@ async fn the_algorithm_is_that_of_the_key() {
             let header = format!(r#"{{"alg":"{}","kid":"{}"}}"#, other.algorithm(), signer.id);
             // Nobody's key has both: not worth a wait for the issuer, but the file is read again
             // once.
-            let verdict = issuer
+            let result = issuer
                 .verifier
                 .verify(&signer.token_of(&header, &claims("")))
                 .await;
-            assert_eq!(verdict, Err(JwtError::UnknownKey), "{header}");
+            assert_eq!(result, Err(JwtError::UnknownKey), "{header}");
         }
+
         let header = format!(r#"{{"kid":"{}"}}"#, signer.id);
         assert!(matches!(
             issuer.refuses(&signer.token_of(&header, &claims(""))).await,
             JwtError::Malformed(_)
         ));
+
         let embedded = format!(
             r#"{{"alg":"{}","kid":"{}","jwk":{}}}"#,
             signer.algorithm(),
@@ -225,16 +238,17 @@ async fn the_algorithm_is_that_of_the_key() {
         issuer
             .accepts(&signer.token_of(&embedded, &claims("")))
             .await;
+
         let stranger = Signer::ed("d");
         let embedded = format!(
             r#"{{"alg":"EdDSA","kid":"d","jwk":{},"jku":"https://evil"}}"#,
             stranger.jwk()
         );
-        let verdict = issuer
+        let result = issuer
             .refuses(&stranger.token_of(&embedded, &claims("")))
             .await;
         assert_eq!(
-            verdict,
+            result,
             JwtError::Signature,
             "a key that the token brings along counts for nothing"
         );
@@ -251,6 +265,7 @@ async fn dates_hold_within_the_leeway_and_must_be_dates() {
         )
     };
     let soon = now();
+
     issuer
         .accepts(
             &issuer
@@ -264,13 +279,15 @@ async fn dates_hold_within_the_leeway_and_must_be_dates() {
     issuer
         .accepts(&issuer.ed.token(&expiring("253402300799")))
         .await;
+
     for when in [now() - LEEWAY, now() - 86_400, 0] {
-        let why = issuer.refuses_claims(&expiring(&when.to_string())).await;
+        let error = issuer.refuses_claims(&expiring(&when.to_string())).await;
         assert!(
-            matches!(why, JwtError::Expired { seconds } if seconds >= LEEWAY),
-            "{why:?}"
+            matches!(error, JwtError::Expired { seconds } if seconds >= LEEWAY),
+            "{error:?}"
         );
     }
+
     let malformed = [
         "-1",
         "253402300800",
@@ -290,12 +307,14 @@ async fn dates_hold_within_the_leeway_and_must_be_dates() {
             JwtError::BadClaim("expiry"),
             "exp {when}"
         );
+
         let more = format!(",\"nbf\":{when}");
         assert_eq!(
             issuer.refuses_claims(&claims(&more)).await,
             JwtError::BadClaim("begin"),
             "nbf {when}"
         );
+
         let more = format!(",\"iat\":{when}");
         assert_eq!(
             issuer.refuses_claims(&claims(&more)).await,
@@ -303,10 +322,12 @@ async fn dates_hold_within_the_leeway_and_must_be_dates() {
             "iat {when}"
         );
     }
+
     assert!(matches!(
         issuer.refuses_claims(&expiring("1e999")).await,
         JwtError::Malformed(_)
     ));
+
     let never = claims_with(&format!(",\"exp\":{}", now() + 600), "");
     assert_eq!(
         issuer.refuses_claims(&never).await,
@@ -320,12 +341,13 @@ async fn dates_hold_within_the_leeway_and_must_be_dates() {
                 .token(&claims(&format!(",\"nbf\":{}", now() + LEEWAY))),
         )
         .await;
-    let why = issuer
+
+    let error = issuer
         .refuses_claims(&claims(&format!(",\"nbf\":{}", now() + LEEWAY + 20)))
         .await;
     assert!(
-        matches!(why, JwtError::NotYetValid { seconds } if seconds > LEEWAY),
-        "{why:?}"
+        matches!(error, JwtError::NotYetValid { seconds } if seconds > LEEWAY),
+        "{error:?}"
     );
 }
 
@@ -345,6 +367,7 @@ async fn issuer_audience_and_subject_must_be_ours() {
             "{other}"
         );
     }
+
     for other in ["1".to_owned(), "null".to_owned(), format!("[\"{ISSUER}\"]")] {
         assert_eq!(
             issuer.refuses_claims(&with_issuer(&other)).await,
@@ -352,10 +375,12 @@ async fn issuer_audience_and_subject_must_be_ours() {
             "{other}"
         );
     }
+
     let with_audience = |value: &str| claims_with(&format!("\"{AUDIENCE}\""), value);
     for good in [r#"["consigner"]"#, r#"["x","consigner"]"#, r#""another""#] {
         issuer.accepts(&issuer.ed.token(&with_audience(good))).await;
     }
+
     for other in [
         r#""consigner2""#,
         r#""Consigner""#,
@@ -369,6 +394,7 @@ async fn issuer_audience_and_subject_must_be_ours() {
             "{other}"
         );
     }
+
     for other in [
         "1",
         "null",
@@ -382,6 +408,7 @@ async fn issuer_audience_and_subject_must_be_ours() {
             "{other}"
         );
     }
+
     let without = |claim: &str| claims_with(claim, "");
     assert_eq!(
         issuer
@@ -395,11 +422,13 @@ async fn issuer_audience_and_subject_must_be_ours() {
             .await,
         JwtError::Missing("subject")
     );
+
     let of_client = without("\"sub\":\"ops@example\",").replace('}', r#","client_id":"backup"}"#);
     assert_eq!(
         issuer.accepts(&issuer.ed.token(&of_client)).await.subject,
         "backup"
     );
+
     for other in [
         r#""""#,
         r#""a\nWARN b""#,
@@ -420,6 +449,7 @@ async fn issuer_audience_and_subject_must_be_ours() {
 async fn whatever_two_readers_could_read_differently_is_refused() {
     let issuer = Issuer::new();
     let signer = &issuer.ed;
+
     for more in [
         r#","sub":"root""#,
         r#","\u0073ub":"root""#,
@@ -432,6 +462,7 @@ async fn whatever_two_readers_could_read_differently_is_refused() {
             "{more}"
         );
     }
+
     let headers = [
         (
             r#"{"alg":"EdDSA","kid":"d","alg":"none"}"#,
@@ -470,17 +501,19 @@ async fn whatever_two_readers_could_read_differently_is_refused() {
             JwtError::Malformed("no algorithm"),
         ),
     ];
-    for (header, why) in headers {
+    for (header, expected) in headers {
         assert_eq!(
             issuer.refuses(&signer.token_of(header, &claims(""))).await,
-            why,
+            expected,
             "{header}"
         );
     }
+
     for kind in ["JWT", "jwt", "at+jwt", "application/at+jwt"] {
         let header = format!(r#"{{"alg":"EdDSA","kid":"d","typ":"{kind}"}}"#);
         issuer.accepts(&signer.token_of(&header, &claims(""))).await;
     }
+
     for (what, payload) in [
         ("not JSON", "hello"),
         ("a list", "[]"),
@@ -500,6 +533,7 @@ async fn only_the_compact_form_within_its_bound_is_read() {
     let good = issuer.ed.token(&claims(""));
     let parts: Vec<&str> = good.split('.').collect();
     let (header, payload, signature) = (parts[0], parts[1], parts[2]);
+
     for token in [
         String::new(),
         ".".to_owned(),
@@ -520,8 +554,10 @@ async fn only_the_compact_form_within_its_bound_is_read() {
             "{token:?}"
         );
     }
+
     let long = |bytes: usize| claims(&format!(",\"pad\":\"{}\"", "x".repeat(bytes)));
     issuer.accepts(&issuer.ed.token(&long(11_000))).await;
+
     let token = issuer.ed.token(&long(13_000));
     assert!(token.len() > TOKEN_BYTES_MAX);
     assert_eq!(issuer.refuses(&token).await, JwtError::TooLong);
@@ -531,13 +567,16 @@ async fn only_the_compact_form_within_its_bound_is_read() {
 async fn a_token_without_a_key_id_must_leave_no_choice() {
     let issuer = Issuer::new();
     let header = r#"{"alg":"EdDSA"}"#;
+
     issuer
         .accepts(&issuer.ed.token_of(header, &claims("")))
         .await;
+
     let second = Signer::ed("second");
     let file = issuer.dir.path().join("two.json");
     std::fs::write(&file, set(&[&issuer.ed, &second])).unwrap();
     let verifier = TokenVerifier::new(oauth(KeySet::File(file))).unwrap();
+
     assert_eq!(
         verifier.verify(&second.token_of(header, &claims(""))).await,
         Err(JwtError::AmbiguousKey)
@@ -549,11 +588,13 @@ async fn a_token_without_a_key_id_must_leave_no_choice() {
 async fn a_file_is_watched_and_a_bad_one_changes_nothing() {
     let issuer = Issuer::new();
     let (verifier, file) = (&issuer.verifier, issuer.dir.path().join("keys.json"));
+
     std::fs::write(&file, "half a fi").unwrap();
     until("the bad file to be seen", async || {
         verifier.status().error.is_some()
     })
     .await;
+
     let status = verifier.status();
     assert!(
         (status.keys, status.is_usable) == (3, true) && status.error.unwrap().contains("not JSON")
@@ -575,11 +616,13 @@ async fn a_file_is_watched_and_a_bad_one_changes_nothing() {
 fn a_file_that_cannot_be_used_is_named_at_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("keys.json");
+
     let error = TokenVerifier::new(oauth(KeySet::File(file.clone()))).unwrap_err();
     assert!(
         matches!(error, OAuthError::Read(..)) && error.to_string().contains("keys.json"),
         "{error}"
     );
+
     for (text, words) in [
         ("{".to_owned(), "not JSON"),
         ("x".repeat(300_000), "larger than 256 KiB"),
@@ -590,6 +633,7 @@ fn a_file_that_cannot_be_used_is_named_at_the_start() {
         );
         assert!(error.contains(words), "{words:?} is missing in {error:?}");
     }
+
     for saved in support::encodings("{\"keys\": []}\r\n") {
         std::fs::write(&file, saved).unwrap();
         TokenVerifier::new(oauth(KeySet::File(file.clone()))).unwrap();

@@ -48,11 +48,12 @@ impl Server {
             )
             .unwrap()
         });
+
         let (says, asked) = (Arc::new(Mutex::new(says)), Arc::new(AtomicUsize::new(0)));
-        let (heard, count) = (says.clone(), asked.clone());
+        let (shared_says, count) = (says.clone(), asked.clone());
         let listener = open_with(config(name, tls), move |_request| {
             count.fetch_add(1, Ordering::SeqCst);
-            let says = heard.lock().unwrap().clone();
+            let says = shared_says.lock().unwrap().clone();
             async move {
                 match says {
                     Says::Set(text) => Response::new(Full::new(Bytes::from(text))),
@@ -69,6 +70,7 @@ impl Server {
             }
         })
         .await;
+
         Self {
             says,
             asked,
@@ -149,11 +151,12 @@ async fn keys_come_over_tls_from_a_server_of_the_configured_ca_only() {
         Some(pki.ca_file.clone()),
         REFRESH_MAX,
     );
+
     good.is_ready().await;
     good.verify(&signer.token(&claims(""))).await.unwrap();
     assert_eq!(good.status().keys, 1);
 
-    let (asked, stranger) = (server.asked(), foreign.ca_file.clone());
+    let (requests_before, stranger) = (server.asked(), foreign.ca_file.clone());
     for (url, ca) in [
         (server.listener.url("/keys"), Some(stranger)),
         // Of no CA that this machine trusts by itself.
@@ -168,6 +171,7 @@ async fn keys_come_over_tls_from_a_server_of_the_configured_ca_only() {
             assert_eq!(ca, None, "a machine without roots says so");
             continue;
         };
+
         let stop = CancellationToken::new();
         let running = tokio::spawn(verifier.clone().run(stop.clone()));
         until("the failure", async || verifier.status().error.is_some()).await;
@@ -175,12 +179,14 @@ async fn keys_come_over_tls_from_a_server_of_the_configured_ca_only() {
             verifier.verify(&signer.token(&claims(""))).await,
             Err(JwtError::NoKeys)
         );
+
         stop.cancel();
         running.await.unwrap();
     }
+
     assert_eq!(
         server.asked(),
-        asked,
+        requests_before,
         "no request was sent to a server that did not prove itself"
     );
 }
@@ -197,8 +203,8 @@ async fn an_unknown_key_is_looked_for_once_and_a_flood_of_them_is_not() {
     server.says(Says::Set(set(&[&new])));
     // Many at one time: all of them wait for the one fetch.
     let token = new.token(&claims(""));
-    let verdicts = futures_of((0..20).map(|_| verifier.verify(&token))).await;
-    assert!(verdicts.iter().all(Result::is_ok), "{verdicts:?}");
+    let results = futures_of((0..20).map(|_| verifier.verify(&token))).await;
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
     assert_eq!(server.asked(), 2, "one fetch for all");
     assert_eq!(
         verifier.verify(&old.token(&claims(""))).await,
@@ -226,6 +232,7 @@ async fn an_unknown_key_is_looked_for_once_and_a_flood_of_them_is_not() {
 async fn futures_of<F: Future>(all: impl Iterator<Item = F>) -> Vec<F::Output> {
     let mut all: Vec<_> = all.map(Box::pin).collect();
     let mut outputs: Vec<Option<F::Output>> = all.iter().map(|_| None).collect();
+
     std::future::poll_fn(|cx| {
         for (future, output) in all.iter_mut().zip(&mut outputs) {
             if output.is_none()
@@ -241,6 +248,7 @@ async fn futures_of<F: Future>(all: impl Iterator<Item = F>) -> Vec<F::Output> {
         }
     })
     .await;
+
     outputs.into_iter().flatten().collect()
 }
 
@@ -250,12 +258,14 @@ async fn keeps_its_keys(then: Option<Says>, words: &str) {
     let server = Server::open(words, None, Says::Set(set(&[&signer]))).await;
     let verifier = Verifier::of(server.plain_url(), None, REFRESH_MIN);
     verifier.is_ready().await;
+
     match then {
         Some(says) => server.says(says),
         None => {
             server.listener.close().await;
         }
     }
+
     verifier.fails_with(words).await;
     verifier.verify(&signer.token(&claims(""))).await.unwrap();
     assert!(verifier.status().is_usable, "{words}");
@@ -267,6 +277,7 @@ async fn keys_stay_in_use_while_the_server_is_away_or_talks_nonsense() {
     let thief = Signer::ed("thief");
     let elsewhere = Server::open("idp-elsewhere", None, Says::Set(set(&[&thief]))).await;
     let private = set(&[&thief]).replacen("\"kty\"", "\"d\":\"AA\",\"kty\"", 1);
+
     let mut cases = Vec::new();
     for (then, words) in [
         (
@@ -289,6 +300,7 @@ async fn keys_stay_in_use_while_the_server_is_away_or_talks_nonsense() {
     ] {
         cases.push(keeps_its_keys(then, words));
     }
+
     futures::future::join_all(cases).await;
     assert_eq!(elsewhere.asked(), 0, "redirects are not followed");
 }
@@ -300,15 +312,17 @@ async fn a_new_key_that_cannot_be_fetched_is_not_the_callers_fault() {
     let server = Server::open("idp-rotating", None, Says::Set(set(&[&old]))).await;
     let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);
     verifier.is_ready().await;
+
     server.says(Says::Status(StatusCode::BAD_GATEWAY));
     // The first has the set fetched; the others come too soon for another fetch.
     for _ in 0..3 {
-        let why = verifier.verify(&new.token(&claims(""))).await.unwrap_err();
+        let error = verifier.verify(&new.token(&claims(""))).await.unwrap_err();
         assert!(
-            why == JwtError::KeysOutdated && why.is_unavailable(),
-            "{why}"
+            error == JwtError::KeysOutdated && error.is_unavailable(),
+            "{error}"
         );
     }
+
     verifier.verify(&old.token(&claims(""))).await.unwrap();
     assert_eq!(
         verifier.verify(&Signer::ed("old").token(&claims(""))).await,
@@ -332,7 +346,8 @@ async fn both_names_of_ed25519_count_in_keys_and_tokens() {
         let server = Server::open(of_key, None, Says::Set(keys)).await;
         let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);
         verifier.is_ready().await;
-        for (of_token, verdict) in [
+
+        for (of_token, expected) in [
             ("EdDSA", Ok(())),
             ("Ed25519", Ok(())),
             ("Ed448", Err(JwtError::Algorithm)),
@@ -343,7 +358,7 @@ async fn both_names_of_ed25519_count_in_keys_and_tokens() {
             );
             assert_eq!(
                 verifier.verify(&token).await,
-                verdict,
+                expected,
                 "{of_key} {of_token}"
             );
         }
@@ -360,12 +375,13 @@ async fn a_server_that_is_away_at_the_start_keeps_nobody_from_starting() {
     )
     .await;
     let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);
+
     verifier.fails_with("answered 503").await;
-    let why = verifier
+    let error = verifier
         .verify(&signer.token(&claims("")))
         .await
         .expect_err("no keys yet");
-    assert!(why == JwtError::NoKeys && why.is_unavailable());
+    assert!(error == JwtError::NoKeys && error.is_unavailable());
     assert_eq!(
         verifier.status(),
         OAuthStatus {
@@ -375,6 +391,7 @@ async fn a_server_that_is_away_at_the_start_keeps_nobody_from_starting() {
         }
     );
     assert!(!verifier.status().is_usable);
+
     server.says(Says::Set(set(&[&signer])));
     verifier.is_ready().await;
     verifier.verify(&signer.token(&claims(""))).await.unwrap();
@@ -386,9 +403,11 @@ async fn an_issuer_that_withdraws_all_its_keys_is_obeyed() {
     let server = Server::open("idp-empty", None, Says::Set(set(&[&signer]))).await;
     let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);
     verifier.is_ready().await;
+
     server.says(Says::Set(set(&[])));
     // An unknown key has the set fetched.
     let stranger = Signer::ed("stranger");
+
     assert_eq!(
         verifier.verify(&stranger.token(&claims(""))).await,
         Err(JwtError::UnknownKey)
@@ -417,6 +436,7 @@ fn a_url_or_bundle_that_cannot_be_used_is_refused_at_the_start() {
         ),
         "{error}"
     );
+
     let missing = Some(PathBuf::from("/nowhere/ca.pem"));
     let error = TokenVerifier::new(oauth(
         "https://idp.example/keys".to_owned(),

@@ -26,7 +26,9 @@ fn name(certificate: PeerCertificate) -> String {
 #[test]
 fn names_fingerprint_and_end_are_read() {
     let der = leaf(|params| params.not_after = rcgen::date_time_ymd(2040, 1, 1));
-    let read = PeerCertificate::parse(&der).unwrap();
+
+    let parsed = PeerCertificate::parse(&der).unwrap();
+
     let expected = PeerCertificate {
         common_name: Some("node1".to_owned()),
         dns_names: vec!["localhost".to_owned()],
@@ -35,16 +37,18 @@ fn names_fingerprint_and_end_are_read() {
         not_after_unix: 2_208_988_800,
         from_admin_ca: false,
     };
-    assert_eq!(read, expected);
-    assert_eq!(name(read), "node1");
+    assert_eq!(parsed, expected);
+    assert_eq!(name(parsed), "node1");
 }
 
 #[test]
 fn without_a_common_name_the_fingerprint_is_the_name() {
     let der = leaf(|params| params.distinguished_name = DistinguishedName::new());
-    let read = PeerCertificate::parse(&der).unwrap();
+
+    let parsed = PeerCertificate::parse(&der).unwrap();
+
     assert_eq!(
-        (read.common_name.clone(), name(read)),
+        (parsed.common_name.clone(), name(parsed)),
         (None, hex::encode(Sha256::digest(&der)))
     );
 }
@@ -62,6 +66,7 @@ fn names_that_could_deceive_are_refused() {
             .to_string()
             .starts_with("control character")
     );
+
     let two = leaf(|params| {
         params
             .distinguished_name
@@ -73,6 +78,7 @@ fn names_that_could_deceive_are_refused() {
             .to_string()
             .starts_with("more than one common name")
     );
+
     let malformed = CertificateDer::from(vec![0x30, 0x03, 1, 2, 3]);
     assert!(
         PeerCertificate::parse(&malformed)
@@ -86,6 +92,7 @@ fn names_that_could_deceive_are_refused() {
 fn a_common_name_in_an_older_encoding_is_read() {
     let bmp = rcgen::DnValue::BmpString("Zoë's client".try_into().unwrap());
     let teletex = rcgen::DnValue::TeletexString("vc_1 @home".try_into().unwrap());
+
     for (value, text) in [(bmp, "Zoë's client"), (teletex, "vc_1 @home")] {
         let der = leaf(|params| params.distinguished_name.push(DnType::CommonName, value));
         assert_eq!(name(PeerCertificate::parse(&der).unwrap()), text);

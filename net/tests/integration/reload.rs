@@ -48,6 +48,7 @@ fn watch(handles: Vec<(&str, TlsHandle)>) -> Watching {
             .collect(),
         |_| {},
     );
+
     let stop = CancellationToken::new();
     tokio::spawn(watcher.clone().run(stop.clone()));
     Watching {
@@ -98,6 +99,7 @@ async fn certificate_and_ca_roll_over_by_themselves_and_no_connection_is_dropped
         client_of(&old, "early", &[&old, &new]),
         client_of(&new, "late", &[&new]),
     );
+
     assert_eq!(call(&early, &server).await.unwrap(), "early");
     call(&late, &server)
         .await
@@ -107,10 +109,12 @@ async fn certificate_and_ca_roll_over_by_themselves_and_no_connection_is_dropped
     let ServerTls { cert, key, .. } = new.server_files();
     replace(&key, &files.key);
     replace(&cert, &files.cert);
+
     let end = std::time::Instant::now() + PATIENCE;
     while call(&late, &server).await.is_err() {
         assert!(std::time::Instant::now() < end, "never reloaded");
     }
+
     let accepted = server.counters.accepted.get();
     assert_eq!(call(&early, &server).await.unwrap(), "early");
     assert_eq!(
@@ -131,6 +135,7 @@ async fn no_request_fails_while_certificates_roll_over_again_and_again() {
     let tls = ReloadableTls::load(files.clone(), ALPN_API).unwrap();
     let server = Arc::new(open(config("under-load", Some(tls.clone()))).await);
     let watching = watch(vec![("under-load", tls.into())]);
+
     let stop = CancellationToken::new();
     let mut callers = tokio::task::JoinSet::new();
     // One caller keeps its connection, the others reconnect each time.
@@ -147,6 +152,7 @@ async fn no_request_fails_while_certificates_roll_over_again_and_again() {
             served
         });
     }
+
     for round in 0..ROUNDS {
         let renewed = pki.issue(&format!("server-{round}"));
         replace(&renewed.key, &files.key);
@@ -155,8 +161,10 @@ async fn no_request_fails_while_certificates_roll_over_again_and_again() {
         replace(&renewed.cert, &files.cert);
         assert!(watching.watcher.reload_now().await[0].result.is_ok());
     }
+
     stop.cancel();
     let served = callers.join_all().await;
+
     assert!(served.iter().all(|count| *count > 0), "{served:?}");
     assert_eq!(
         (
@@ -184,11 +192,13 @@ async fn a_bad_file_changes_nothing_is_logged_once_and_raises_a_metric() {
 
     replace(&pki.issue("other").key, &files.key);
     until("the alarm", async || has_metric(&failed(1))).await;
+
     assert_eq!(
         call(&pki.https("client"), &server).await.unwrap(),
         "client",
         "the old key is in use"
     );
+
     until("the line", async || !logs::errors("bad-file").is_empty()).await;
     let lines = logs::errors("bad-file");
     assert_eq!(lines.len(), 1, "{lines:#?}");
@@ -219,11 +229,13 @@ async fn a_bad_file_changes_nothing_is_logged_once_and_raises_a_metric() {
         logs::errors("bad-file").len() == 3
     })
     .await;
+
     std::fs::remove_file(&files.key).unwrap();
     until("yet another reason", async || {
         logs::errors("bad-file").len() == 4
     })
     .await;
+
     std::fs::write(&files.key, good).unwrap();
     until("the end of the alarm", async || has_metric(&failed(0))).await;
     assert!(reloads("reloaded", 1));
@@ -241,6 +253,7 @@ async fn a_revoked_client_is_out_by_itself() {
     let tls = ReloadableTls::load(settings, ALPN_PEER).unwrap();
     let server = open(config("self-revoking", Some(tls.clone()))).await;
     let _watching = watch(vec![("self-revoking", tls.into())]);
+
     let Identity { cert, key } = pki.issue_numbered("mallory", 7);
     let files = ClientTls {
         cert,
@@ -253,11 +266,13 @@ async fn a_revoked_client_is_out_by_itself() {
         .call("/", &[], Bytes::new(), LONG, 1000)
         .await
         .unwrap();
+
     pki.crl("crl.pem", &List::of(&[7]));
     until("the connection to be cut", async || {
         server.counters.open() == 0
     })
     .await;
+
     assert_eq!(server.counters.expelled.get(), 1);
     assert!(has_metric(
         "consigner_door_expelled_total{door=\"self-revoking\"} 1"
@@ -278,6 +293,7 @@ async fn a_mounted_secret_that_swaps_a_link_is_noticed() {
     for version in ["v1", "v2"] {
         std::fs::create_dir(root.join(version)).unwrap();
     }
+
     let second = pki.issue_with("second", |params| {
         params.not_after = rcgen::date_time_ymd(2300, 1, 1)
     });
@@ -292,11 +308,14 @@ async fn a_mounted_secret_that_swaps_a_link_is_noticed() {
         key: data.join("tls.key"),
         client_ca,
     };
+
     let tls = ReloadableTls::load(files, ALPN_API).unwrap();
     let before = tls.certificate().not_after_unix;
     let _watching = watch(vec![("mounted", tls.clone().into())]);
+
     std::os::unix::fs::symlink("v2", root.join("data.new")).unwrap();
     std::fs::rename(root.join("data.new"), root.join("data")).unwrap();
+
     until("the second version", async || {
         tls.certificate().not_after_unix < before
     })
@@ -322,19 +341,23 @@ async fn channels_use_the_newest_identity_for_new_connections() {
     let _watching = watch(vec![("peer-client", outgoing.clone().into())]);
     let client = HttpsClient::new(outgoing.config(), 4);
     assert_eq!(call(&client, &peers).await.unwrap(), "old-name");
+
     let renewed = pki.issue("new-name");
     replace(&renewed.key, &key);
     replace(&renewed.cert, &cert);
+
     let fresh = || HttpsClient::new(outgoing.config(), 0);
     let end = std::time::Instant::now() + PATIENCE;
     while call(&fresh(), &peers).await.unwrap() != "new-name" {
         assert!(std::time::Instant::now() < end, "never reloaded");
     }
+
     assert_eq!(
         call(&client, &peers).await.unwrap(),
         "old-name",
         "a connection that stands keeps its identity"
     );
+
     let channel =
         PeerChannel::new(peers.host_port(), "localhost".to_owned(), outgoing.config()).unwrap();
     channel
@@ -360,6 +383,7 @@ fn a_renewal_that_drops_a_key_usage_is_not_taken() {
     };
     let server = ReloadableTls::load(files, ALPN_PEER).unwrap();
     let outgoing = ReloadableClientTls::load(ClientTls { cert, key, ca }, ALPN_PEER).unwrap();
+
     renew(&[ServerAuth]);
     server.reload().unwrap();
     assert!(
@@ -369,6 +393,7 @@ fn a_renewal_that_drops_a_key_usage_is_not_taken() {
             .to_string()
             .contains("lacks clientAuth")
     );
+
     renew(&[ClientAuth]);
     outgoing.reload().unwrap();
     assert!(
@@ -400,8 +425,10 @@ async fn the_ends_of_everything_are_metrics_and_log_lines() {
         ALPN_API,
     )
     .unwrap();
+
     logs::capture();
     let _watching = watch(vec![("ends", tls.into())]);
+
     let value = |what: &str, unix: i64| {
         format!("consigner_tls_certificate_expiry_seconds{{door=\"ends\",what=\"{what}\"}} {unix}")
     };
@@ -411,6 +438,7 @@ async fn the_ends_of_everything_are_metrics_and_log_lines() {
     .await;
     assert!(has_metric(&value("certificate", day.unix_timestamp())));
     assert!(metrics().render().contains("door=\"ends\",what=\"ca\""));
+
     until("a line on the certificate", async || {
         !logs::warnings("ends").is_empty()
     })
@@ -420,6 +448,7 @@ async fn the_ends_of_everything_are_metrics_and_log_lines() {
         "{:?}",
         logs::warnings("ends")
     );
+
     until("a line on the list", async || {
         !logs::errors("ends").is_empty()
     })

@@ -54,6 +54,7 @@ async fn revoked_expired_early_and_misused_certificates_are_refused_in_the_hands
         Some(load(listener_tls(&pki, vec![crl])).unwrap()),
     ))
     .await;
+
     let early = pki.issue_with("early", |params| {
         params.not_before = rcgen::date_time_ymd(2400, 1, 1)
     });
@@ -66,12 +67,14 @@ async fn revoked_expired_early_and_misused_certificates_are_refused_in_the_hands
         (early, "not valid yet"),
         (misused, "does not allow extended key usage"),
     ];
+
     for only in [&TLS12, &TLS13] {
         for (identity, reason) in &unwanted {
             let before = logs::warnings("unwanted").len();
             visit(server.addr, pki.raw_client(Some(identity), &[only]))
                 .await
                 .expect_err(reason);
+
             until("a WARN line", async || {
                 logs::warnings("unwanted").len() > before
             })
@@ -79,11 +82,13 @@ async fn revoked_expired_early_and_misused_certificates_are_refused_in_the_hands
             let line = logs::warnings("unwanted").pop().unwrap();
             assert!(line.contains(reason), "{reason:?} is missing in {line}");
         }
+
         let good = pki.issue_numbered("good", REVOKED + 1);
         visit(server.addr, pki.raw_client(Some(&good), &[only]))
             .await
             .expect("not on the list");
     }
+
     assert_eq!(server.counters.handshakes_failed.get(), 8);
 }
 
@@ -97,9 +102,11 @@ async fn an_optional_certificate_that_is_revoked_is_refused_and_none_is_not() {
     })
     .unwrap();
     let server = open(config("optional-revoked", Some(tls))).await;
+
     visit(server.addr, pki.raw_client(None, &[&TLS13]))
         .await
         .expect("nobody in particular");
+
     let revoked = pki.issue_numbered("revoked", REVOKED);
     visit(server.addr, pki.raw_client(Some(&revoked), &[&TLS13]))
         .await
@@ -116,6 +123,7 @@ async fn lists_of_several_cas_come_in_several_files_or_in_one() {
     std::fs::write(&both, bundle).unwrap();
     let mut tls = listener_tls(&one, Vec::new());
     tls.trust = consigner_net::tls::ClientTrust::Ca(both);
+
     let lists = [one.crl_pem(&List::of(&[1])), two.crl_pem(&List::of(&[2]))];
     let joined = one.dir.path().join("joined.pem");
     std::fs::write(&joined, lists.concat()).unwrap();
@@ -123,6 +131,7 @@ async fn lists_of_several_cas_come_in_several_files_or_in_one() {
         one.crl("one.pem", &List::of(&[1])),
         two.crl("two.pem", &List::of(&[2])),
     ];
+
     let identities = [
         (one.issue_numbered("a", 1), false),
         (one.issue_numbered("b", 2), true),
@@ -133,6 +142,7 @@ async fn lists_of_several_cas_come_in_several_files_or_in_one() {
         (two.issue_numbered("d", 2), false),
     ])
     .collect::<Vec<_>>();
+
     for crls in [vec![joined], split] {
         let server = open(config(
             "lists",
@@ -145,6 +155,7 @@ async fn lists_of_several_cas_come_in_several_files_or_in_one() {
             ),
         ))
         .await;
+
         for (identity, is_good) in &identities {
             let visited = visit(server.addr, one.raw_client(Some(identity), &[&TLS13])).await;
             assert_eq!(visited.is_ok(), *is_good, "{:?}", identity.cert);
@@ -159,12 +170,14 @@ async fn an_expired_list_still_refuses_whom_it_names_or_everybody_as_chosen() {
     let tls = listener_tls(&pki, vec![crl]);
     let server = open(config("stale", Some(load(tls.clone()).unwrap()))).await;
     let (revoked, good) = (pki.issue_numbered("revoked", REVOKED), pki.issue("good"));
+
     visit(server.addr, pki.raw_client(Some(&revoked), &[&TLS13]))
         .await
         .expect_err("revoked");
     visit(server.addr, pki.raw_client(Some(&good), &[&TLS13]))
         .await
         .expect("tolerated");
+
     let error = load(ListenerTls {
         stale_crl: StaleCrl::Refuse,
         ..tls
@@ -188,6 +201,7 @@ fn bad_lists_are_named_with_the_reason() {
     let binary = pki.dir.path().join("list.crl");
     std::fs::write(&binary, [0x30, 0x82, 1, 0, 0xff]).unwrap();
     let garbage = "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n";
+
     for (path, words) in [
         (file("empty.pem", ""), "no revocation list in "),
         (pki.ca_file.clone(), "no revocation list in "),
@@ -216,9 +230,9 @@ fn bad_lists_are_named_with_the_reason() {
 /// A listener where `/slow` waits for a notification.
 async fn open_slow(name: &str, tls: Arc<ReloadableTls>) -> (Open, Arc<Notify>, Arc<Notify>) {
     let (entered, go_on) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let words = (entered.clone(), go_on.clone());
+    let signals = (entered.clone(), go_on.clone());
     let service = move |request: Request<Incoming>| {
-        let (entered, go_on) = words.clone();
+        let (entered, go_on) = signals.clone();
         async move {
             if request.uri().path() == "/slow" {
                 entered.notify_one();
@@ -228,6 +242,7 @@ async fn open_slow(name: &str, tls: Arc<ReloadableTls>) -> (Open, Arc<Notify>, A
             answer
         }
     };
+
     (
         open_with(config(name, Some(tls)), service).await,
         entered,
@@ -264,6 +279,7 @@ async fn a_reload_cuts_the_connections_of_the_revoked_and_no_others() {
                 .await
         })
     };
+
     get(&revoked, &server).await.unwrap();
     let of_revoked = slow(&revoked);
     entered.notified().await;
@@ -272,20 +288,24 @@ async fn a_reload_cuts_the_connections_of_the_revoked_and_no_others() {
 
     tls.reload().unwrap();
     assert_eq!(server.counters.expelled.get(), 0, "nobody is revoked yet");
+
     pki.crl("crl.pem", &List::of(&[REVOKED]));
     tls.reload().unwrap();
+
     of_revoked
         .await
         .unwrap()
         .expect_err("cut in the middle of its request");
     assert_eq!(server.counters.expelled.get(), 1);
     get(&revoked, &server).await.expect_err("cannot come back");
+
     go_on.notify_waiters();
     assert_eq!(
         of_good.await.unwrap().unwrap().status,
         StatusCode::OK,
         "others notice nothing"
     );
+
     let accepted = server.counters.accepted.get();
     get(&good, &server).await.unwrap();
     assert_eq!(
@@ -293,6 +313,7 @@ async fn a_reload_cuts_the_connections_of_the_revoked_and_no_others() {
         accepted,
         "on the same connection"
     );
+
     let line = &logs::warnings("cut-revoked")[0];
     assert!(
         line.contains("connection cut")
@@ -312,8 +333,10 @@ async fn a_reload_cuts_the_connections_of_a_ca_that_left_also_over_http2() {
         .call("/", &[], Bytes::new(), LONG, 1000)
         .await
         .unwrap();
+
     std::fs::copy(&new.ca_file, &old.ca_file).unwrap();
     tls.reload().unwrap();
+
     until("the connection to be cut", async || {
         server.counters.open() == 0
     })
@@ -344,11 +367,14 @@ async fn a_revoked_server_is_refused_by_those_who_connect_to_it() {
     let pki = Pki::new();
     let server = open(config("revoked-server", pki.server())).await;
     let outgoing = outgoing(&pki, vec![pki.crl("crl.pem", &List::of(&[]))]);
+
     get(&HttpsClient::new(outgoing.config(), 1), &server)
         .await
         .unwrap();
+
     pki.crl("crl.pem", &List::of(&[support::pki::SERVER_SERIAL]));
     outgoing.reload().unwrap();
+
     let error = get(&HttpsClient::new(outgoing.config(), 1), &server)
         .await
         .expect_err("revoked");
@@ -365,6 +391,7 @@ async fn unfit_server_certificates_are_refused_by_those_who_connect() {
     let with =
         |name: &str, change: &dyn Fn(&mut rcgen::CertificateParams)| pki.issue_with(name, change);
     let in_a_moment = std::time::SystemTime::now() + std::time::Duration::from_secs(2);
+
     for (identity, reason) in [
         (
             with("misused", &|params| {
@@ -387,10 +414,12 @@ async fn unfit_server_certificates_are_refused_by_those_who_connect() {
             client_ca: pki.ca_file.clone(),
         };
         let server = open(config("unfit-server", Some(load(files.into()).unwrap()))).await;
+
         until("its end, if it has one", async || {
             reason != "expired" || std::time::SystemTime::now() > in_a_moment
         })
         .await;
+
         // A second is not over before its end.
         let end = std::time::Instant::now() + PATIENCE;
         let error = loop {
@@ -408,6 +437,7 @@ async fn unfit_server_certificates_are_refused_by_those_who_connect() {
                 ),
             }
         };
+
         assert!(
             consigner_base::error::one_line(&error).contains(reason),
             "{reason:?} is missing in {error:?}"
@@ -426,6 +456,7 @@ async fn open_connections_to_a_server_that_is_revoked_are_cut_and_others_are_not
         client_ca: pki.ca_file.clone(),
     };
     let good = open(config("never-revoked", Some(load(files.into()).unwrap()))).await;
+
     let outgoing = outgoing(&pki, vec![pki.crl("crl.pem", &List::of(&[]))]);
     let channel = |server: &Open| {
         PeerChannel::new(
@@ -441,6 +472,7 @@ async fn open_connections_to_a_server_that_is_revoked_are_cut_and_others_are_not
         HttpsClient::new(outgoing.config(), 1),
     );
     let call = async |channel: &PeerChannel| channel.call("/", &[], Bytes::new(), LONG, 1000).await;
+
     call(&to_bad).await.unwrap();
     call(&to_good).await.unwrap();
     get(&client, &bad).await.unwrap();
@@ -451,8 +483,10 @@ async fn open_connections_to_a_server_that_is_revoked_are_cut_and_others_are_not
     outgoing.reload().unwrap();
     call(&to_bad).await.unwrap();
     assert_eq!(bad.counters.accepted.get(), 2);
+
     pki.crl("crl.pem", &List::of(&[support::pki::SERVER_SERIAL]));
     outgoing.reload().unwrap();
+
     until("both connections to be cut", async || {
         bad.counters.open() == 0 && !to_bad.is_connected()
     })
@@ -463,6 +497,7 @@ async fn open_connections_to_a_server_that_is_revoked_are_cut_and_others_are_not
         "{error:?}"
     );
     get(&client, &bad).await.expect_err("revoked");
+
     call(&to_good).await.unwrap();
     get(&client, &good).await.unwrap();
     assert_eq!(

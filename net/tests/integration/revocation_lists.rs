@@ -76,6 +76,7 @@ async fn of_two_lists_of_one_ca_the_newer_counts_wherever_it_stands() {
         number: 256,
         ..List::of(&[2])
     };
+
     for newer in [by_date, by_number] {
         let older_file = pki.crl("older.pem", &older);
         let newer_file = pki.crl("newer.pem", &newer);
@@ -84,6 +85,7 @@ async fn of_two_lists_of_one_ca_the_newer_counts_wherever_it_stands() {
         let newer_first = pki.dir.path().join("newer-first.pem");
         std::fs::write(&newer_first, pki.crl_pem(&newer) + &pki.crl_pem(&older)).unwrap();
         let in_two_files = vec![older_file.clone(), newer_file.clone()];
+
         for crls in [
             in_two_files,
             vec![newer_file, older_file],
@@ -95,6 +97,7 @@ async fn of_two_lists_of_one_ca_the_newer_counts_wherever_it_stands() {
                 ..listener_tls(&pki, crls.clone())
             })
             .await;
+
             assert!(
                 enter(&server, &pki, &one).await.is_some(),
                 "{crls:?}: only the older list names it"
@@ -116,6 +119,7 @@ async fn of_two_lists_of_the_same_age_the_later_in_the_files_counts() {
         pki.crl("2.pem", &List::of(&[2])),
     ];
     let server = open(listener_tls(&pki, crls)).await;
+
     assert!(
         enter(&server, &pki, &pki.issue_numbered("one", 1))
             .await
@@ -147,6 +151,7 @@ async fn lists_of_other_distribution_points_speak_of_other_certificates() {
         },
     );
     let server = open(listener_tls(&pki, vec![first, second])).await;
+
     for (serial, uri, is_good) in [
         (1_u64, FIRST, false),
         (2, FIRST, true),
@@ -179,6 +184,7 @@ async fn what_a_list_of_all_certificates_revokes_no_other_list_lets_in() {
         },
     );
     let of_the_future = pki.crl("future.pem", &List::of(&[]).since(2300));
+
     for other in [of_some, of_the_future] {
         for crls in [
             vec![full.clone(), other.clone()],
@@ -210,11 +216,13 @@ async fn no_list_is_passed_over_because_of_how_it_was_saved() {
     let marked = format!("\u{feff}{newer}{older}");
     let indented: String = newer.lines().map(|line| format!("  {line}\r\n")).collect();
     let file = pki.dir.path().join("saved.pem");
+
     for text in [joined, marked, format!("{older}{indented}")] {
         std::fs::write(&file, &text).unwrap();
         let server = open(listener_tls(&pki, vec![file.clone()])).await;
         assert_eq!(enter(&server, &pki, &one).await, None, "{text}");
     }
+
     // Nor does one count again that somebody has commented out.
     let commented: String = newer.lines().map(|line| format!("# {line}\n")).collect();
     std::fs::write(&file, commented + &older).unwrap();
@@ -236,6 +244,7 @@ async fn a_ca_that_was_renewed_under_its_old_name_has_a_list_for_each_key() {
     let of_new = new.crl("new.pem", &List::of(&[2]).since(2021));
     let nobody = old.dir.path().join("nobody.txt");
     std::fs::write(&nobody, "").unwrap();
+
     for crls in [vec![of_old.clone(), of_new.clone()], vec![of_new, of_old]] {
         let tls = listener_tls(&old, crls.clone());
         let server = open(tls.clone()).await;
@@ -246,6 +255,7 @@ async fn a_ca_that_was_renewed_under_its_old_name_has_a_list_for_each_key() {
             ..tls
         })
         .await;
+
         let Identity { cert, key } = old.issue("outgoing");
         let outgoing = OutgoingTls {
             crls,
@@ -257,6 +267,7 @@ async fn a_ca_that_was_renewed_under_its_old_name_has_a_list_for_each_key() {
             .into()
         };
         let outgoing = ReloadableClientTls::load(outgoing, ALPN_PEER).unwrap();
+
         for (pki, serial, is_good) in [
             (&old, 1, false),
             (&old, 2, true),
@@ -274,6 +285,7 @@ async fn a_ca_that_was_renewed_under_its_old_name_has_a_list_for_each_key() {
                 is_good.then_some(StatusCode::OK),
                 "{serial}"
             );
+
             let Identity { cert, key } = identity;
             let server = open(
                 ServerTls {
@@ -306,6 +318,7 @@ async fn intermediate_cas_may_be_renewed_together_with_their_root() {
         below_new.crl("below-new.pem", &List::of(&[2])),
     ];
     let server = open(listener_tls(&old, crls)).await;
+
     for (pki, serial, is_good) in [
         (&below_old, 1, false),
         (&below_old, 2, true),
@@ -328,6 +341,7 @@ async fn a_list_of_a_key_that_left_the_bundle_does_no_harm_beside_a_sound_one() 
     let stale = left.crl("left.pem", &List::of(&[2]).since(2021));
     let sound = pki.crl("sound.pem", &List::of(&[1]));
     let server = open(listener_tls(&pki, vec![stale.clone(), sound.clone()])).await;
+
     assert_eq!(
         enter(&server, &pki, &pki.issue_numbered("one", 1)).await,
         None
@@ -351,6 +365,7 @@ async fn a_list_of_a_key_that_left_the_bundle_does_no_harm_beside_a_sound_one() 
         STANDARD.encode(der)
     );
     std::fs::write(&damaged, text).unwrap();
+
     for crls in [vec![stale], vec![sound, damaged]] {
         let error = ReloadableTls::load(listener_tls(&pki, crls), ALPN_API)
             .unwrap_err()
@@ -375,6 +390,7 @@ async fn a_pin_is_judged_by_the_newest_list() {
     };
     let known_clients = pki.dir.path().join("known.txt");
     std::fs::write(&known_clients, pin("one", &one) + &pin("two", &two)).unwrap();
+
     let newer = elsewhere.crl("newer.pem", &List::of(&[2]).since(2021));
     let older = elsewhere.crl("older.pem", &List::of(&[1]));
     let trust = ClientTrust::Both {
@@ -387,6 +403,7 @@ async fn a_pin_is_judged_by_the_newest_list() {
         ..listener_tls(&pki, crls)
     })
     .await;
+
     assert!(
         enter(&server, &pki, &one).await.is_some(),
         "only the older list names it"

@@ -27,6 +27,7 @@ async fn tls_1_2_and_1_3_clients_get_in_and_are_named() {
     let pki = Pki::new();
     let server = open(config("versions", pki.server())).await;
     let alice = pki.issue("alice");
+
     for (only, expected) in [
         (&TLS12, ProtocolVersion::TLSv1_2),
         (&TLS13, ProtocolVersion::TLSv1_3),
@@ -50,6 +51,7 @@ async fn a_session_is_never_resumed() {
     let pki = Pki::new();
     let server = open(config("resumption", pki.server())).await;
     let alice = pki.issue("alice");
+
     for only in [&TLS12, &TLS13] {
         let with_session_cache = pki.raw_client(Some(&alice), &[only]);
         for visits in 0..3 {
@@ -58,6 +60,7 @@ async fn a_session_is_never_resumed() {
                 .unwrap();
             assert_eq!(kind, Some(HandshakeKind::Full), "{only:?}, visit {visits}");
         }
+
         let resumed = visit_a_server_that_resumes(&pki, with_session_cache).await;
         assert_eq!(
             resumed,
@@ -75,6 +78,7 @@ async fn visit_a_server_that_resumes(
     let mut server = (*pki.server().unwrap().current()).clone();
     server.session_storage = rustls::server::ServerSessionMemoryCache::new(10);
     server.send_tls13_tickets = 2;
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
     let serving = tokio::spawn(async move {
@@ -89,6 +93,7 @@ async fn visit_a_server_that_resumes(
             stream.shutdown().await.unwrap();
         }
     });
+
     visit(addr, client.clone()).await.unwrap();
     let (_, _, kind) = visit(addr, client).await.unwrap();
     serving.abort();
@@ -98,6 +103,7 @@ async fn visit_a_server_that_resumes(
 /// Expects that a caller is refused with exactly one WARN line, and that the line says why.
 async fn refused(server: &Open, honest: &HttpsClient, client: Arc<ClientConfig>, words: &[&str]) {
     let before = logs::warnings(&server.name).len();
+
     visit(server.addr, client)
         .await
         .expect_err("should be refused");
@@ -105,6 +111,7 @@ async fn refused(server: &Open, honest: &HttpsClient, client: Arc<ClientConfig>,
         logs::warnings(&server.name).len() > before
     })
     .await;
+
     // Whatever else the refusal would have written has been written once a later caller was served.
     get(honest, server).await.unwrap();
     let lines = logs::warnings(&server.name).split_off(before);
@@ -126,6 +133,7 @@ async fn a_refused_caller_is_logged_once_with_the_reason() {
     let mallory = foreign.issue("mallory");
     let eve = namesake.issue("eve");
     let expired = pki.expired("late");
+
     for only in [&TLS12, &TLS13] {
         refused(
             &server,
@@ -134,6 +142,7 @@ async fn a_refused_caller_is_logged_once_with_the_reason() {
             &["no client certificate", "certificate=\"none\""],
         )
         .await;
+
         let words = ["CN=mallory", "sha256:", "UnknownIssuer"];
         refused(
             &server,
@@ -142,6 +151,7 @@ async fn a_refused_caller_is_logged_once_with_the_reason() {
             &words,
         )
         .await;
+
         let words = ["CN=eve", "sha256:", "BadSignature"];
         refused(
             &server,
@@ -150,6 +160,7 @@ async fn a_refused_caller_is_logged_once_with_the_reason() {
             &words,
         )
         .await;
+
         let words = ["CN=late", "sha256:", "expired"];
         refused(
             &server,
@@ -159,6 +170,7 @@ async fn a_refused_caller_is_logged_once_with_the_reason() {
         )
         .await;
     }
+
     assert_eq!(server.counters.handshakes_failed.get(), 8);
 }
 
@@ -166,6 +178,7 @@ async fn a_refused_caller_is_logged_once_with_the_reason() {
 async fn plain_http_to_a_tls_port_is_refused_and_logged_once() {
     let pki = Pki::new();
     let server = open(config("plaintext", pki.server())).await;
+
     let mut stream = TcpStream::connect(server.addr).await.unwrap();
     stream
         .write_all(b"GET /upcheck HTTP/1.1\r\nHost: localhost\r\n\r\n")
@@ -173,12 +186,14 @@ async fn plain_http_to_a_tls_port_is_refused_and_logged_once() {
         .unwrap();
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).await.unwrap();
+
     assert!(!answer.starts_with(b"HTTP"), "no HTTP answer on a TLS port");
     until("a WARN line", async || {
         !logs::warnings("plaintext").is_empty()
     })
     .await;
     get(&pki.https("honest"), &server).await.unwrap();
+
     let lines = logs::warnings("plaintext");
     assert_eq!(lines.len(), 1, "{lines:#?}");
     assert!(
@@ -192,9 +207,11 @@ async fn plain_http_to_a_tls_port_is_refused_and_logged_once() {
 async fn a_tcp_health_check_is_no_refusal() {
     let pki = Pki::new();
     let server = open(config("probe", pki.server())).await;
+
     drop(TcpStream::connect(server.addr).await.unwrap());
     get(&pki.https("honest"), &server).await.unwrap();
     until("the probe to end", async || server.counters.open() == 1).await;
+
     assert_eq!(
         (
             logs::warnings("probe").len(),
@@ -235,6 +252,7 @@ async fn a_reload_counts_for_the_next_connection_and_a_bad_file_changes_nothing(
         std::fs::copy(from, to).unwrap();
     }
     tls.reload().unwrap();
+
     get(&new.https("after"), &server).await.unwrap();
     get(&old_trust(&old, &new), &server)
         .await
@@ -246,6 +264,7 @@ async fn a_refused_client_learns_why_whatever_it_was_sending() {
     let (pki, foreign) = (Pki::new(), Pki::named("foreign ca"));
     let server = open(config("why", pki.server())).await;
     let stranger = old_trust(&foreign, &pki);
+
     for _ in 0..20 {
         // Sent behind a TLS 1.3 handshake that the client believes to be over: never read by the
         // listener as a request.
@@ -309,6 +328,7 @@ fn bad_files_are_named_with_the_reason() {
     let reversed = file("reversed.pem", &reversed);
     let missing = pki.dir.path().join("missing.pem");
     let foreign_key = other.issue("foreign").key;
+
     let with = |change: &dyn Fn(&mut ServerTls)| {
         let mut files = good.clone();
         change(&mut files);
@@ -316,6 +336,7 @@ fn bad_files_are_named_with_the_reason() {
             &ReloadableTls::load(files, ALPN_API).expect_err("should be refused"),
         )
     };
+
     for (error, words) in [
         (with(&|f| f.cert = missing.clone()), "cannot read "),
         (with(&|f| f.cert = empty.clone()), "no certificate in "),
@@ -392,10 +413,12 @@ async fn where_a_certificate_is_optional_none_is_anonymous_and_a_wrong_one_is_re
     )
     .unwrap();
     let server = open(config("optional", Some(tls.clone()))).await;
+
     for reloaded in [false, true] {
         if reloaded {
             tls.reload().unwrap();
         }
+
         for only in [&TLS12, &TLS13] {
             for (identity, name) in [(None, "anonymous"), (Some(pki.issue("alice")), "alice")] {
                 let (answer, ..) = visit(server.addr, pki.raw_client(identity.as_ref(), &[only]))
@@ -403,12 +426,14 @@ async fn where_a_certificate_is_optional_none_is_anonymous_and_a_wrong_one_is_re
                     .unwrap();
                 assert!(answer.contains(&format!("peer: {name}\r\n")), "{answer}");
             }
+
             let mallory = foreign.issue("mallory");
             visit(server.addr, pki.raw_client(Some(&mallory), &[only]))
                 .await
                 .expect_err("a foreign certificate");
         }
     }
+
     until("four refusals", async || {
         server.counters.handshakes_failed.get() == 4
     })

@@ -74,6 +74,7 @@ async fn known_clients_need_no_ca_and_nobody_else_gets_in() {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]
     });
     let renamed = self_signed(&pki, "renamed");
+
     let file = ["# our clients\n\n".to_owned(), line("teku 1", &pinned)]
         .into_iter()
         .chain([
@@ -85,12 +86,14 @@ async fn known_clients_need_no_ca_and_nobody_else_gets_in() {
         .collect::<String>();
     let known = write(&pki, "known-clients.txt", &file);
     let tls = load(&pki, |tls| tls.trust = ClientTrust::KnownClients(known)).unwrap();
+
     // Not by log lines: those are few per second.
-    let told = Arc::new(Mutex::new(Vec::new()));
+    let refusals = Arc::new(Mutex::new(Vec::new()));
     let listener: OnRefusal = {
-        let told = told.clone();
+        let refusals = refusals.clone();
         Arc::new(move |refusal| {
-            told.lock()
+            refusals
+                .lock()
                 .unwrap()
                 .push(format!("{} {:?}", refusal.reason, refusal.certificate))
         })
@@ -101,16 +104,19 @@ async fn known_clients_need_no_ca_and_nobody_else_gets_in() {
         echo,
     )
     .await;
+
     for only in [&TLS12, &TLS13] {
         let (answer, ..) = visit(server.addr, pki.raw_client(Some(&pinned), &[only]))
             .await
             .unwrap();
         assert!(answer.contains("peer: teku 1\r\n"), "{answer}");
+
         for identity in [&expired, &early, &misused] {
             visit(server.addr, pki.raw_client(Some(identity), &[only]))
                 .await
                 .expect("Web3Signer accepts it");
         }
+
         for (identity, reason) in [
             (Some(&renamed), "listed under another common name"),
             (Some(&namesake), "CN=teku 1"),
@@ -120,9 +126,12 @@ async fn known_clients_need_no_ca_and_nobody_else_gets_in() {
             visit(server.addr, pki.raw_client(identity, &[only]))
                 .await
                 .expect_err(reason);
-            until("the refusal", async || !told.lock().unwrap().is_empty()).await;
-            let said = told.lock().unwrap().pop().unwrap();
-            assert!(said.contains(reason), "{reason:?} is missing in {said}");
+            until("the refusal", async || !refusals.lock().unwrap().is_empty()).await;
+            let refusal_text = refusals.lock().unwrap().pop().unwrap();
+            assert!(
+                refusal_text.contains(reason),
+                "{reason:?} is missing in {refusal_text}"
+            );
         }
     }
 }
@@ -184,14 +193,17 @@ async fn both_kinds_of_trust_and_a_revocation_that_outweighs_a_pin() {
     })
     .unwrap();
     let server = open(config("both", Some(tls.clone()))).await;
+
     for identity in [&pinned, &of_ca] {
         visit(server.addr, pki.raw_client(Some(identity), &[&TLS13]))
             .await
             .unwrap();
     }
+
     visit(server.addr, pki.raw_client(Some(&revoked), &[&TLS13]))
         .await
         .expect_err("revoked");
+
     let foreign = Pki::named("foreign");
     let stranger = foreign.issue("stranger");
     visit(server.addr, pki.raw_client(Some(&stranger), &[&TLS13]))
@@ -211,8 +223,10 @@ async fn both_kinds_of_trust_and_a_revocation_that_outweighs_a_pin() {
             .await
     };
     get().await.unwrap();
+
     std::fs::write(&known, "# nobody\n").unwrap();
     tls.reload().unwrap();
+
     until("the connection to be cut", async || {
         server.counters.expelled.get() == 1
     })
@@ -241,8 +255,10 @@ fn with_chain(
     roots
         .add(CertificateDer::from_pem_file(&pki.ca_file).unwrap())
         .unwrap();
+
     let own = CertificateDer::from_pem_file(cert).unwrap();
     let chain = std::iter::once(own).chain(more.iter().cloned()).collect();
+
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let client = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
@@ -274,6 +290,7 @@ impl Chains {
         };
         let junk_before = |junk: Vec<_>| junk.into_iter().chain(proper.iter().cloned()).collect();
         let late = intermediate(&stranger, name, expired).1;
+
         let sent = vec![
             ("as it should be", proper.to_vec()),
             (
@@ -299,6 +316,7 @@ async fn a_revoked_pin_is_refused_whatever_chain_is_sent() {
         below.issue_numbered("of-issuing", number),
     );
     let good = below.issue_numbered("good", 2);
+
     let pins = [
         line("of-root", &of_root),
         line("of-issuing", &of_issuing),
@@ -319,10 +337,11 @@ async fn a_revoked_pin_is_refused_whatever_chain_is_sent() {
         tls.crls = crls;
     })
     .unwrap();
-    let told = Arc::new(Mutex::new(Vec::new()));
+
+    let refusals = Arc::new(Mutex::new(Vec::new()));
     let listener: OnRefusal = {
-        let told = told.clone();
-        Arc::new(move |refusal| told.lock().unwrap().push(refusal.reason.to_string()))
+        let refusals = refusals.clone();
+        Arc::new(move |refusal| refusals.lock().unwrap().push(refusal.reason.to_string()))
     };
     let server = open_built(
         config("revoked-pin", Some(tls)),
@@ -330,6 +349,7 @@ async fn a_revoked_pin_is_refused_whatever_chain_is_sent() {
         echo,
     )
     .await;
+
     let cases = [
         (&of_root, Chains::of("test ca", &[])),
         (
@@ -342,11 +362,12 @@ async fn a_revoked_pin_is_refused_whatever_chain_is_sent() {
             visit(server.addr, with_chain(&pki, identity, chain))
                 .await
                 .expect_err(what);
-            until("the refusal", async || !told.lock().unwrap().is_empty()).await;
-            let said = told.lock().unwrap().pop().unwrap();
-            assert!(said.contains("Revoked"), "{what}: {said}");
+            until("the refusal", async || !refusals.lock().unwrap().is_empty()).await;
+            let reason = refusals.lock().unwrap().pop().unwrap();
+            assert!(reason.contains("Revoked"), "{what}: {reason}");
         }
     }
+
     // The same number of another CA, and the same chains.
     for (what, chain) in &cases[1].1.sent {
         visit(server.addr, with_chain(&pki, &good, chain))
@@ -370,6 +391,7 @@ async fn a_reload_cuts_a_pin_that_was_revoked_whatever_chain_it_came_with() {
     })
     .unwrap();
     let server = open(config("revoked-pin-later", Some(tls.clone()))).await;
+
     let chains = Chains::of("test ca", &[]).sent;
     let clients: Vec<_> = chains
         .iter()
@@ -382,8 +404,10 @@ async fn a_reload_cuts_a_pin_that_was_revoked_whatever_chain_it_came_with() {
             .unwrap();
     }
     assert_eq!(server.counters.open(), clients.len() as u64);
+
     pki.crl("crl.pem", &List::of(&[2]));
     tls.reload().unwrap();
+
     until("all connections to be cut", async || {
         server.counters.expelled.get() == clients.len() as u64
     })
@@ -400,6 +424,7 @@ async fn a_reload_cuts_a_pin_that_was_revoked_whatever_chain_it_came_with() {
 fn a_bad_line_is_named_with_its_number() {
     let pki = Pki::new();
     let digits = "AA:".repeat(31) + "AA";
+
     for (text, words) in [
         (
             "# fine\nalone\n".to_owned(),
@@ -428,6 +453,7 @@ fn a_bad_line_is_named_with_its_number() {
             .to_string();
         assert!(error.contains(words), "{words:?} is missing in {error:?}");
     }
+
     let path = write(&pki, "good.txt", &format!("a {digits}\n"));
     let crl = pki.crl("crl.pem", &List::of(&[]));
     let error = load(&pki, |tls| {
@@ -443,6 +469,7 @@ async fn versions_and_suites_are_what_was_chosen() {
     const OLD: &str = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384";
     let pki = Pki::new();
     let alice = pki.issue("alice");
+
     let tls = load(&pki, |tls| {
         tls.versions = TlsVersions {
             min: TlsVersion::Tls13,
@@ -450,6 +477,7 @@ async fn versions_and_suites_are_what_was_chosen() {
     })
     .unwrap();
     let newest = open(config("newest", Some(tls))).await;
+
     let (_, version, _) = visit(newest.addr, pki.raw_client(Some(&alice), &[&TLS13]))
         .await
         .unwrap();
@@ -462,6 +490,7 @@ async fn versions_and_suites_are_what_was_chosen() {
         tls.suites = CipherSuites::named(&[NEW, OLD]).unwrap()
     })
     .unwrap();
+
     let suites: Vec<String> = tls
         .current()
         .crypto_provider()
@@ -470,12 +499,14 @@ async fn versions_and_suites_are_what_was_chosen() {
         .map(|suite| format!("{:?}", suite.suite()))
         .collect();
     assert_eq!(suites, ["TLS13_CHACHA20_POLY1305_SHA256", OLD]);
+
     let chosen = open(config("chosen", Some(tls))).await;
     for only in [&TLS12, &TLS13] {
         visit(chosen.addr, pki.raw_client(Some(&alice), &[only]))
             .await
             .unwrap();
     }
+
     let error = load(&pki, |tls| {
         tls.suites = CipherSuites::named(&[NEW]).unwrap()
     })
@@ -515,6 +546,7 @@ async fn identities_that_openssl_and_java_packed_are_served() {
         key.to_str().unwrap(),
         pki.ca_file.to_str().unwrap(),
     );
+
     let (modern, legacy, java) = (path("modern.p12"), path("legacy.p12"), path("java.p12"));
     let export = [
         "pkcs12",
@@ -555,6 +587,7 @@ async fn identities_that_openssl_and_java_packed_are_served() {
         "-deststoretype",
         "PKCS12",
     ];
+
     openssl(&["-name", "server", "-out", &modern]);
     openssl(&old);
     tool(
@@ -571,6 +604,7 @@ async fn identities_that_openssl_and_java_packed_are_served() {
         )
         .await
         .unwrap();
+
         let wrong = write(&pki, "wrong.txt", "guess\n");
         let error = load(&pki, pkcs12(file.as_ref(), &wrong))
             .unwrap_err()
@@ -587,6 +621,7 @@ fn bad_pkcs12_files_are_named_with_the_reason() {
     let pki = Pki::new();
     let password = write(&pki, "password.txt", "changeit\n");
     let missing = pki.dir.path().join("missing");
+
     for (file, password, words) in [
         (
             pki.ca_file.clone(),
@@ -621,6 +656,7 @@ async fn known_clients_are_read_as_people_write_them() {
     })
     .unwrap();
     let server = open(config("known-forms", Some(tls.clone()))).await;
+
     for text in [
         format!("Zoë's Teku #1 {digits}\r\n"),
         format!("# ours\r\"ZOË's teku #1\"\t{plain}\r"),
@@ -644,6 +680,7 @@ fn a_pkcs12_password_is_the_first_line_as_typed_or_as_saved() {
     let file = pki.dir.path().join("server.p12");
     let password = pki.dir.path().join("password.txt");
     let [cert, key, out] = [&cert, &key, &file].map(|path| path.to_str().unwrap());
+
     let pack = |password: &str| {
         tool(
             "openssl",
@@ -656,6 +693,7 @@ fn a_pkcs12_password_is_the_first_line_as_typed_or_as_saved() {
         std::fs::write(&password, saved).unwrap();
         load(&pki, pkcs12(&file, &password)).is_ok()
     };
+
     pack("pass:change it");
     for saved in [
         "change it",
@@ -668,6 +706,7 @@ fn a_pkcs12_password_is_the_first_line_as_typed_or_as_saved() {
         assert!(opens(&saved), "{saved:?}");
     }
     assert!(!opens(b"\nchange it"));
+
     for (literal, end) in [("\u{feff}change it", "\r\n"), ("change it\r", "\n")] {
         pack(&format!("pass:{literal}"));
         assert!(opens(format!("{literal}{end}").as_bytes()), "{literal:?}");
@@ -685,6 +724,7 @@ fn flaws_of_a_chain_are_named() {
         [&leaf.cert, &lower.ca_file, &upper.ca_file, &root.ca_file]
             .map(|path| std::fs::read_to_string(path).unwrap());
     let own = own.replace(&of_lower, "");
+
     let flaws = |Identity { cert, key }| {
         load(&root, |tls| {
             tls.identity = ServerIdentity::Pem { cert, key }
@@ -698,8 +738,10 @@ fn flaws_of_a_chain_are_named() {
         cert: write(&root, "chain.pem", &parts.concat()),
         key: leaf.key.clone(),
     };
+
     assert_eq!(flaws(chain(&[&own, &of_lower, &of_upper, &of_root])), "");
     assert_eq!(flaws(chain(&[&own, &of_lower])), "");
+
     let late = std::fs::read_to_string(root.expired("late").cert).unwrap();
     let enciphers =
         |params: &mut CertificateParams| params.key_usages = vec![KeyUsagePurpose::KeyEncipherment];
@@ -741,9 +783,11 @@ fn a_weak_signature_and_a_weak_key_are_named() {
         "ed25519", "-subj", "/CN=old", "-keyout", &key, "-out", &cert, "-sha1", "-CA", &ca,
         "-CAkey", &ca_key,
     ];
+
     for arguments in [&weak[..], &leaf] {
         tool("openssl", &[&new[..], arguments].concat());
     }
+
     let tls = load(&pki, |tls| {
         tls.identity = ServerIdentity::Pem {
             cert: cert.into(),
@@ -756,6 +800,7 @@ fn a_weak_signature_and_a_weak_key_are_named() {
         flaws.contains("CN=old has a weak or unsupported signature"),
         "{flaws}"
     );
+
     let small = ServerIdentity::Pem {
         cert: ca.into(),
         key: ca_key.into(),

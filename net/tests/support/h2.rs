@@ -64,12 +64,14 @@ impl Hostile {
     pub async fn connect(pki: &Pki, server: &Open) -> Self {
         let mut config = (*pki.client_tls("hostile")).clone();
         config.alpn_protocols = vec![b"h2".to_vec()];
+
         let tcp = TcpStream::connect(server.addr).await.unwrap();
         let name = ServerName::try_from("localhost").unwrap();
         let stream = TlsConnector::from(Arc::new(config))
             .connect(name, tcp)
             .await
             .unwrap();
+
         let (reader, writer) = tokio::io::split(stream);
         Self { reader, writer }
     }
@@ -77,12 +79,14 @@ impl Hostile {
     /// Connects and sends the preface with these settings: (identifier, value).
     pub async fn greeted(pki: &Pki, server: &Open, settings: &[(u16, u32)]) -> Self {
         let mut hostile = Self::connect(pki, server).await;
+
         let mut hello = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
         let payload = settings
             .iter()
             .flat_map(|(id, value)| [&id.to_be_bytes()[..], &value.to_be_bytes()].concat());
         hello.extend(frame(SETTINGS, 0, 0, &payload.collect::<Vec<_>>()));
         hostile.writer.write_all(&hello).await.unwrap();
+
         hostile
     }
 
@@ -95,6 +99,7 @@ impl Hostile {
                 Ok(Ok(())) => {}
             }
         }
+
         match timeout(BLOCKED, self.writer.flush()).await {
             Err(_blocked) => End::Blocked,
             Ok(Err(_closed)) => End::Closed,
@@ -110,6 +115,7 @@ impl Hostile {
                 frames.push(frame);
             }
         };
+
         timeout(PATIENCE, reading)
             .await
             .expect("the listener should have closed the connection");
@@ -120,8 +126,10 @@ impl Hostile {
         let mut head = [0; 9];
         self.reader.read_exact(&mut head).await?;
         let [a, b, c, kind, flags, stream @ ..] = head;
+
         let mut payload = vec![0; u32::from_be_bytes([0, a, b, c]) as usize];
         self.reader.read_exact(&mut payload).await?;
+
         Ok(Frame {
             kind,
             flags,
@@ -161,6 +169,7 @@ fn text(text: &str) -> Vec<u8> {
         }
         coded.push(u8::try_from(length).unwrap());
     }
+
     [&coded[..], text.as_bytes()].concat()
 }
 

@@ -75,6 +75,7 @@ impl Signer {
                 encode(key.public_key().as_ref())
             ),
         };
+
         format!(r#"{{"kid":"{}","use":"sig",{parameters}}}"#, self.id)
     }
 

@@ -101,11 +101,13 @@ where
     let addr = server.local_addr();
     let counters = server.counters();
     let shutdown = CancellationToken::new();
+
     let service = tower::service_fn(move |request| {
         let answer = service(request);
         async move { Ok::<_, Infallible>(answer.await) }
     });
     let served = tokio::spawn(server.serve(service, shutdown.clone()));
+
     Open {
         name,
         addr,
@@ -135,6 +137,7 @@ pub async fn echo(request: Request<Incoming>) -> Response<Full<Bytes>> {
         .get::<consigner_net::HealthOnly>()
         .is_some();
     let body = request.into_body().collect().await.unwrap().to_bytes();
+
     let mut response = Response::new(Full::new(body));
     response
         .headers_mut()
@@ -151,6 +154,7 @@ pub async fn echo(request: Request<Incoming>) -> Response<Full<Bytes>> {
     if let Some(host) = host {
         response.headers_mut().insert("host-seen", host);
     }
+
     response
 }
 
@@ -176,11 +180,13 @@ pub async fn visit_over(
 ) -> io::Result<(String, Option<ProtocolVersion>, Option<HandshakeKind>)> {
     let name = ServerName::try_from("localhost").unwrap();
     let mut stream = TlsConnector::from(config).connect(name, stream).await?;
+
     stream
         .write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
         .await?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await?;
+
     let session = stream.get_ref().1;
     Ok((answer, session.protocol_version(), session.handshake_kind()))
 }

@@ -132,11 +132,13 @@ impl Pki {
         roots
             .add(CertificateDer::from_pem_file(&self.ca_file).unwrap())
             .unwrap();
+
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)
             .unwrap()
             .with_root_certificates(roots);
+
         Arc::new(match identity {
             None => builder.with_no_client_auth(),
             Some(Identity { cert, key }) => {

@@ -20,7 +20,9 @@ fn is_out(slot: &PendingSlot) -> bool {
 fn a_source_beyond_its_part_displaces_its_own_oldest() {
     let pool = PendingPool::new(8, Duration::ZERO);
     let other = enter(&pool, 1);
+
     let own: Vec<PendingSlot> = (0..5).map(|_| enter(&pool, 2)).collect();
+
     assert_eq!(
         own.iter().map(is_out).collect::<Vec<_>>(),
         [true, true, true, false, false]
@@ -38,7 +40,9 @@ fn a_full_pool_makes_room_at_the_cost_of_the_greediest() {
         .map(|number| enter(&pool, number))
         .collect();
     let last = enter(&pool, 5);
+
     let newcomer = enter(&pool, 6);
+
     assert!(!is_out(&honest) && !is_out(&last) && !is_out(&newcomer));
     assert_eq!(
         greedy.iter().map(is_out).collect::<Vec<_>>(),
@@ -52,7 +56,9 @@ fn the_silent_go_before_those_who_have_spoken() {
     let pool = PendingPool::new(8, Duration::ZERO);
     let (speaker, silent) = (enter(&pool, 1), enter(&pool, 1));
     speaker.mark_active();
+
     let newcomer = enter(&pool, 1);
+
     assert!(!is_out(&speaker) && is_out(&silent) && !is_out(&newcomer));
 }
 
@@ -61,8 +67,10 @@ fn a_slot_is_given_back_once() {
     let pool = PendingPool::new(4, Duration::ZERO);
     let first = enter(&pool, 1);
     let second = enter(&pool, 1);
+
     drop(first);
     assert_eq!(pool.len(), 1, "the evicted one had nothing to give back");
+
     drop(second);
     assert_eq!(pool.len(), 0);
 }
@@ -82,12 +90,14 @@ fn within_grace_nobody_is_displaced() {
     let first = pool
         .try_enter(source(1), start)
         .unwrap_or_else(|_| panic!("free"));
+
     let refused = pool
         .try_enter(source(1), start + GRACE / 2)
         .map(|_| ())
         .unwrap_err();
     assert_eq!(refused, start + GRACE);
     assert!(!is_out(&first));
+
     assert!(pool.try_enter(source(1), start + GRACE).is_ok() && is_out(&first));
 }
 
@@ -99,8 +109,10 @@ async fn a_newcomer_waits_for_a_departure() {
         let pool = pool.clone();
         async move { pool.enter(source(1)).await }
     });
+
     tokio::task::yield_now().await;
     assert!(!next.is_finished());
+
     drop(first);
     let second = next.await.unwrap();
     assert!(!is_out(&second) && pool.len() == 1);

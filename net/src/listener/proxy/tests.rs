@@ -50,6 +50,7 @@ fn extensions_are_skipped_if_whole() {
         with(&[2, 0, 3, b'a', b'b', b'c', 4, 0, 1, 0]),
         client("192.0.2.7:12345")
     );
+
     for broken in [&[4][..], &[4, 0], &[4, 0, 1], &[2, 0xff, 0xff, 1]] {
         assert_eq!(with(broken), Err(HeaderError::Extension), "{broken:?}");
     }
@@ -72,6 +73,7 @@ fn everything_else_is_refused() {
             "{command:#x}"
         );
     }
+
     // No family, UDP, Unix sockets, and what does not exist.
     for family in [0x00, 0x01, 0x10, 0x12, 0x22, 0x31, 0x32, 0x41, 0xff] {
         assert_eq!(
@@ -80,12 +82,14 @@ fn everything_else_is_refused() {
             "{family:#x}"
         );
     }
+
     for (family, length) in [(0x11, 0), (0x11, 11), (0x21, 12), (0x21, 35)] {
         assert_eq!(
             read_of(0x21, family, &vec![1; length]),
             Err(HeaderError::TooShort)
         );
     }
+
     for source in [[0, 0, 0, 0], [224, 0, 0, 1], [255, 255, 255, 255]] {
         let mut body = V4;
         body[..4].copy_from_slice(&source);
@@ -95,6 +99,7 @@ fn everything_else_is_refused() {
             "{source:?}"
         );
     }
+
     assert_eq!(
         body_length(&head(0x21, 0x11, BODY_BYTES_MAX as u16 + 1)),
         Err(HeaderError::TooLong)

@@ -38,6 +38,7 @@ impl Case {
 fn an_idle_connection_outlives_the_pools_of_clients() {
     let mut case = Case::new();
     case.request(300);
+
     assert_eq!(case.after(1), TimeoutAction::Keep);
     assert_eq!(
         case.after(90),
@@ -50,10 +51,12 @@ fn an_idle_connection_outlives_the_pools_of_clients() {
 #[test]
 fn each_request_restarts_the_idle_time() {
     let mut case = Case::new();
+
     for _ in 0..10 {
         assert_eq!(case.after(60), TimeoutAction::Keep);
         case.request(300);
     }
+
     assert_eq!(case.after(1), TimeoutAction::Keep);
     assert_eq!(case.after(100), TimeoutAction::Close);
 }
@@ -65,11 +68,13 @@ fn a_dripped_head_is_cut() {
         for _ in 0..earlier_requests {
             case.request(300);
         }
+
         assert_eq!(case.after(1), TimeoutAction::Keep);
         for _ in 0..10 {
             case.activity.read(1);
             assert_eq!(case.after(1), TimeoutAction::Keep);
         }
+
         case.activity.read(1);
         assert_eq!(
             case.after(1),
@@ -82,10 +87,12 @@ fn a_dripped_head_is_cut() {
 fn http2_pings_are_neither_a_head_nor_a_request() {
     let mut case = Case::new();
     case.activity.set_http2();
+
     for _ in 0..9 {
         case.activity.read(17);
         assert_eq!(case.after(10), TimeoutAction::Keep);
     }
+
     case.activity.read(17);
     assert_eq!(case.after(10), TimeoutAction::Close);
 }
@@ -95,10 +102,12 @@ fn a_request_in_flight_may_take_long_but_not_without_a_byte_for_ever() {
     let mut case = Case::new();
     case.activity.read(300);
     case.activity.request_began();
+
     for _ in 0..50 {
         case.activity.read(1);
         assert_eq!(case.after(10), TimeoutAction::Keep);
     }
+
     assert_eq!(case.after(119), TimeoutAction::Keep);
     assert_eq!(
         case.after(1),
@@ -114,11 +123,13 @@ fn an_answer_that_nobody_takes_is_cut_though_bytes_move() {
         case.activity.request_began();
         case.activity.answer_began();
     }
+
     for _ in 0..3 {
         assert_eq!(case.after(60), TimeoutAction::Keep, "it takes some of it");
         case.activity.read(17);
         case.activity.answer_moved();
     }
+
     assert_eq!(case.after(1), TimeoutAction::Keep);
     case.activity.read(17);
     assert_eq!(case.after(119), TimeoutAction::Keep);
@@ -134,11 +145,13 @@ fn a_long_computation_is_no_answer_that_nobody_takes() {
     let mut case = Case::new();
     case.activity.set_http2();
     case.activity.request_began();
+
     for _ in 0..20 {
         // The pings of HTTP/2.
         case.activity.read(17);
         assert_eq!(case.after(60), TimeoutAction::Keep);
     }
+
     case.activity.answer_began();
     case.activity.answer_ended();
     case.activity.request_ended();

@@ -33,15 +33,18 @@ fn the_examples_of_the_standards_are_verified() {
         (Algorithm::Es256, EC_SIGNED),
         (Algorithm::EdDsa, ED_SIGNED),
     ];
+
     for (algorithm, signed) in examples {
         assert_eq!(verify(&all, algorithm, signed), Ok(()), "{algorithm:?}");
-        let other = signed.replacen("eyJ", "eyK", 1);
+
+        let tampered = signed.replacen("eyJ", "eyK", 1);
         assert_eq!(
-            verify(&all, algorithm, &other),
+            verify(&all, algorithm, &tampered),
             Err(JwtError::Signature),
             "{algorithm:?}"
         );
     }
+
     assert_eq!(
         verify(&set(&[EC_KEY, ED_KEY]), Algorithm::Rs256, RSA_SIGNED),
         Err(JwtError::UnknownKey)
@@ -52,6 +55,7 @@ fn the_examples_of_the_standards_are_verified() {
 fn keys_for_other_purposes_are_left_out() {
     let with = |key: &str, more: &str| key.replacen('{', &format!("{{{more},"), 1);
     let zeros = "A".repeat(43);
+
     for (what, key) in [
         (
             "secret",
@@ -89,6 +93,7 @@ fn keys_for_other_purposes_are_left_out() {
         let keys = set(&[&key]);
         assert_eq!((keys.len(), keys.left_out), (0, 1), "{what}");
     }
+
     for key in [
         with(RSA_KEY, r#""use":"sig","alg":"RS256""#),
         with(EC_KEY, r#""key_ops":["verify"],"kid":"a""#),
@@ -121,5 +126,6 @@ fn what_is_no_set_is_refused() {
         };
         assert!(reason.contains(words), "{words:?} is missing in {reason:?}");
     }
+
     assert_eq!(set(&[]).len(), 0);
 }
