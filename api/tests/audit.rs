@@ -68,6 +68,7 @@ async fn a_run(node: &Node) -> Vec<String> {
     let (first, second) = (interop_secret(0), interop_secret(1));
     let past = history(root, &[second.public_key()], 1, EPOCH - 9, EPOCH - 8).to_string();
     let mut answers = Vec::new();
+
     let keystores = json!({
         "keystores": [keystore(&second, PASSWORD), keystore(&interop_secret(2), PASSWORD)],
         "passwords": [PASSWORD, WRONG_PASSWORD],
@@ -84,6 +85,7 @@ async fn a_run(node: &Node) -> Vec<String> {
         imported.body
     );
     answers.push(imported.body);
+
     let plain = json!({"keys": [{"secret": SECRET}, {"secret": format!("{SECRET}00")}]});
     let imported = with_body(Method::POST, "/admin/v1/keys/import", &plain)
         .through(&router)
@@ -95,6 +97,7 @@ async fn a_run(node: &Node) -> Vec<String> {
         imported.body
     );
     answers.push(imported.body);
+
     // Malformed in ways that a parser tends to quote.
     for (path, body) in [
         (KEYSTORES, json!({"keystores": [], "passwords": PASSWORD})),
@@ -113,11 +116,13 @@ async fn a_run(node: &Node) -> Vec<String> {
         assert_eq!(refused.status, 400, "{}", refused.body);
         answers.push(refused.body);
     }
+
     let vote = attestation(EPOCH, EPOCH + 1, 9).to_string();
     let signed = post(&sign_path(&first.public_key()), vote)
         .through(&router)
         .await;
     assert_eq!(signed.status, 200, "{}", signed.body);
+
     let refused = get(KEYSTORES)
         .by("admin")
         .bearer(WRONG_TOKEN)
@@ -125,10 +130,12 @@ async fn a_run(node: &Node) -> Vec<String> {
         .await;
     assert_eq!(refused.status, 401, "{}", refused.body);
     answers.push(refused.body);
+
     let refused = ask(Method::POST, "/admin/v1/keys/delete")
         .through(&router)
         .await;
     assert_eq!(refused.status, 403, "{}", refused.body);
+
     let both = [first.public_key(), second.public_key()];
     let deleted = delete_keys(KEYSTORES, &both)
         .bearer(TOKEN)
@@ -141,6 +148,7 @@ async fn a_run(node: &Node) -> Vec<String> {
         deleted.body
     );
     answers.push(deleted.body);
+
     let exported = get("/admin/v1/history/export")
         .by("admin")
         .through(&router)
@@ -158,6 +166,7 @@ async fn every_action_is_a_line_and_no_line_holds_a_secret() {
         .init();
     let (network, root) = mainnet();
     let node = Node::with_keys(network, root, &[]).await;
+
     let answers = a_run(&node).await;
 
     let (first, second) = (
@@ -172,6 +181,7 @@ async fn every_action_is_a_line_and_no_line_holds_a_secret() {
             assert!(line.contains(who), "{line}");
         }
     }
+
     line(&[
         "operation=\"key_import\"",
         "outcome=\"failed\"",
@@ -188,12 +198,14 @@ async fn every_action_is_a_line_and_no_line_holds_a_secret() {
         "GET /eth/v1/keystores",
         "token",
     ]);
+
     let refused = line(&[
         "operation=\"admin_access\"",
         "outcome=\"refused\"",
         "POST /admin/v1/keys/delete",
     ]);
     assert!(refused.contains("identity=\"client\""), "{refused}");
+
     line(&["operation=\"cluster_init\"", "outcome=\"done\""]);
 
     let log = log();
@@ -208,6 +220,7 @@ async fn every_action_is_a_line_and_no_line_holds_a_secret() {
             "{secret} is in an answer"
         );
     }
+
     let parsed: Value = serde_json::from_str(&answers[0]).unwrap();
     assert!(
         parsed["data"][1]["message"]

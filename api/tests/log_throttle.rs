@@ -44,17 +44,18 @@ fn lines(written: &str, further: &str) -> (usize, usize) {
     let log = String::from_utf8(LOG.lock().unwrap().clone()).unwrap();
     // In the log `count=7 ..`, in the audit `reason="7 further lines: .."`.
     let number = |text: &str| text.split(' ').next()?.parse::<usize>().ok();
-    let told = |line: &str| {
+    let suppressed_count = |line: &str| {
         line.split_once("count=")
             .or_else(|| line.split_once("reason=\""))
             .and_then(|(_, text)| number(text))
     };
+
     let single = log.lines().filter(|line| line.contains(written)).count();
     (
         single,
         log.lines()
             .filter(|line| line.contains(further))
-            .filter_map(told)
+            .filter_map(suppressed_count)
             .sum(),
     )
 }
@@ -62,16 +63,16 @@ fn lines(written: &str, further: &str) -> (usize, usize) {
 async fn all_told(written: &str, further: &str, expected: usize) {
     let deadline = Deadline::default();
     loop {
-        let (single, told) = lines(written, further);
-        if single + told == expected {
+        let (single, suppressed) = lines(written, further);
+        if single + suppressed == expected {
             assert!(
-                single > 0 && told > 0,
-                "{single} {written:?}, {told} not written"
+                single > 0 && suppressed > 0,
+                "{single} {written:?}, {suppressed} not written"
             );
             return;
         }
         deadline
-            .pause(format!("{single} + {told} of {expected} {written:?}"))
+            .pause(format!("{single} + {suppressed} of {expected} {written:?}"))
             .await;
     }
 }
@@ -82,12 +83,14 @@ async fn refusals_write_few_lines_and_count_the_rest() {
         .with_ansi(false)
         .with_writer(|| Writer)
         .init();
+
     let (network, root) = mainnet();
     let secret = interop_secret(0);
     let path = sign_path(&secret.public_key());
     let node = Node::with_keys(network, root, &[secret]).await;
     let vote = |block| post(&path, attestation(EPOCH, EPOCH + 1, block).to_string());
     assert_eq!(vote(9).of(&node).await.status, 200);
+
     let recorder = PrometheusBuilder::new().build_recorder();
     let exported = recorder.handle();
     let guard = metrics::set_default_local_recorder(&recorder);
@@ -104,12 +107,14 @@ async fn refusals_write_few_lines_and_count_the_rest() {
             403
         );
     };
+
     // Concurrently: in sequence on a slow disk, requests might stay below the rate limit of the
     // log.
     for _ in 0..FLOOD / AT_ONCE {
         join_all((0..AT_ONCE).map(|_| one())).await;
     }
     drop(guard);
+
     all_told(
         "refused to sign",
         "requests refused by slashing protection",
@@ -129,6 +134,7 @@ async fn refusals_write_few_lines_and_count_the_rest() {
         FLOOD,
     )
     .await;
+
     let counted = format!("eth2_slashingprotection_prevented_signings_total {FLOOD}");
     let text = exported.render();
     assert!(

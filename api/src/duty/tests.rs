@@ -221,6 +221,7 @@ fn a_refusal_names_its_rule_and_the_record_that_it_conflicts_with() {
         source_epoch: EPOCH - 1,
         stored: EPOCH + 1,
     };
+
     let report = explain(
         &[(-5, signed(KEY, later)), (4, refused(below))],
         [healthy()],
@@ -241,6 +242,7 @@ fn a_refusal_names_its_rule_and_the_record_that_it_conflicts_with() {
         block: None,
         attestation: Some(attestation),
     });
+
     let report = explain(&[(-5, import), (4, refused(below))], [healthy()]);
     assert_attestation(
         &report,
@@ -253,6 +255,7 @@ fn a_refusal_names_its_rule_and_the_record_that_it_conflicts_with() {
         target_epoch: EPOCH,
         stored_source: EPOCH - 1,
     };
+
     let report = explain(&[(4, signed(KEY, VOTE)), (5, refused(double))], [healthy()]);
     assert_attestation(&report, DutyOutcome::Signed, "client nimbus was refused");
     assert_eq!(
@@ -508,5 +511,6 @@ fn any_slot_and_epoch_can_be_asked_for() {
         let report = judge::report(&question, &ArchiveEvidence::default(), &Members::new());
         assert_eq!(report.duties[0].outcome, DutyOutcome::NotAsked, "{when:?}");
     }
+
     assert!(Question::new(&network, None, KEY, When::LastEpoch, at(0)).is_err());
 }

@@ -23,6 +23,7 @@ async fn every_error_has_its_status_and_says_something_in_json() {
         target_epoch: 2,
         stored_source: 0,
     };
+
     let cases = [
         (
             ApiError::BadRequest("type: missing".to_owned()),
@@ -78,21 +79,26 @@ async fn every_error_has_its_status_and_says_something_in_json() {
         ),
         (ApiError::Internal, 500, "log of this node"),
     ];
-    for (error, status, says) in cases {
+
+    for (error, status, expected_text) in cases {
         let name = format!("{error:?}");
         assert!(
             crate::metrics::OUTCOMES.contains(&error.outcome()),
             "{name} does not start at 0"
         );
         assert_eq!(error.outcome() == "unavailable", status == 503, "{name}");
-        let (answered, headers, body) = answer(error).await;
-        assert_eq!(answered, status, "{name}");
+
+        let (actual_status, headers, body) = answer(error).await;
+        assert_eq!(actual_status, status, "{name}");
         assert_eq!(
             headers[CONTENT_TYPE], "application/json; charset=utf-8",
             "{name}"
         );
         assert!(
-            body["error"].as_str().expect("a sentence").contains(says),
+            body["error"]
+                .as_str()
+                .expect("a sentence")
+                .contains(expected_text),
             "{name}: {body}"
         );
         assert_eq!(body["code"], status, "{name}");
@@ -120,14 +126,15 @@ async fn a_health_check_that_says_no_keeps_its_own_fields() {
 #[test]
 fn a_body_is_completed_from_whatever_it_says() {
     let whole = |sentence| json!({"code": 404, "message": sentence, "error": sentence});
-    for told in [
+    for body in [
         json!("gone"),
         json!({"error": "gone"}),
         json!({"message": "gone"}),
         whole("gone"),
     ] {
-        assert_eq!(error_body(StatusCode::NOT_FOUND, told), whole("gone"));
+        assert_eq!(error_body(StatusCode::NOT_FOUND, body), whole("gone"));
     }
+
     assert_eq!(
         error_body(StatusCode::NOT_FOUND, json!({})),
         whole("Not Found")
@@ -146,7 +153,9 @@ async fn a_redirect_is_307_and_repeats_path_and_query_as_they_were_sent() {
     let error = ApiError::from(AuthorizeError::Redirect {
         api_url: "https://node2:9010".to_owned(),
     });
+
     let (status, headers, body) = answer(error.for_request(Some(target))).await;
+
     assert_eq!(
         status, 307,
         "301, 302 and 303 turn the POST into a GET, 308 is remembered"

@@ -59,16 +59,19 @@ fn counts_add_up_across_wrong_clocks_and_what_is_missing_is_named() {
         elections: elected(NOW_MS),
         ..signed(NOW_MS, 3)
     };
+
     let fast_ms = NOW_MS + 180 * MINUTE_MS;
     let mut fast = Activity {
         elections: elected(fast_ms - 7),
         ..signed(fast_ms, 4)
     };
     merge::align(&mut fast, NOW_MS);
+
     let mut status = ClusterStatus {
         node: 1,
         nodes: vec![member(1, Some(restarted)), member(2, Some(fast))],
     };
+
     let overview = healthy(&status);
     assert_eq!(
         (overview.minutes.len(), overview.minutes[59].counts.signed),
@@ -106,6 +109,7 @@ fn the_headline_names_the_worst_finding() {
         let (verdict, _) = verdict::judge(&status, &overview);
         format!("{}: {}", verdict.level.name(), verdict.headline)
     };
+
     assert_eq!(judged(|_| {}), "ok: Everything is signing");
     assert_eq!(
         judged(|facts| facts.validators = Validators {
@@ -153,6 +157,7 @@ fn the_headline_names_the_worst_finding() {
         }),
         "ok: Signing for 9 of 10 validators"
     );
+
     let quiet = judged(|facts| {
         facts.minutes[53].counts = std::mem::take(&mut facts.minutes[59].counts);
         facts.validators = Validators {
@@ -165,9 +170,11 @@ fn the_headline_names_the_worst_finding() {
         quiet,
         "critical: Ready to sign, but nothing was signed for 5 minutes"
     );
+
     let few =
         judged(|facts| facts.minutes[53].counts = std::mem::take(&mut facts.minutes[59].counts));
     assert_eq!(few, "ok: Everything is signing");
+
     let silent = judged(|facts| {
         facts.minutes.clear();
         facts.validators = Validators {
@@ -180,6 +187,7 @@ fn the_headline_names_the_worst_finding() {
         silent,
         "critical: Ready to sign, but 10 of 10 validators stopped attesting"
     );
+
     assert_eq!(
         judged(|facts| facts.archive = Section {
             level: Level::Warning,
@@ -187,6 +195,7 @@ fn the_headline_names_the_worst_finding() {
         }),
         "warning: Signing, but the archive needs attention"
     );
+
     let ending = judged(|facts| {
         let client = [(
             "vc".to_owned(),

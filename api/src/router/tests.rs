@@ -20,6 +20,7 @@ fn routes() -> Router {
             (Requirement::Nothing, Deadline::from_secs(3)),
             middleware::enter,
         ));
+
     let routes = Router::new()
         .route(
             "/echo/{word}",
@@ -35,6 +36,7 @@ fn routes() -> Router {
         )
         .route("/ready", get(async || "ready"))
         .merge(never);
+
     let hosts = HostAllowlist::parse(&["localhost"]).unwrap();
     with_admission(
         Admission::new(ListenerKind::Api, hosts, Auditor::to_log_only(), None),
@@ -51,6 +53,7 @@ async fn ask(method: Method, path: &str, host: Option<&str>) -> (u16, HeaderMap,
     if let Some(host) = host {
         request = request.header(HOST, host);
     }
+
     let (parts, body) = routes()
         .oneshot(request.body(Body::empty()).unwrap())
         .await
@@ -116,6 +119,7 @@ async fn a_health_check_needs_no_host_but_must_not_name_a_foreign_one() {
             "{path}"
         );
     }
+
     assert_eq!(ask(Method::POST, "/ready", None).await.0, 400);
 }
 
@@ -129,6 +133,7 @@ async fn what_is_not_there_is_answered_in_json() {
             "{path}"
         );
     }
+
     for method in [Method::POST, Method::OPTIONS, Method::DELETE] {
         let (status, headers, body) = ask(method.clone(), "/echo/word", Some("localhost")).await;
         assert_eq!(status, 405, "{method}");
@@ -167,10 +172,12 @@ async fn a_refused_body_ends_its_connection_where_connections_carry_one_request_
             .uri("/large")
             .version(version)
             .header(HOST, "localhost");
+
         let response = routes()
             .oneshot(request.body(Body::empty()).unwrap())
             .await
             .unwrap();
+
         assert_eq!(response.status(), 413);
         assert_eq!(
             response.headers().contains_key(CONNECTION),

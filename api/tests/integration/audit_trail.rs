@@ -78,6 +78,7 @@ pub async fn node(one_in: u64) -> (Node, Router, Arc<Sink>) {
     let node = Node::with_keys(network, root, &[interop_secret(0)]).await;
     let sink = Arc::new(Sink::default());
     let audit = Auditor::with_duties(sink.clone(), one_in);
+
     let app = node.app_with(|app| {
         enabled(app);
         app.audit = audit;
@@ -132,6 +133,7 @@ async fn a_duty_that_fails_is_a_line_with_its_epoch_and_without_its_body() {
 #[tokio::test(flavor = "multi_thread")]
 async fn signatures_that_are_more_than_a_duty_are_lines_and_duties_are_not() {
     let (_node, router, sink) = node(0).await;
+
     for (body, expected) in [
         (block(EPOCH * 32, 1), Some("BLOCK_V2")),
         (registration(), Some("VALIDATOR_REGISTRATION")),
@@ -140,11 +142,13 @@ async fn signatures_that_are_more_than_a_duty_are_lines_and_duties_are_not() {
     ] {
         let signed = sign(&body).through(&router).await;
         assert_eq!(signed.status, 200, "{}", signed.body);
+
         let lines = sink.take();
         let Some(operation) = expected else {
             assert_eq!(lines, [], "{body}");
             continue;
         };
+
         let [line] = lines.try_into().unwrap_or_else(|lines| panic!("{lines:?}"));
         assert_eq!((line.operation, line.outcome), (operation, "done"));
         assert_eq!(
@@ -160,14 +164,16 @@ async fn signatures_that_are_more_than_a_duty_are_lines_and_duties_are_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn duties_are_sampled_when_asked_for() {
     let (_node, router, sink) = node(3).await;
+
     for epoch in 0..9 {
         assert_eq!(
             sign(&randao(EPOCH + epoch)).through(&router).await.status,
             200
         );
     }
-    let told = sink.told();
-    assert_eq!(told, vec![("RANDAO_REVEAL".to_owned(), "done"); 3]);
+
+    let records = sink.told();
+    assert_eq!(records, vec![("RANDAO_REVEAL".to_owned(), "done"); 3]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,6 +191,7 @@ async fn a_slashing_refusal_is_a_line_each_time_with_the_conflicting_record() {
         200
     );
     sink.take();
+
     for _ in 0..150 {
         assert_eq!(
             sign(&attestation(EPOCH, EPOCH + 1, 2))
@@ -198,6 +205,7 @@ async fn a_slashing_refusal_is_a_line_each_time_with_the_conflicting_record() {
         sign(&block(EPOCH * 32, 2)).through(&router).await.status,
         412
     );
+
     let lines = sink.take();
     assert_eq!(lines.len(), 151, "far below what clients may cause");
     assert!(
@@ -234,6 +242,7 @@ async fn refused_callers_are_lines() {
         (sign(&randao(EPOCH)).by("stranger"), 403, "access"),
         (get(KEYSTORES), 403, "keymanager_access"),
     ];
+
     for (ask, status, operation) in cases {
         assert_eq!(ask.through(&router).await.status, status, "{operation}");
         let [line] = sink
@@ -249,14 +258,15 @@ async fn refused_callers_are_lines() {
 /// One of each change of the admin and key manager APIs, with its outcome.
 fn changes(node: &Node) -> Vec<(Ask, &'static str, &'static str)> {
     let (_, root) = mainnet();
-    let (held, new) = (interop_secret(0).public_key(), interop_secret(1));
-    let past = history(root, &[held], 1, EPOCH - 9, EPOCH - 8);
+    let (held_key, new) = (interop_secret(0).public_key(), interop_secret(1));
+    let past = history(root, &[held_key], 1, EPOCH - 9, EPOCH - 8);
     let data_key = node
         .app
         .cluster
         .read(|state| state.data_keys().next().unwrap().id);
     let data_key = hex::encode(data_key);
     let post = |path: &str, body: Value| with_body(Method::POST, path, &body);
+
     vec![
         (
             post_keys(KEYSTORES, &import_of(&[new], None)),
@@ -303,6 +313,7 @@ fn changes(node: &Node) -> Vec<(Ask, &'static str, &'static str)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_change_is_begun_and_concluded() {
     let (node, router, sink) = node(0).await;
+
     for (ask, operation, outcome) in changes(&node) {
         let answer = ask.through(&router).await;
         assert!(
@@ -331,26 +342,29 @@ async fn what_cannot_be_recorded_is_not_changed_and_signing_goes_on() {
             )
         })
     };
+
     let before = digest(&node);
-    let held = interop_secret(0).public_key();
-    let body = json!({ "pubkeys": [held] });
+    let held_key = interop_secret(0).public_key();
+    let body = json!({ "pubkeys": [held_key] });
     let deletion = (
         with_body(Method::POST, "/admin/v1/keys/delete", &body),
         "key_delete",
         "",
     );
+
     for (ask, operation, _) in changes(&node).into_iter().chain([deletion]) {
         let answer = ask.through(&router).await;
         assert_eq!(answer.status, 503, "{operation}: {}", answer.body);
         assert!(answer.headers.contains_key(RETRY_AFTER), "{operation}");
-        let told = answer.body.as_str();
+        let message = answer.body.as_str();
         assert!(
-            told.contains("nothing was changed") && told.contains("no space left"),
-            "{operation}: {told}"
+            message.contains("nothing was changed") && message.contains("no space left"),
+            "{operation}: {message}"
         );
     }
     assert!(digest(&node) == before, "something was changed");
     assert_eq!(sink.told(), [], "nothing was done");
+
     sink.is_hanging.store(true, Ordering::SeqCst);
     for (number, body) in [block(EPOCH * 32, 1), attestation(EPOCH, EPOCH + 1, 1)]
         .iter()
@@ -377,12 +391,15 @@ async fn a_cluster_is_not_made_unrecorded() {
             &json!({"members": [node.member_json()]}),
         )
     };
+
     sink.is_full.store(true, Ordering::SeqCst);
     assert_eq!(init().through(&router).await.status, 503);
     assert!(node.app.cluster.read(|state| state.identity().is_none()));
+
     sink.is_full.store(false, Ordering::SeqCst);
     assert_eq!(init().through(&router).await.status, 200);
     assert_eq!(init().through(&router).await.status, 409);
+
     let expected =
         ["begun", "done", "begun", "failed"].map(|outcome| ("cluster_init".to_owned(), outcome));
     assert_eq!(sink.told(), expected);
@@ -393,10 +410,13 @@ async fn an_import_that_loses_its_disk_in_between_may_be_repeated() {
     let (node, router, sink) = node(0).await;
     let secrets = [interop_secret(1), interop_secret(2)];
     let import = || post_keys(KEYSTORES, &import_of(&secrets, None)).through(&router);
+
     sink.is_full.store(true, Ordering::SeqCst);
     assert_eq!(import().await.status, 503);
+
     sink.is_full.store(false, Ordering::SeqCst);
     assert_eq!(statuses(&import().await.json()), ["imported", "imported"]);
+
     let lines = sink.take();
     assert_eq!(
         lines.iter().map(|line| line.outcome).collect::<Vec<_>>(),
@@ -417,8 +437,9 @@ async fn a_change_whose_outcome_cannot_be_recorded_says_so_and_its_repetition_te
     let secret = [interop_secret(1)];
     let import = || post_keys(KEYSTORES, &import_of(&secret, None)).through(&router);
     let delete = || delete_keys(KEYSTORES, &[secret[0].public_key()]).through(&router);
-    let lost = |is: bool| sink.loses_outcomes.store(is, Ordering::SeqCst);
-    lost(true);
+    let lose_outcomes = |enabled: bool| sink.loses_outcomes.store(enabled, Ordering::SeqCst);
+
+    lose_outcomes(true);
     let answer = import().await;
     assert_eq!(answer.status, 503, "{}", answer.body);
     assert!(
@@ -427,13 +448,16 @@ async fn a_change_whose_outcome_cannot_be_recorded_says_so_and_its_repetition_te
         answer.body
     );
     assert_eq!(sink.told(), [("key_import".to_owned(), "begun")]);
-    lost(false);
+
+    lose_outcomes(false);
     assert_eq!(statuses(&import().await.json()), ["duplicate"]);
-    lost(true);
+
+    lose_outcomes(true);
     assert_eq!(delete().await.status, 503);
-    lost(false);
+    lose_outcomes(false);
     assert_eq!(statuses(&delete().await.json()), ["not_found"]);
     assert!(!node.app.keyring.contains(&secret[0].public_key()));
+
     let expected = [("key_import", "begun"), ("key_import", "unchanged")]
         .into_iter()
         .chain([
@@ -444,7 +468,7 @@ async fn a_change_whose_outcome_cannot_be_recorded_says_so_and_its_repetition_te
     assert_eq!(
         sink.told(),
         expected
-            .map(|(what, outcome)| (what.to_owned(), outcome))
+            .map(|(operation, outcome)| (operation.to_owned(), outcome))
             .collect::<Vec<_>>()
     );
 }
@@ -462,6 +486,7 @@ async fn each_key_of_a_batch_has_the_line_of_a_single_request() {
         200
     );
     sink.take();
+
     assert_eq!(
         batch(&keys, &attestation(EPOCH, EPOCH + 1, 2))
             .through(&router)
@@ -469,6 +494,7 @@ async fn each_key_of_a_batch_has_the_line_of_a_single_request() {
             .statuses(),
         [412, 200, 200]
     );
+
     let lines = sink.take();
     assert_eq!(
         lines.iter().map(|line| line.outcome).collect::<Vec<_>>(),

@@ -46,6 +46,7 @@ fn entries(node: &Node, message: &Value) -> Vec<usize> {
         &mainnet().0,
     )
     .unwrap();
+
     let rows = node.app.cluster.recorded_after(0, 100_000).unwrap();
     let signed = rows
         .iter()
@@ -72,44 +73,47 @@ async fn every_shared_type_gives_the_signatures_of_single_requests_in_order() {
     let (node, keys) = node(5).await;
     let slot = (EPOCH * 32).to_string();
     let root = Root([4; 32]);
-    let of = |name: &str, field: &str, object: Value| json!({"type": name, "fork_info": randao(EPOCH)["fork_info"], field: object});
+    let message_of = |name: &str, field: &str, object: Value| json!({"type": name, "fork_info": randao(EPOCH)["fork_info"], field: object});
     let selection = json!({"slot": slot, "subcommittee_index": "1"});
-    let written = [
+    let identifiers = [
         keys[3].to_string(),
         format!("0x{}", hex::encode_upper(keys[0].0)),
         hex::encode(keys[4].0),
     ];
+
     for message in [
         vote(0, 1),
         randao(EPOCH),
-        of(
+        message_of(
             "AGGREGATION_SLOT",
             "aggregation_slot",
             json!({"slot": slot}),
         ),
-        of(
+        message_of(
             "SYNC_COMMITTEE_MESSAGE",
             "sync_committee_message",
             json!({"slot": slot, "beacon_block_root": root}),
         ),
-        of(
+        message_of(
             "SYNC_COMMITTEE_SELECTION_PROOF",
             "sync_aggregator_selection_data",
             selection,
         ),
     ] {
-        let answer = batch(&written, &message)
+        let answer = batch(&identifiers, &message)
             .header(ACCEPT, "text/plain")
             .of(&node)
             .await;
+
         let mut expected = Vec::new();
-        for identifier in &written {
+        for identifier in &identifiers {
             let signature = single(&identifier.parse().unwrap(), &message)
                 .of(&node)
                 .await
                 .body;
             expected.push(json!({"identifier": identifier, "signature": signature}));
         }
+
         assert_eq!(
             (answer.status, answer.json()),
             (200, json!(expected)),
@@ -125,7 +129,7 @@ async fn a_key_that_fails_has_the_error_of_a_single_request_and_fails_no_other()
     let damaged = interop_secret(7);
     node.import_damaged(&damaged).await;
     assert_eq!(single(&keys[1], &vote(0, 1)).of(&node).await.status, 200);
-    let asked = [
+    let requested = [
         PublicKey([1; 48]),
         keys[0],
         keys[1],
@@ -133,12 +137,14 @@ async fn a_key_that_fails_has_the_error_of_a_single_request_and_fails_no_other()
         PublicKey([2; 48]),
         keys[2],
     ];
+
     let recorder = PrometheusBuilder::new().build_recorder();
     let guard = metrics::set_default_local_recorder(&recorder);
-    let answer = batch(&asked, &vote(0, 2)).of(&node).await;
+    let answer = batch(&requested, &vote(0, 2)).of(&node).await;
     drop(guard);
     assert_eq!(answer.statuses(), [404, 200, 412, 503, 404, 200]);
-    let counted = recorder.handle().render();
+
+    let rendered = recorder.handle().render();
     for (outcome, count) in [
         ("signed", 2),
         ("unknown_key", 2),
@@ -148,27 +154,31 @@ async fn a_key_that_fails_has_the_error_of_a_single_request_and_fails_no_other()
         let line = format!(
             "consigner_sign_requests_total{{type=\"ATTESTATION\",outcome=\"{outcome}\"}} {count}\n"
         );
-        assert!(counted.contains(&line), "{line} in {counted}");
+        assert!(rendered.contains(&line), "{line} in {rendered}");
     }
-    assert!(!counted.contains("abandoned"), "{counted}");
+    assert!(!rendered.contains("abandoned"), "{rendered}");
+
     for position in [0, 2, 3] {
-        let alone = single(&asked[position], &vote(0, 2)).of(&node).await;
+        let alone = single(&requested[position], &vote(0, 2)).of(&node).await;
         let error = json!({"code": alone.status, "message": alone.error()});
         assert_eq!(
             answer.json()[position],
-            json!({"identifier": asked[position], "error": error})
+            json!({"identifier": requested[position], "error": error})
         );
     }
+
     assert_eq!(
         batch(&keys, &vote(0, 3)).of(&node).await.statuses(),
         [412; 3]
     );
+
     let mut elsewhere = randao(EPOCH);
     elsewhere["fork_info"]["genesis_validators_root"] = json!(Root([9; 32]));
     assert_eq!(
         batch(&keys, &elsewhere).of(&node).await.statuses(),
         [412; 3]
     );
+
     let none_served = batch(&[PublicKey([1; 48]), damaged.public_key()], &randao(EPOCH))
         .of(&node)
         .await;
@@ -228,6 +238,7 @@ async fn a_malformed_batch_is_refused_as_a_whole_and_records_nothing() {
             "identifiers: missing",
         ),
     ];
+
     for (ask, expected) in cases {
         let answer = ask.of(&node).await;
         assert_eq!(answer.status, 400, "{expected}: {}", answer.body);
@@ -237,6 +248,7 @@ async fn a_malformed_batch_is_refused_as_a_whole_and_records_nothing() {
             answer.body
         );
     }
+
     assert_eq!(batch(&keys, &vote(0, 2)).of(&node).await.statuses(), [200]);
 }
 
@@ -245,6 +257,7 @@ async fn the_largest_batch_is_one_entry_at_any_node_beside_other_requests_and_un
     let (secrets, keys) = validators(SignBatch::KEYS_MAX + 40);
     let nodes = cluster_with(&secrets).await;
     let (ours, others) = keys.split_at(SignBatch::KEYS_MAX);
+
     let redirecting = nodes[1].router_with(FollowerRequests::Redirect);
     let redirected = batch(&[PublicKey([1; 48]), ours[0]], &vote(0, 9))
         .through(&redirecting)
@@ -254,6 +267,7 @@ async fn the_largest_batch_is_one_entry_at_any_node_beside_other_requests_and_un
         redirected.headers[LOCATION],
         format!("{}/api/v1/eth2/sign", nodes[0].member.api_url)
     );
+
     for (step, node) in (0..).zip(&nodes[..2]) {
         let router = router(node.app_with(|app| app.clients = ClientPolicy::AnyAccepted));
         let singles = |keys: &[PublicKey]| {
@@ -281,6 +295,7 @@ async fn the_largest_batch_is_one_entry_at_any_node_beside_other_requests_and_un
             assert_eq!(recorded(&nodes[0], &message).await, [count]);
         }
     }
+
     assert!(
         entries(&nodes[0], &vote(0, 9)).is_empty(),
         "a redirect records nothing"
@@ -292,6 +307,7 @@ async fn of_conflicting_batches_and_single_requests_at_all_nodes_one_wins_for_ea
     let (secrets, keys) = validators(12);
     let nodes = cluster_with(&secrets).await;
     let reversed: Vec<PublicKey> = keys.iter().rev().copied().collect();
+
     for step in 0..9 {
         let at = |offset: u64| &nodes[usize::try_from((step + offset) % 3).unwrap()];
         let singles = join_all(keys.iter().map(|key| single(key, &vote(step, 1)).of(at(0))));
@@ -300,6 +316,7 @@ async fn of_conflicting_batches_and_single_requests_at_all_nodes_one_wins_for_ea
             batch(&reversed, &vote(step, 3)).of(at(2)),
         );
         let (singles, (one, other)): (Vec<Answer>, _) = join(singles, batches).await;
+
         for ((single, one), other) in singles
             .iter()
             .zip(one.statuses())
@@ -327,15 +344,18 @@ fn attesting_with(keys: &[PublicKey]) -> String {
 async fn the_policy_decides_for_each_key_on_arrival_and_again_before_the_answer_leaves() {
     let (node, keys) = node(4).await;
     node.applied(&attesting_with(&keys[1..])).await;
+
     assert_eq!(
         batch(&keys, &vote(0, 1)).of(&node).await.statuses(),
         [403, 200, 200, 200]
     );
     assert_eq!(recorded(&node, &vote(0, 1)).await, [3]);
+
     assert_eq!(
         batch(&keys, &randao(EPOCH)).of(&node).await.statuses(),
         [403; 4]
     );
+
     assert_eq!(
         batch(&keys, &vote(0, 1))
             .by("stranger")
@@ -344,6 +364,7 @@ async fn the_policy_decides_for_each_key_on_arrival_and_again_before_the_answer_
             .status,
         403
     );
+
     let tokens = token_router(
         node.app.clone(),
         node.app.hosts.clone(),
@@ -356,6 +377,7 @@ async fn the_policy_decides_for_each_key_on_arrival_and_again_before_the_answer_
         [403, 200, 200, 200]
     );
     assert_eq!(bare().through(&tokens).await.status, 401);
+
     // Nobody polls this batch between its record and the change, as in a frozen process.
     let mut frozen = pin!(batch(&keys, &vote(1, 1)).of(&node));
     assert!(futures::poll!(&mut frozen).is_pending());
@@ -378,8 +400,10 @@ async fn each_key_counts_against_the_rate() {
             ..Limits::default()
         }
     }));
+
     let began = Instant::now();
     let statuses = batch(&keys, &vote(0, 1)).through(&router).await.statuses();
+
     let signed = statuses.iter().take_while(|status| **status == 200).count();
     let refilled = usize::try_from(began.elapsed().as_secs()).unwrap();
     assert!((20..=20 + refilled).contains(&signed), "{statuses:?}");
@@ -396,8 +420,10 @@ async fn each_key_takes_a_slot_and_a_client_that_leaves_gives_them_back() {
             ..Limits::default()
         }
     }));
+
     let mut waiting = Box::pin(batch(&keys[..15], &vote(0, 1)).through(&router));
     assert!(futures::poll!(&mut waiting).is_pending());
+
     assert_eq!(
         batch(&keys[15..18], &vote(0, 1))
             .through(&router)
@@ -413,6 +439,7 @@ async fn each_key_takes_a_slot_and_a_client_that_leaves_gives_them_back() {
             .statuses(),
         [200; 2]
     );
+
     assert_eq!(
         single(&keys[0], &block(EPOCH * 32, 1))
             .through(&router)
@@ -420,6 +447,7 @@ async fn each_key_takes_a_slot_and_a_client_that_leaves_gives_them_back() {
             .status,
         200
     );
+
     drop(waiting);
     let beyond_the_share = batch(&keys, &vote(0, 1)).through(&router).await.statuses();
     assert_eq!(beyond_the_share, [[200; 17].as_slice(), &[503; 3]].concat());

@@ -37,10 +37,12 @@ async fn every_known_answer_is_given_over_http() {
     let network = Network::by_name("mainnet").unwrap();
     let root = network.genesis_validators_root().unwrap();
     let node = Node::with_keys(network, root, &[support::secret(KAT_SECRET)]).await;
+
     let folder = std::fs::read_dir(need::vectors("signing-kat")).unwrap();
     let mut kats: Vec<Value> = folder.map(|entry| read(&entry.unwrap().path())).collect();
     assert!(kats.len() >= 118, "only {} vectors", kats.len());
     kats.sort_by_key(order);
+
     for kat in &kats {
         let path = format!(
             "/api/v1/eth2/sign/{}",
@@ -75,6 +77,7 @@ async fn requests_that_lodestar_sent_get_the_signatures_it_got() {
                 &format!("{fork}_FORK_EPOCH: {epoch}"),
             );
         }
+
         let lines = std::fs::read_to_string(need::vectors("clients/lodestar").join(file)).unwrap();
         let mut samples: Vec<Value> = lines
             .lines()
@@ -87,6 +90,7 @@ async fn requests_that_lodestar_sent_get_the_signatures_it_got() {
                 .unwrap()
                 .total_cmp(&b["t"].as_f64().unwrap())
         });
+
         let chains = samples
             .iter()
             .find_map(|sample| sample.pointer("/body/fork_info/genesis_validators_root"));
@@ -94,11 +98,13 @@ async fn requests_that_lodestar_sent_get_the_signatures_it_got() {
         let network = Network::from_yaml(&text, "lodestar").unwrap();
         let secrets: Vec<_> = (0..8).map(interop_secret).collect();
         let node = Node::with_keys(network, root, &secrets).await;
+
         for sample in samples.iter().filter(|sample| sample["method"] == "POST") {
             let mut request = post(sample["path"].as_str().unwrap(), sample["body"].to_string());
             for name in [ACCEPT, CONTENT_TYPE, USER_AGENT] {
                 request = request.header(name.clone(), header(sample, &name));
             }
+
             let answer = request.of(&node).await;
             assert_eq!(answer.status, 200, "{}: {}", sample["kind"], answer.body);
             let expected: Value =
@@ -107,6 +113,7 @@ async fn requests_that_lodestar_sent_get_the_signatures_it_got() {
             replayed += 1;
         }
     }
+
     assert_eq!(replayed, 95);
 }
 

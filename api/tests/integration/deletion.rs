@@ -40,6 +40,7 @@ async fn client(node: Arc<Node>, storm: Arc<Storm>) {
         } else {
             randao(target)
         };
+
         let answer = post(&sign_path(&storm.key), body.to_string())
             .of(&node)
             .await;
@@ -49,6 +50,7 @@ async fn client(node: Arc<Node>, storm: Arc<Storm>) {
             answer.status,
             answer.body
         );
+
         if was_acknowledged {
             afterwards += 1;
             assert_ne!(
@@ -75,11 +77,13 @@ async fn nothing_is_signed_after_the_acknowledgement_and_all_before_is_in_the_ex
     nodes[0]
         .initialise(&[&*nodes[0], &*nodes[1], &*nodes[2]])
         .await;
+
     let secret = interop_secret(0);
     nodes[0].import(std::slice::from_ref(&secret)).await;
     for node in &nodes {
         node.until_ready().await;
     }
+
     for (round, deleter) in nodes.iter().enumerate() {
         let storm = Arc::new(Storm {
             key: secret.public_key(),
@@ -94,10 +98,12 @@ async fn nothing_is_signed_after_the_acknowledgement_and_all_before_is_in_the_ex
         let clients = tokio::spawn(join_all(
             clients.collect::<Vec<_>>().into_iter().map(tokio::spawn),
         ));
+
         let deadline = Deadline::default();
         while storm.signed.load(Ordering::SeqCst) < 100 {
             deadline.pause("the storm never began").await;
         }
+
         let answer = delete_keys(KEYSTORES, &[storm.key])
             .through(&deleter.manager())
             .await;
@@ -108,9 +114,11 @@ async fn nothing_is_signed_after_the_acknowledgement_and_all_before_is_in_the_ex
             "{}",
             answer.body
         );
+
         for ended in clients.await.unwrap() {
             ended.unwrap();
         }
+
         let body = answer.json();
         let exported: Value =
             serde_json::from_str(body["slashing_protection"].as_str().unwrap()).unwrap();
@@ -123,9 +131,10 @@ async fn nothing_is_signed_after_the_acknowledgement_and_all_before_is_in_the_ex
             "{newest} was signed, {covered} is covered"
         );
         assert!(newest > EPOCH, "some were signed");
+
         // An operator imports it again, with its history.
-        let again = import_of(std::slice::from_ref(&secret), Some(&exported));
-        let answer = post_keys(KEYSTORES, &again)
+        let reimport = import_of(std::slice::from_ref(&secret), Some(&exported));
+        let answer = post_keys(KEYSTORES, &reimport)
             .through(&nodes[(round + 1) % 3].manager())
             .await;
         assert_eq!(statuses(&answer.json()), ["imported"], "{}", answer.body);
@@ -139,21 +148,24 @@ async fn a_deletion_ends_and_is_audited_although_its_client_hung_up() {
     let secret = interop_secret(0);
     let key = secret.public_key();
     let node = Node::with_keys(network, root, &[secret]).await;
+
     let recorder = PrometheusBuilder::new().build_recorder();
     let (exported, _guard) = (
         recorder.handle(),
         metrics::set_default_local_recorder(&recorder),
     );
+
     let manager = node.manager();
     let mut call = Box::pin(delete_keys(KEYSTORES, &[key]).through(&manager));
-    let told = |outcome: &str| {
+    let is_audited = |outcome: &str| {
         let line = format!(
             "consigner_audit_events_total{{operation=\"key_delete\",outcome=\"{outcome}\"}} 1"
         );
-        exported.render().lines().any(|told| told == line)
+        exported.render().lines().any(|found| found == line)
     };
+
     let deadline = tokio::time::Instant::now() + LONG;
-    while !told("begun") {
+    while !is_audited("begun") {
         assert!(tokio::time::Instant::now() < deadline, "it never began");
         assert!(
             futures::poll!(&mut call).is_pending(),
@@ -161,8 +173,9 @@ async fn a_deletion_ends_and_is_audited_although_its_client_hung_up() {
         );
         tokio::task::yield_now().await;
     }
+
     drop(call);
-    while !told("done") {
+    while !is_audited("done") {
         assert!(
             tokio::time::Instant::now() < deadline,
             "nothing was audited: {}",
@@ -171,6 +184,7 @@ async fn a_deletion_ends_and_is_audited_although_its_client_hung_up() {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
     assert!(!node.app.keyring.contains(&key));
+
     let again = delete_keys(KEYSTORES, &[key]).through(&manager).await;
     assert_eq!(
         (again.status, statuses(&again.json())),

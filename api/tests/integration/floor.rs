@@ -76,6 +76,7 @@ async fn import(router: &axum::Router, secrets: &[SecretKey], past: Option<&Valu
     if let Some(past) = past {
         body["slashing_protection"] = json!(past.to_string());
     }
+
     let answer = post_keys(IMPORT, &body).through(router).await;
     assert_eq!(answer.status, 200, "{}", answer.body);
     answer.json()["data"].as_array().unwrap().clone()
@@ -99,14 +100,13 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     let floor = floor(Some(clock(60)), None);
     let (node, router) = with(floor.clone()).await;
     let keys: Vec<SecretKey> = (0..5).map(interop_secret).collect();
-    let said = format!("signs from epoch {} on", EPOCH + 1);
+    let signs_from = format!("signs from epoch {} on", EPOCH + 1);
 
     let answer = post_keys(KEYSTORES, &import_of(&keys[..1], None))
         .through(&router)
         .await;
-    let told =
-        json!({"data": [{"status": "imported", "message": format!("without a history: {said}")}]});
-    assert_eq!(answer.json(), told);
+    let expected = json!({"data": [{"status": "imported", "message": format!("without a history: {signs_from}")}]});
+    assert_eq!(answer.json(), expected);
     openapi::check("local_keystores.yaml", "post", &answer);
     signs_from_the_next_epoch_on(&node, &keys[0]).await;
 
@@ -115,7 +115,7 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
         (&line["status"], &line["message"]),
         (
             &json!("imported"),
-            &json!(format!("without a history: {said}"))
+            &json!(format!("without a history: {signs_from}"))
         )
     );
     signs_from_the_next_epoch_on(&node, &keys[1]).await;
@@ -134,6 +134,7 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
         history: None,
     }];
     let never_deleted = Deletions::default();
+
     let results = import_keys(
         cluster,
         &node.app.key_loader,
@@ -144,6 +145,7 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     )
     .await
     .unwrap();
+
     assert_eq!(results[0].status, ImportStatus::Imported);
     cluster.settle(support::LONG).await.unwrap();
     signs_from_the_next_epoch_on(&node, &keys[2]).await;
@@ -158,9 +160,14 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     );
     past["data"][0]["signed_blocks"] = json!([]);
     past["data"][0]["signed_attestations"] = json!([]);
+
     let lines = import(&router, &keys[3..], Some(&past)).await;
-    assert_eq!(lines[0]["message"], format!("without a history: {said}"));
+    assert_eq!(
+        lines[0]["message"],
+        format!("without a history: {signs_from}")
+    );
     signs_from_the_next_epoch_on(&node, &keys[3]).await;
+
     assert_eq!(
         (&lines[1]["status"], &lines[1]["message"]),
         (&json!("imported"), &Value::Null),
@@ -180,7 +187,8 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
 async fn a_chain_that_has_not_begun_needs_no_floor_and_one_without_a_clock_gets_none() {
     let one = [interop_secret(0)];
     let to_come = clock(-1_000 - 384 * i64::try_from(EPOCH).unwrap());
-    for (clock, says) in [
+
+    for (clock, expected) in [
         (Some(to_come), None),
         (None, Some("set genesis-time in the configuration")),
     ] {
@@ -189,8 +197,8 @@ async fn a_chain_that_has_not_begun_needs_no_floor_and_one_without_a_clock_gets_
         assert_eq!(line["status"], "imported");
         let message = line["message"].as_str();
         assert!(
-            says.map_or(message.is_none(), |says| message
-                .is_some_and(|text| text.contains(says))),
+            expected.map_or(message.is_none(), |expected| message
+                .is_some_and(|text| text.contains(expected))),
             "{line}"
         );
         assert!(signs(&node, &one[0], attestation(0, 1, 9)).await);
@@ -216,6 +224,7 @@ async fn on_a_stalled_chain_an_import_asks_for_the_justified_epoch_or_names_the_
         line["status"] == "error" && line["message"].to_string().contains("--justified-epoch"),
         "{line}"
     );
+
     for (epoch, status) in [(EPOCH + 1, 400), (justified, 200)] {
         let secret = json!({"secret": keys[0].expose_hex().as_str()});
         let body = json!({"keys": [secret], "slashing_protection": past.to_string(), "justified_epoch": epoch});
@@ -224,6 +233,7 @@ async fn on_a_stalled_chain_an_import_asks_for_the_justified_epoch_or_names_the_
             status
         );
     }
+
     assert!(!signs(&node, &keys[0], attestation(justified, EPOCH, 9)).await);
     assert!(signs(&node, &keys[0], next_vote()).await);
 
@@ -267,6 +277,7 @@ async fn on_a_stalled_chain_an_import_asks_for_the_justified_epoch_or_names_the_
             .await;
         assert_eq!(answer.status, status, "{}", answer.body);
     }
+
     assert_eq!(node.app.cluster.status().description.floor_alert(), None);
     assert!(!signs(&node, &keys[1], attestation(justified - 1, EPOCH + 1, 9)).await);
     assert!(signs(&node, &keys[1], next_vote()).await);
@@ -323,6 +334,7 @@ async fn the_clusters_floor_is_no_recent_history_and_an_import_says_when_it_stil
         marks.source,
         marks.target,
     );
+
     let line = &import(&router, &keys[..1], Some(&own_export)).await[0];
     assert!(
         line["message"]
@@ -399,6 +411,7 @@ impl ArchiveAccess for Archive {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_archive_knows_counts_too_and_nothing_depends_on_it() {
     let one = [interop_secret(0)];
+
     for (archive, first) in [
         (Archive::Knows(EPOCH + 4), EPOCH + 5),
         (Archive::Knows(9), EPOCH + 1),
@@ -411,6 +424,7 @@ async fn what_the_archive_knows_counts_too_and_nothing_depends_on_it() {
             line["message"],
             format!("without a history: signs from epoch {first} on")
         );
+
         assert!(!signs(&node, &one[0], attestation(first - 2, first - 1, 9)).await);
         assert!(!signs(&node, &one[0], block(EPOCH * 32 + 31, 9)).await);
         assert!(signs(&node, &one[0], attestation(first - 1, first, 9)).await);

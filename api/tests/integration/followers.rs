@@ -25,6 +25,7 @@ pub async fn cluster_with(secrets: &[SecretKey]) -> Vec<Node> {
     let (network, root) = mainnet();
     let site = Site::new(network, root);
     let mut nodes = vec![site.node(1).await, site.node(2).await, site.node(3).await];
+
     nodes[0]
         .initialise(&[&nodes[0], &nodes[1], &nodes[2]])
         .await;
@@ -32,6 +33,7 @@ pub async fn cluster_with(secrets: &[SecretKey]) -> Vec<Node> {
     for node in &nodes {
         node.until_ready().await;
     }
+
     let deadline = Deadline::default();
     loop {
         for index in 0..nodes.len() {
@@ -54,10 +56,12 @@ async fn a_follower_redirects_who_follows_and_forwards_for_who_does_not() {
     let [leader, followers @ ..] = nodes.as_slice() else {
         panic!("three nodes")
     };
+
     for (number, follower) in followers.iter().enumerate() {
         let epoch = EPOCH + 10 * number as u64;
         let body = attestation(epoch, epoch + 1, 9);
         let path = format!("//api/v1/eth2/sign/{key}?from=prysm");
+
         let redirected = sign(&path, &body, FOLLOWS).of(follower).await;
         assert_eq!(redirected.status, 307, "{}", redirected.body);
         let leader_url = &leader.member.api_url;
@@ -71,6 +75,7 @@ async fn a_follower_redirects_who_follows_and_forwards_for_who_does_not() {
             "{}",
             redirected.body
         );
+
         // The client follows; another client asks the follower for the same message and gets the
         // same signature.
         let followed = sign(&path, &body, FOLLOWS).of(leader).await;
@@ -83,6 +88,7 @@ async fn a_follower_redirects_who_follows_and_forwards_for_who_does_not() {
             forwarded.body
         );
         assert_eq!(followed.body, forwarded.body);
+
         let double = sign(&path, &attestation(epoch, epoch + 1, 8), DOES_NOT)
             .of(follower)
             .await;
@@ -92,6 +98,7 @@ async fn a_follower_redirects_who_follows_and_forwards_for_who_does_not() {
             "{}",
             double.body
         );
+
         // A message that cannot be slashed needs no leader.
         let local = sign(&sign_path(&key), &randao(epoch), FOLLOWS)
             .of(follower)
@@ -104,6 +111,7 @@ async fn a_follower_redirects_who_follows_and_forwards_for_who_does_not() {
 async fn the_configured_mode_overrides_what_is_known_of_the_client() {
     let (nodes, key) = cluster().await;
     let path = sign_path(&key);
+
     for (mode, agent, status) in [
         (FollowerRequests::Redirect, DOES_NOT, 307),
         (FollowerRequests::Forward, FOLLOWS, 200),
@@ -114,6 +122,7 @@ async fn the_configured_mode_overrides_what_is_known_of_the_client() {
             .await;
         assert_eq!(answer.status, status, "{mode:?}: {}", answer.body);
     }
+
     let forwarded = batch(&[key], &attestation(EPOCH, EPOCH + 1, 9))
         .header(USER_AGENT, FOLLOWS)
         .of(&nodes[1])
@@ -131,6 +140,7 @@ async fn a_follower_is_ready_but_never_the_leader() {
     let [leader, followers @ ..] = nodes.as_slice() else {
         panic!("three nodes")
     };
+
     for follower in followers {
         assert_eq!(get("/ready").of(follower).await.status, 200);
         let answer = get("/leader")
@@ -143,10 +153,12 @@ async fn a_follower_is_ready_but_never_the_leader() {
             (&named["id"], &named["api_url"]),
             (&leader.member_json()["id"], &json!(leader.member.api_url))
         );
+
         assert_eq!(
             get("/api/v1/eth2/publicKeys").of(follower).await.json(),
             json!([key])
         );
+
         let status = get("/admin/v1/cluster/status")
             .by("admin")
             .of(follower)
@@ -172,6 +184,7 @@ async fn without_a_quorum_nothing_slashable_is_signed() {
     for node in &nodes {
         node.app.cluster.shutdown(LONG).await;
     }
+
     let path = sign_path(&key);
     let started = Instant::now();
     let answer = sign(&path, &attestation(EPOCH, EPOCH + 1, 9), DOES_NOT)
@@ -180,17 +193,20 @@ async fn without_a_quorum_nothing_slashable_is_signed() {
     assert_eq!(answer.status, 503, "{}", answer.body);
     assert_eq!(answer.headers["retry-after"], "1");
     assert!(started.elapsed() < LONG, "the wait for a leader is bounded");
+
     let listed = get("/api/v1/eth2/publicKeys").of(&last).await;
     assert_eq!(
         listed.status, 503,
         "a list that may be stale is worse than none: {}",
         listed.body
     );
+
     let deadline = Deadline::default();
     while get("/ready").of(&last).await.status == 200 {
         deadline.pause("a node without a quorum stayed ready").await;
     }
     assert_eq!(get("/leader").of(&last).await.status, 503);
+
     let local = sign(&path, &randao(EPOCH), DOES_NOT).of(&last).await;
     assert_eq!(local.status, 503, "no lease, no signature: {}", local.body);
 }

@@ -63,13 +63,14 @@ async fn low_watermarks_rise_each_by_itself_and_never_fall() {
             .status,
         200
     );
+
     let raise = &format!("{MARKS}/raise");
-    let one = json!({"slot": "90", "source_epoch": "8", "target_epoch": "9", "pubkeys": [keys[0], keys[2]]});
-    let mut dry = one.clone();
+    let request = json!({"slot": "90", "source_epoch": "8", "target_epoch": "9", "pubkeys": [keys[0], keys[2]]});
+    let mut dry = request.clone();
     dry["dry_run"] = json!(true);
-    let tried = done(&node, raise, dry).await;
+    let dry_run = done(&node, raise, dry).await;
     assert_eq!(
-        (&tried["dry_run"], &tried["data"][0]["status"]),
+        (&dry_run["dry_run"], &dry_run["data"][0]["status"]),
         (&json!(true), &json!("raised"))
     );
     assert_eq!(
@@ -77,18 +78,20 @@ async fn low_watermarks_rise_each_by_itself_and_never_fall() {
         "8",
         "a dry run changes nothing"
     );
-    let made = done(&node, raise, one.clone()).await;
+
+    let raised = done(&node, raise, request.clone()).await;
     assert_eq!(
-        made["data"][0]["before"],
+        raised["data"][0]["before"],
         json!({"slot": "100", "source_epoch": "7", "target_epoch": "8"})
     );
     let after = json!({"slot": "100", "source_epoch": "8", "target_epoch": "9"});
     assert_eq!(
-        made["data"][0]["after"], after,
+        raised["data"][0]["after"], after,
         "the slot lies above already"
     );
-    assert_eq!(made["data"][1]["after"]["slot"], "90", "no history yet");
-    let again = done(&node, raise, one).await;
+    assert_eq!(raised["data"][1]["after"]["slot"], "90", "no history yet");
+
+    let again = done(&node, raise, request).await;
     assert!(
         again["data"]
             .as_array()
@@ -97,18 +100,25 @@ async fn low_watermarks_rise_each_by_itself_and_never_fall() {
             .all(|line| line["status"] == "unchanged"),
         "{again}"
     );
+
     let all = done(&node, raise, json!({"slot": "5", "all": true})).await;
     assert_eq!(all["data"].as_array().unwrap().len(), 3);
-    let seen = shown(&node, &keys[0]).await;
+
+    let watermarks = shown(&node, &keys[0]).await;
     assert_eq!(
-        (&seen["slot"], &seen["source_epoch"], &seen["target_epoch"]),
+        (
+            &watermarks["slot"],
+            &watermarks["source_epoch"],
+            &watermarks["target_epoch"]
+        ),
         (&after["slot"], &json!("8"), &json!("9"))
     );
     assert_eq!(
-        (&seen["pubkey"], &seen["held"]),
+        (&watermarks["pubkey"], &watermarks["held"]),
         (&json!(keys[0]), &json!(true))
     );
     assert_eq!(shown(&node, &keys[1]).await["slot"], "100");
+
     assert_eq!(refused(&node, raise, json!({"slot": "1"})).await.0, 400);
     assert_eq!(
         post(raise, json!({"slot": "1", "all": true}).to_string())
@@ -131,6 +141,7 @@ async fn the_high_watermark_lies_above_everything_signed() {
         200
     );
     let (high, clear) = (&format!("{MARKS}/high"), &format!("{MARKS}/high/clear"));
+
     for limit in [
         json!({"epoch": "8", "slot": "101"}),
         json!({"epoch": "9", "slot": "100"}),
@@ -138,19 +149,21 @@ async fn the_high_watermark_lies_above_everything_signed() {
         for dry_run in [true, false] {
             let mut body = limit.clone();
             body["dry_run"] = json!(dry_run);
-            let (status, why) = refused(&node, high, body).await;
+            let (status, reason) = refused(&node, high, body).await;
             assert!(
-                status == 409 && why.contains(&keys[0].to_string()),
-                "{status} {why}"
+                status == 409 && reason.contains(&keys[0].to_string()),
+                "{status} {reason}"
             );
         }
     }
+
     let limit = json!({"epoch": "9", "slot": "101"});
     let mut dry = limit.clone();
     dry["dry_run"] = json!(true);
     assert_eq!(done(&node, high, dry).await["after"], limit);
     let before = get("/api/v1/eth2/highWatermark").of(&node).await.json();
     assert_eq!(before, json!({}), "a dry run changes nothing");
+
     assert_eq!(
         done(&node, high, limit.clone()).await["before"],
         Value::Null
@@ -159,21 +172,24 @@ async fn the_high_watermark_lies_above_everything_signed() {
         get("/api/v1/eth2/highWatermark").of(&node).await.json(),
         limit
     );
-    let (status, why) = refused(
+
+    let (status, reason) = refused(
         &node,
         &format!("{MARKS}/raise"),
         json!({"slot": "102", "all": true}),
     )
     .await;
     assert!(
-        status == 409 && why.contains("high watermark"),
-        "{status} {why}"
+        status == 409 && reason.contains("high watermark"),
+        "{status} {reason}"
     );
+
     assert_eq!(done(&node, clear, json!({})).await["before"], limit);
     assert_eq!(
         get("/api/v1/eth2/highWatermark").of(&node).await.json(),
         json!({})
     );
+
     assert_eq!(refused(&node, high, json!({"epoch": "9"})).await.0, 400);
 }
 
@@ -189,11 +205,13 @@ async fn what_was_recorded_comes_with_where_it_is_complete() {
         "8",
         "what the file brought"
     );
+
     let path = format!(
         "/admin/v1/history/recorded?after=0&pubkeys={},{}",
         keys[0], keys[2]
     );
     assert_eq!(get(&path).of(&node).await.status, 403);
+
     let answer = get(&path).by("admin").of(&node).await;
     assert_eq!(answer.status, 200, "{}", answer.body);
     let first = answer.json();
@@ -205,6 +223,7 @@ async fn what_was_recorded_comes_with_where_it_is_complete() {
         ),
         (&json!(support::NODE), &json!("1"), &Value::Null)
     );
+
     let file = Interchange::parse(first["interchange"].to_string()).unwrap();
     file.check_genesis(&ROOT).unwrap();
     assert_eq!(

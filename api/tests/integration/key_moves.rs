@@ -61,6 +61,7 @@ async fn a_role_reaches_its_keys_with_every_verb_and_no_other() {
             .map(|line| line[field].clone())
             .collect()
     };
+
     assert_eq!(
         listed(&ask(get(KEYSTORES)).await, "validating_pubkey"),
         [json!(keys[0])]
@@ -73,7 +74,7 @@ async fn a_role_reaches_its_keys_with_every_verb_and_no_other() {
     let other = keys[1];
     let marks = |pubkeys: Value| json!({"slot": "1", "pubkeys": pubkeys}).to_string();
     let file = history(root, &[keys[0], other], 7, EPOCH - 9, EPOCH - 8).to_string();
-    for (refused, names) in [
+    for (refused, names_key) in [
         (delete_keys(KEYSTORES, &[keys[0], other]), true),
         (
             post(
@@ -121,18 +122,19 @@ async fn a_role_reaches_its_keys_with_every_verb_and_no_other() {
         assert_eq!(answer.status, 403, "{}", answer.body);
         assert_eq!(
             answer.body.contains(&other.to_string()),
-            names,
+            names_key,
             "only what was named is named: {}",
             answer.body
         );
     }
-    let told = ask(post_keys(KEYSTORES, &import_of(&secrets[1..2], None)))
+
+    let response = ask(post_keys(KEYSTORES, &import_of(&secrets[1..2], None)))
         .await
         .json();
     assert_eq!(
-        statuses(&told),
+        statuses(&response),
         ["error"],
-        "nor does it tell whether the key is held: {told}"
+        "nor does it tell whether the key is held: {response}"
     );
     assert!(
         votes(&node, &keys[0], EPOCH).await && votes(&node, &other, EPOCH).await,
@@ -163,6 +165,7 @@ async fn a_role_reaches_its_keys_with_every_verb_and_no_other() {
         "{}",
         exported.body
     );
+
     assert_eq!(
         statuses(&ask(delete_keys(KEYSTORES, &keys[..1])).await.json()),
         ["deleted"]
@@ -175,6 +178,7 @@ async fn who_may_only_import_keys_does_not_silence_one_that_is_held() {
     tool(&node, "", "keymanager.import").await;
     let router = node.manager();
     let past = history(root, &keys, 11_839_990, EPOCH + 8, EPOCH + 9);
+
     let answer = post_keys(KEYSTORES, &import_of(&secrets, Some(&past)))
         .by("tool")
         .through(&router)
@@ -188,6 +192,7 @@ async fn who_may_only_import_keys_does_not_silence_one_that_is_held() {
         "{answer}"
     );
     assert!(votes(&node, &keys[0], EPOCH).await, "it signs on");
+
     tool(&node, "", "keymanager.import, admin.history-import").await;
     let answer = post_keys(KEYSTORES, &import_of(&secrets, Some(&past)))
         .by("tool")
@@ -205,12 +210,14 @@ async fn a_history_counts_though_its_keystore_did_not_open() {
     let secrets = [interop_secret(5)];
     let key = secrets[0].public_key();
     let past = history(root, &[key], 7, EPOCH - 1, EPOCH);
+
     let mut wrong = import_of(&secrets, Some(&past));
     wrong["passwords"] = json!(["another"]);
     assert_eq!(
         statuses(&post_keys(KEYSTORES, &wrong).through(&router).await.json()),
         ["error"]
     );
+
     assert_eq!(
         statuses(
             &post_keys(KEYSTORES, &import_of(&secrets, None))
@@ -236,6 +243,7 @@ async fn a_history_counts_though_its_keystore_did_not_open() {
             .unwrap()
             .replace("aes-128-ctr", "aes-256-cbc")
     );
+
     assert_eq!(
         statuses(
             &post_keys(KEYSTORES, &unusable)
@@ -245,6 +253,7 @@ async fn a_history_counts_though_its_keystore_did_not_open() {
         ),
         ["error"]
     );
+
     assert_eq!(
         statuses(
             &post_keys(KEYSTORES, &import_of(&other, None))
@@ -289,6 +298,7 @@ async fn nothing_far_ahead_of_the_clock_silences_a_validator_by_mistake() {
             .extend(more.as_object().unwrap().clone());
         body.to_string()
     };
+
     for refused in [
         admin(HISTORY, far).await,
         admin("/admin/v1/history/watermarks/raise", raise(json!({}))).await,
@@ -300,6 +310,7 @@ async fn nothing_far_ahead_of_the_clock_silences_a_validator_by_mistake() {
         );
     }
     assert!(votes(&node, &keys[0], EPOCH).await);
+
     let stranger = [interop_secret(5)];
     let past = history(root, &[stranger[0].public_key()], 1, 1, u64::MAX - 1);
     let answer = post_keys(KEYSTORES, &import_of(&stranger, Some(&past)))
@@ -314,24 +325,25 @@ async fn nothing_far_ahead_of_the_clock_silences_a_validator_by_mistake() {
         "{answer}"
     );
 
-    let meant = admin(
+    let allowed = admin(
         "/admin/v1/history/watermarks/raise",
         raise(json!({"allow_future": true})),
     )
     .await;
     assert_eq!(
-        (meant.status, &meant.json()["data"][0]["status"]),
+        (allowed.status, &allowed.json()["data"][0]["status"]),
         (200, &json!("raised")),
         "{}",
-        meant.body
+        allowed.body
     );
+
     let far = history(root, &keys, 1, 6_000_000, 6_000_001).to_string();
-    let meant = admin(&format!("{HISTORY}?allow-future=true"), far).await;
+    let allowed = admin(&format!("{HISTORY}?allow-future=true"), far).await;
     assert_eq!(
-        (meant.status, &meant.json()["data"][0]["status"]),
+        (allowed.status, &allowed.json()["data"][0]["status"]),
         (200, &json!("merged")),
         "{}",
-        meant.body
+        allowed.body
     );
 }
 
@@ -344,6 +356,7 @@ async fn two_signers_of_one_key_are_told_of_and_asked_for() {
     let mut past = history(root, &[key], 7, 5, 6);
     past["data"][0]["signed_attestations"] = json!([vote(1), vote(2)]);
     let mut body = import_of(&secrets, Some(&past));
+
     let refused = post_keys(KEYSTORES, &body)
         .through(&node.manager())
         .await
@@ -355,15 +368,17 @@ async fn two_signers_of_one_key_are_told_of_and_asked_for() {
             .contains("two signers"),
         "{refused}"
     );
+
     let merged = post(HISTORY, past.to_string())
         .by("admin")
         .of(&node)
         .await
         .json();
     assert_eq!(merged["data"][0]["two_signers"], true, "{merged}");
-    let asked =
+
+    let request =
         json!({"keys": [], "check": [key], "slashing_protection": past.to_string()}).to_string();
-    let objections = post("/admin/v1/keys/import", asked)
+    let objections = post("/admin/v1/keys/import", request)
         .by("admin")
         .of(&node)
         .await
@@ -375,6 +390,7 @@ async fn two_signers_of_one_key_are_told_of_and_asked_for() {
             .contains("two signers"),
         "{objections}"
     );
+
     body["accept"] = json!([key]);
     assert_eq!(
         statuses(
@@ -385,18 +401,19 @@ async fn two_signers_of_one_key_are_told_of_and_asked_for() {
         ),
         ["imported"]
     );
+
     body["accept"] = json!([]);
-    let held = post_keys(KEYSTORES, &body)
+    let duplicate = post_keys(KEYSTORES, &body)
         .through(&node.manager())
         .await
         .json();
-    assert_eq!(statuses(&held), ["duplicate"]);
+    assert_eq!(statuses(&duplicate), ["duplicate"]);
     assert!(
-        held["data"][0]["message"]
+        duplicate["data"][0]["message"]
             .as_str()
             .unwrap()
             .contains("two signers"),
-        "{held}"
+        "{duplicate}"
     );
 
     // The rival is not the file's newest record, and the file is consistent in itself.
@@ -404,6 +421,7 @@ async fn two_signers_of_one_key_are_told_of_and_asked_for() {
         assert!(votes(&node, &key, target).await);
         let rival = |target: u64| json!({"source_epoch": target - 1, "target_epoch": target, "signing_root": root});
         past["data"][0]["signed_attestations"] = json!([rival(target), rival(target + 1)]);
+
         let answer = if has_keystore {
             post_keys(KEYSTORES, &import_of(&secrets, Some(&past)))
                 .through(&node.manager())
@@ -411,6 +429,7 @@ async fn two_signers_of_one_key_are_told_of_and_asked_for() {
         } else {
             post(HISTORY, past.to_string()).by("admin").of(&node).await
         };
+
         assert!(
             answer.json()["data"][0]["message"]
                 .as_str()

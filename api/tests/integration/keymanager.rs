@@ -84,6 +84,7 @@ async fn a_key_and_its_history_are_one_log_entry() {
         secret: secret.into(),
         history,
     }];
+
     import_keys(
         &app.cluster,
         &app.key_loader,
@@ -94,6 +95,7 @@ async fn a_key_and_its_history_are_one_log_entry() {
     )
     .await
     .unwrap();
+
     let entries = app.cluster.recorded_after(0, 100).unwrap();
     let entry = entries
         .iter()
@@ -115,6 +117,7 @@ async fn a_keystore_comes_with_its_history_and_leaves_with_it() {
     let manager = node.manager();
     let (secrets, names) = (secrets(3), keys(&secrets(3)));
     assert_eq!(listed(&manager).await, Vec::<Value>::new());
+
     let past = history(root, &names, 11_839_990, EPOCH - 2, EPOCH - 1);
     let answer = import(&manager, &import_of(&secrets, Some(&past))).await;
     assert_eq!(
@@ -126,6 +129,7 @@ async fn a_keystore_comes_with_its_history_and_leaves_with_it() {
             ]})
         )
     );
+
     let mut sorted = names.clone();
     sorted.sort();
     let expected: Vec<Value> = sorted
@@ -159,9 +163,9 @@ async fn a_keystore_comes_with_its_history_and_leaves_with_it() {
     )
     .await;
     assert_eq!(statuses, ["deleted", "deleted", "not_active", "not_found"]);
-    let told: Vec<&Value> = exported["data"].as_array().unwrap().iter().collect();
-    assert_eq!(told.len(), 2, "{exported}");
-    let mine = told
+    let validators: Vec<&Value> = exported["data"].as_array().unwrap().iter().collect();
+    assert_eq!(validators.len(), 2, "{exported}");
+    let mine = validators
         .iter()
         .find(|validator| validator["pubkey"] == json!(names[0]))
         .unwrap();
@@ -177,6 +181,7 @@ async fn a_keystore_comes_with_its_history_and_leaves_with_it() {
         assert_eq!(answer.status, 404, "{}", answer.body);
     }
     assert_eq!(listed(&manager).await.len(), 1);
+
     let again = delete(&manager, &[names[1], names[0]]).await;
     assert_eq!(
         again,
@@ -191,11 +196,12 @@ async fn a_keystore_comes_with_its_history_and_leaves_with_it() {
     let answer = import(&manager, &import_of(&secrets[..1], None))
         .await
         .json();
-    let why = answer["data"][0]["message"].as_str().unwrap();
+    let message = answer["data"][0]["message"].as_str().unwrap();
     assert!(
-        why.contains("deleted here") && why.contains("--accept"),
+        message.contains("deleted here") && message.contains("--accept"),
         "it may sign elsewhere: {answer}"
     );
+
     assert_eq!(
         support::keystores::statuses(
             &import(&manager, &import_of(&secrets[..1], Some(&past)))
@@ -205,6 +211,7 @@ async fn a_keystore_comes_with_its_history_and_leaves_with_it() {
         ["error"],
         "an older file"
     );
+
     let answer = import(&manager, &import_of(&secrets[..1], Some(&exported))).await;
     assert_eq!(answer.json(), json!({"data": [{"status": "imported"}]}));
     assert_eq!(
@@ -230,9 +237,10 @@ async fn each_keystore_stands_for_itself_and_in_its_place() {
         ],
         "passwords": ["right", "wrong", "", "", "seven", "other", "password"],
     });
+
     let answer = import(&manager, &body).await;
     assert_eq!(answer.status, 200, "{}", answer.body);
-    let told = answer.json();
+    let response = answer.json();
     // EIP-2335: control characters are stripped from passwords.
     let expected = [
         "imported",
@@ -243,21 +251,25 @@ async fn each_keystore_stands_for_itself_and_in_its_place() {
         "duplicate",
         "imported",
     ];
-    assert_eq!(statuses(&told), expected, "{told}");
-    for (index, says) in [
+    assert_eq!(statuses(&response), expected, "{response}");
+
+    for (index, expected_text) in [
         (1, "wrong password"),
         (2, "truncated"),
         (3, "not JSON"),
         (4, "holds the key of"),
     ] {
-        let message = told["data"][index]["message"]
+        let message = response["data"][index]["message"]
             .as_str()
             .expect("an error says why");
         assert!(
-            message.contains(says) && !message.contains("right") && !message.contains("seven"),
+            message.contains(expected_text)
+                && !message.contains("right")
+                && !message.contains("seven"),
             "{message}"
         );
     }
+
     assert_eq!(listed(&manager).await.len(), 2);
     let answer = import(&manager, &import_of(&good, None)).await;
     assert_eq!(
@@ -271,13 +283,16 @@ async fn a_duplicate_still_brings_its_history_and_a_stranger_in_the_file_does_no
     let (node, root) = empty().await;
     let manager = node.manager();
     let (both, names) = (secrets(2), keys(&secrets(2)));
+
     assert_eq!(
         statuses(&import(&manager, &import_of(&both[..1], None)).await.json()),
         ["imported"]
     );
+
     let past = history(root, &names, 11_839_990, EPOCH - 1, EPOCH);
     let answer = import(&manager, &import_of(&both[..1], Some(&past))).await;
     assert_eq!(statuses(&answer.json()), ["duplicate"]);
+
     let refused = post(
         &sign_path(&names[0]),
         attestation(EPOCH - 1, EPOCH, 9).to_string(),
@@ -285,6 +300,7 @@ async fn a_duplicate_still_brings_its_history_and_a_stranger_in_the_file_does_no
     .of(&node)
     .await;
     assert_eq!(refused.status, 412, "{}", refused.body);
+
     let (statuses, exported) = delete(&manager, &names).await;
     assert_eq!(
         statuses,
@@ -309,7 +325,8 @@ async fn a_malformed_call_changes_nothing() {
     let broken = history(root, &names, 1, 1, 2)
         .to_string()
         .replace("\"5\"", "\"4\"");
-    for (body, says) in [
+
+    for (body, expected) in [
         (String::new(), "the JSON ends too early"),
         ("[]".to_owned(), "the body is not"),
         ("{}".to_owned(), "missing field `keystores`"),
@@ -340,17 +357,19 @@ async fn a_malformed_call_changes_nothing() {
             (400, "application/json; charset=utf-8"),
             "{body}"
         );
+
         conforms("post", &answer);
         let message = answer.json()["message"]
             .as_str()
             .expect("a message")
             .to_owned();
         assert!(
-            message.contains(says) && !message.contains("password 0"),
+            message.contains(expected) && !message.contains("password 0"),
             "{body}: {message}"
         );
     }
     assert_eq!(listed(&manager).await, Vec::<Value>::new());
+
     for body in [
         "",
         "{}",
@@ -366,6 +385,7 @@ async fn a_malformed_call_changes_nothing() {
         assert_eq!(answer.status, 400, "{body}: {}", answer.body);
         conforms("delete", &answer);
     }
+
     for no_history in [Value::Null, json!("")] {
         let nothing = json!({"keystores": [], "passwords": [], "slashing_protection": no_history});
         assert_eq!(import(&manager, &nothing).await.json(), json!({"data": []}));
@@ -380,9 +400,11 @@ async fn a_signer_that_has_no_remote_keys_says_so_per_item() {
     let conforms =
         |method: &str, answer: &Answer| openapi::check("remote_keystores.yaml", method, answer);
     let names = keys(&secrets(2));
+
     let list = get(REMOTE_KEYS).by("admin").through(&manager).await;
     assert_eq!((list.status, list.json()), (200, json!({"data": []})));
     conforms("get", &list);
+
     let remote = json!({"remote_keys": [{"pubkey": names[0], "url": "https://signer"}, {"pubkey": names[1]}, {"pubkey": "0x"}]});
     let posted = post_keys(REMOTE_KEYS, &remote).through(&manager).await;
     assert_eq!(
@@ -390,6 +412,7 @@ async fn a_signer_that_has_no_remote_keys_says_so_per_item() {
         (200, vec!["error", "error", "error"])
     );
     conforms("post", &posted);
+
     let deleted = delete_keys(REMOTE_KEYS, &names).through(&manager).await;
     assert_eq!(
         (deleted.status, deleted.json()),
@@ -399,6 +422,7 @@ async fn a_signer_that_has_no_remote_keys_says_so_per_item() {
         )
     );
     conforms("delete", &deleted);
+
     for malformed in [
         json!([]),
         json!({"remote_keys": [{"pubkey": names[0], "url": null}]}),
@@ -420,13 +444,16 @@ async fn a_node_without_a_cluster_lists_nothing_rather_than_none() {
     let (network, root) = mainnet();
     let node = Node::lonely(network, root).await;
     let manager = node.manager();
+
     let list = get(KEYSTORES).by("admin").through(&manager).await;
     assert_eq!(list.status, 503, "{}", list.body);
     assert!(list.json()["message"].is_string(), "{}", list.body);
+
     let answer = post_keys(KEYSTORES, &import_of(&secrets(1), None))
         .through(&manager)
         .await;
     assert_eq!(answer.status, 503, "{}", answer.body);
+
     assert_eq!(
         delete_keys(KEYSTORES, &keys(&secrets(1)))
             .through(&manager)
@@ -442,19 +469,22 @@ async fn a_call_that_broke_off_is_repeated_and_goes_on_where_it_was() {
     let manager = node.manager();
     let body = import_of(&secrets(60), None);
     let held = || node.app.cluster.read(|state| state.keys().count());
-    let some = async {
+
+    let first_key_held = async {
         while held() == 0 {
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         }
     };
     tokio::select! {
         biased;
-        () = some => {}
+        () = first_key_held => {}
         answer = post_keys(KEYSTORES, &body).through(&manager) => assert_eq!(answer.status, 200, "{}", answer.body),
     }
+
     let answer = import(&manager, &body).await;
-    let told = answer.json();
-    let statuses = statuses(&told);
+
+    let response = answer.json();
+    let statuses = statuses(&response);
     let duplicates = statuses
         .iter()
         .filter(|status| **status == "duplicate")
@@ -463,8 +493,8 @@ async fn a_call_that_broke_off_is_repeated_and_goes_on_where_it_was() {
         .iter()
         .filter(|status| **status == "imported")
         .count();
-    assert_eq!((duplicates + imported, held()), (60, 60), "{told}");
-    assert!(duplicates > 0, "{told}");
+    assert_eq!((duplicates + imported, held()), (60, 60), "{response}");
+    assert!(duplicates > 0, "{response}");
 }
 
 /// Three serving nodes without keys.
@@ -486,16 +516,18 @@ async fn what_one_node_acknowledged_holds_on_all() {
     let (nodes, root) = three().await;
     let managers: Vec<axum::Router> = nodes.iter().map(Node::manager).collect();
     let (all, names) = (secrets(6), keys(&secrets(6)));
+
     for (round, importer) in managers.iter().enumerate() {
-        let (mine, name) = (&all[2 * round..2 * round + 2], names[2 * round]);
+        let (pair, name) = (&all[2 * round..2 * round + 2], names[2 * round]);
         let past = history(root, &names, 11_000_000, EPOCH - 10, EPOCH - 9);
-        let answer = import(importer, &import_of(mine, Some(&past))).await;
+        let answer = import(importer, &import_of(pair, Some(&past))).await;
         assert_eq!(
             statuses(&answer.json()),
             ["imported", "imported"],
             "{}",
             answer.body
         );
+
         for (number, node) in nodes.iter().enumerate() {
             let signed = post(&sign_path(&name), randao(EPOCH).to_string())
                 .of(node)
@@ -506,6 +538,7 @@ async fn what_one_node_acknowledged_holds_on_all() {
             let signed = post(&sign_path(&name), vote).of(node).await;
             assert_eq!(signed.status, 200, "node {number} at once: {}", signed.body);
         }
+
         let (statuses, exported) = delete(&managers[(round + 1) % 3], &[name]).await;
         assert_eq!(statuses, ["deleted"]);
         let covered = &exported["data"][0]["signed_attestations"][0];
@@ -514,6 +547,7 @@ async fn what_one_node_acknowledged_holds_on_all() {
             (EPOCH + 3).to_string(),
             "{exported}"
         );
+
         for node in &nodes {
             assert!(
                 !node.app.keyring.contains(&name),
@@ -535,6 +569,7 @@ async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_
     let past = history(root, &names, 11_000_000, EPOCH - 10, EPOCH - 9);
     let answer = import(&nodes[0].manager(), &import_of(&both, Some(&past))).await;
     assert_eq!(statuses(&answer.json()), ["imported", "imported"]);
+
     let third = nodes.pop().unwrap();
     third.app.cluster.shutdown(support::LONG).await;
     drop(third);
@@ -553,6 +588,7 @@ async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_
     let second = nodes.pop().unwrap();
     second.app.cluster.shutdown(support::LONG).await;
     drop(second);
+
     let answer = delete_keys(KEYSTORES, &names[1..])
         .through(&nodes[0].manager())
         .await;
@@ -568,15 +604,17 @@ async fn a_password_of_any_length_costs_no_memory() {
         .iter()
         .map(|secret| keystore(secret, &longest))
         .collect();
+
     let answer = import(
         &node.manager(),
         &json!({"keystores": keystores, "passwords": [longer, longest]}),
     )
     .await;
-    let told = answer.json();
-    assert_eq!(statuses(&told), ["error", "imported"], "{told}");
+
+    let response = answer.json();
+    assert_eq!(statuses(&response), ["error", "imported"], "{response}");
     assert_eq!(
-        told["data"][0]["message"],
+        response["data"][0]["message"],
         "password longer than 4096 bytes"
     );
 }
@@ -586,18 +624,20 @@ async fn an_import_says_what_this_node_could_not_open() {
     let (node, _) = empty().await;
     let secrets = secrets(2);
     node.import_damaged(&secrets[0]).await;
-    let told = import(&node.manager(), &import_of(&secrets, None))
+
+    let response = import(&node.manager(), &import_of(&secrets, None))
         .await
         .json();
-    assert_eq!(statuses(&told), ["duplicate", "imported"], "{told}");
-    let message = told["data"][0]["message"]
+
+    assert_eq!(statuses(&response), ["duplicate", "imported"], "{response}");
+    let message = response["data"][0]["message"]
         .as_str()
         .expect("why it is not open");
     assert!(
         message.contains("this node has not opened it") && message.contains("altered"),
         "{message}"
     );
-    assert_eq!(told["data"][1], json!({"status": "imported"}));
+    assert_eq!(response["data"][1], json!({"status": "imported"}));
 }
 
 #[test]

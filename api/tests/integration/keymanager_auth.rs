@@ -66,6 +66,7 @@ async fn the_api_port_wants_an_administrators_certificate_and_the_token_on_top()
         router(node.app_with(enabled)),
         router(node.app_with(enabled_with_token)),
     );
+
     for (method, path) in calls() {
         let call = || ask(method.clone(), path);
         for caller in [
@@ -77,6 +78,7 @@ async fn the_api_port_wants_an_administrators_certificate_and_the_token_on_top()
             assert_eq!(answer.status, 403, "{method} {path}");
             assert!(message(&answer).contains("certificate"), "{}", answer.body);
         }
+
         assert_eq!(
             call()
                 .by("client")
@@ -87,12 +89,14 @@ async fn the_api_port_wants_an_administrators_certificate_and_the_token_on_top()
             403,
             "{method} {path}"
         );
+
         for caller in [call(), call().bearer(WRONG), call().bearer("")] {
             let answer = caller.by("admin").through(&guarded).await;
             assert_eq!(answer.status, 401, "{method} {path}");
             assert_eq!(answer.headers[WWW_AUTHENTICATE], "Bearer");
             assert!(message(&answer).contains("token"), "{}", answer.body);
         }
+
         // Admitted: any error is now about the body, if the call takes one.
         let expected = if method == Method::GET { 200 } else { 400 };
         assert_eq!(
@@ -111,6 +115,7 @@ async fn the_api_port_wants_an_administrators_certificate_and_the_token_on_top()
             "{method} {path}"
         );
     }
+
     let put = ask(Method::PUT, KEYSTORES).by("admin").through(&open).await;
     assert_eq!(
         (put.status, &put.headers[ALLOW]),
@@ -133,6 +138,7 @@ async fn a_listener_of_its_own_takes_the_token_alone_or_what_the_api_port_takes(
     let token = || TokenHash::of(TOKEN).unwrap();
     let by_token = keymanager_router(node.app.clone(), options(KeyManagerProof::Token(token())));
     let list = || get(KEYSTORES).header(HOST, "keys.example:9900");
+
     for (caller, status) in [
         (list().without_certificate().bearer(TOKEN), 200),
         (list().by("anybody").bearer(TOKEN), 200),
@@ -143,6 +149,7 @@ async fn a_listener_of_its_own_takes_the_token_alone_or_what_the_api_port_takes(
         let answer = caller.through(&by_token).await;
         assert_eq!(answer.status, status, "{}", answer.body);
     }
+
     let by_both = KeyManagerProof::AdminCertificate {
         token: Some(token()),
     };
@@ -156,6 +163,7 @@ async fn a_listener_of_its_own_takes_the_token_alone_or_what_the_api_port_takes(
         let answer = caller.through(&by_both).await;
         assert_eq!(answer.status, status, "{}", answer.body);
     }
+
     // Its own hosts, and nothing but the key manager API.
     let foreign = get(KEYSTORES)
         .without_certificate()
@@ -166,6 +174,7 @@ async fn a_listener_of_its_own_takes_the_token_alone_or_what_the_api_port_takes(
         (foreign.status, message(&foreign).as_str()),
         (403, "Host not authorized.")
     );
+
     for path in [
         "/api/v1/eth2/publicKeys",
         "/upcheck",
@@ -202,6 +211,7 @@ async fn who_calls_or_guesses_too_often_waits_and_others_do_not() {
             .without_certificate()
             .bearer(WRONG)
     };
+
     let mut refused = None;
     // A slow machine may refill a call or two meanwhile, but the limit is hit within a thousand
     // guesses.
@@ -216,6 +226,7 @@ async fn who_calls_or_guesses_too_often_waits_and_others_do_not() {
             other => panic!("{other}: {}", answer.body),
         }
     }
+
     let refused = refused.expect("guessing is slowed down");
     assert_eq!(refused.headers[RETRY_AFTER], "1");
     assert!(
@@ -223,6 +234,7 @@ async fn who_calls_or_guesses_too_often_waits_and_others_do_not() {
         "{}",
         refused.body
     );
+
     let list = || get(KEYSTORES).header(HOST, "keys.example").bearer(TOKEN);
     let other = list().by("somebody").through(&own).await;
     assert_eq!(
@@ -230,12 +242,14 @@ async fn who_calls_or_guesses_too_often_waits_and_others_do_not() {
         "another caller has calls of its own: {}",
         other.body
     );
+
     let neighbour = list().without_certificate().through(&own).await;
     assert_eq!(
         neighbour.status, 200,
         "so has who has the token, at the same address: {}",
         neighbour.body
     );
+
     // A caller with the token is limited too, but only by its own calls.
     let mut is_refused = false;
     for _ in 0..1000 {
@@ -258,6 +272,7 @@ async fn refused_attempts_and_actions_are_counted() {
     let exported = recorder.handle();
     let guard = metrics::set_default_local_recorder(&recorder);
     consigner_api::describe_metrics();
+
     for _ in 0..3 {
         assert_eq!(
             get(KEYSTORES)
@@ -277,6 +292,7 @@ async fn refused_attempts_and_actions_are_counted() {
             .status,
         403
     );
+
     let body = import_of(&[consigner_keys::development::interop_secret(0)], None);
     let import = ask(Method::POST, KEYSTORES)
         .with(body.to_string())
@@ -287,6 +303,7 @@ async fn refused_attempts_and_actions_are_counted() {
         json!({"data": [{"status": "imported"}]})
     );
     drop(guard);
+
     let text = exported.render();
     for line in [
         "consigner_audit_events_total{operation=\"keymanager_access\",outcome=\"refused\"} 3",

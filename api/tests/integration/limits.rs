@@ -65,6 +65,7 @@ async fn until_limited(ask: impl Fn() -> Ask, router: &Router) -> usize {
             assert!(answer.body.contains("retry in"), "{}", answer.body);
             return passed;
         }
+
         assert_eq!(answer.status, 200, "{}", answer.body);
     }
     panic!("never limited");
@@ -80,20 +81,23 @@ async fn an_identity_that_asks_too_often_is_told_when_to_come_again_and_others_a
             ..Limits::default()
         },
     );
+
     let (recorder, exported) = recorder();
     let guard = metrics::set_default_local_recorder(&recorder);
     assert!(until_limited(|| get(PUBLIC_KEYS), &router).await >= 5);
     drop(guard);
-    let counted = exported.render();
+    let rendered = exported.render();
     assert!(
-        counted.contains("consigner_requests_limited_total{used_up=\"identity\"}"),
-        "{counted}"
+        rendered.contains("consigner_requests_limited_total{used_up=\"identity\"}"),
+        "{rendered}"
     );
+
     assert_eq!(
         get(PUBLIC_KEYS).by("admin").through(&router).await.status,
         200,
         "another identity"
     );
+
     let sign = || {
         post(
             &sign_path(&interop_secret(0).public_key()),
@@ -106,6 +110,7 @@ async fn an_identity_that_asks_too_often_is_told_when_to_come_again_and_others_a
         until_limited(sign, &router).await < 5,
         "all endpoints count together"
     );
+
     for _ in 0..50 {
         assert_eq!(
             get("/upcheck").through(&router).await.status,
@@ -130,12 +135,14 @@ async fn a_listener_limits_all_its_callers_together() {
             ..Limits::default()
         },
     );
+
     for _ in 0..20 {
         assert_eq!(
             get(PUBLIC_KEYS).by("admin").through(&router).await.status,
             200
         );
     }
+
     assert!(until_limited(|| get(PUBLIC_KEYS), &router).await < 200);
     // Allows for refills on a slow machine; with a bucket of its own this caller would have 40
     // left.
@@ -168,6 +175,7 @@ clients:
         matches!(outcome[0], Outcome::PolicyRenewed(_)),
         "{outcome:?}"
     );
+
     let router = router(node.app_with(|app| {
         app.clients = ClientPolicy::AnyAccepted;
         app.limits = Limits {
@@ -175,6 +183,7 @@ clients:
             ..Limits::default()
         };
     }));
+
     let hurried = until_limited(|| get(PUBLIC_KEYS), &router).await;
     let other = until_limited(|| get(PUBLIC_KEYS).by("admin"), &router).await;
     assert!(
@@ -214,6 +223,7 @@ async fn failed_credentials_delay_an_address_and_never_a_certificate() {
             longest: hour,
         }),
     );
+
     for _ in 0..20 {
         let nothing = get(KEYSTORES).without_certificate().through(&router).await;
         assert_eq!(
@@ -230,9 +240,11 @@ async fn failed_credentials_delay_an_address_and_never_a_certificate() {
             "nor does a caller with a certificate count"
         );
     }
+
     for attempt in 0..4 {
         assert_eq!(by_token(&router, WRONG).await.status, 401, "{attempt}");
     }
+
     for token in [WRONG, TOKEN] {
         let refused = by_token(&router, token).await;
         assert_eq!(refused.status, 429, "{}", refused.body);
@@ -244,6 +256,7 @@ async fn failed_credentials_delay_an_address_and_never_a_certificate() {
         assert!((3000..=3600).contains(&seconds), "{seconds}");
         assert!(!refused.body.contains(token), "{}", refused.body);
     }
+
     let certified = get(KEYSTORES)
         .by("admin")
         .bearer(TOKEN)
@@ -268,18 +281,20 @@ async fn an_address_is_heard_again_after_its_wait() {
             longest: short,
         }),
     );
+
     assert_eq!(by_token(&router, WRONG).await.status, 401);
     let deadline = Instant::now() + LONG;
     while by_token(&router, TOKEN).await.status != 200 {
         assert!(Instant::now() < deadline, "never heard again");
         tokio::time::sleep(short).await;
     }
-    let without = token_listener(&node, None);
+
+    let no_backoff = token_listener(&node, None);
     for _ in 0..100 {
-        assert_eq!(by_token(&without, WRONG).await.status, 401);
+        assert_eq!(by_token(&no_backoff, WRONG).await.status, 401);
     }
     assert_eq!(
-        by_token(&without, TOKEN).await.status,
+        by_token(&no_backoff, TOKEN).await.status,
         200,
         "off, as in development"
     );
@@ -326,6 +341,7 @@ impl Crowd {
                 }
             })
         };
+
         let tasks = (0..size).map(member).collect();
         Self { stop, shed, tasks }
     }
@@ -371,6 +387,7 @@ async fn slow_bodies_hold_a_place_for_a_while_and_are_told_so() {
         let (router, path) = (router.clone(), path.clone());
         tokio::spawn(async move { post(&path, dripping()).through(&router).await })
     };
+
     let mut slow = [read_slowly(), read_slowly()];
     let deadline = Instant::now() + LONG;
     loop {
@@ -410,6 +427,7 @@ async fn slow_bodies_hold_a_place_for_a_while_and_are_told_so() {
             answer.body
         );
     }
+
     let answer = post(&path, randao(EPOCH).to_string())
         .through(&router)
         .await;
@@ -429,7 +447,7 @@ fn selection(slot: u64) -> Value {
 async fn what_matters_most_finds_a_place_on_a_saturated_node() {
     let (network, root) = mainnet();
     let secrets = [interop_secret(0), interop_secret(1)];
-    let (ours, theirs) = (
+    let (our_path, crowd_path) = (
         sign_path(&secrets[0].public_key()),
         sign_path(&secrets[1].public_key()),
     );
@@ -441,14 +459,16 @@ async fn what_matters_most_finds_a_place_on_a_saturated_node() {
             ..Limits::default()
         },
     );
+
     // Fewer than the reader slots, twice the signing slots: requests are shed only for their
     // priority.
     let (size, mut slot) = (12, EPOCH * 32);
     let signed = async |message: Value| {
-        let answer = post(&ours, message.to_string()).through(&router).await;
+        let answer = post(&our_path, message.to_string()).through(&router).await;
         assert_eq!(answer.status, 200, "{}", answer.body);
     };
-    let others = Crowd::new(&router, &theirs, size, |number| {
+
+    let others = Crowd::new(&router, &crowd_path, size, |number| {
         selection(EPOCH * 32 + number)
     });
     for number in 0..10 {
@@ -459,8 +479,11 @@ async fn what_matters_most_finds_a_place_on_a_saturated_node() {
         slot += 1;
     }
     others.end().await;
+
     // The same vote again and again: signed each time, through the log.
-    let votes = Crowd::new(&router, &theirs, size, |_| attestation(EPOCH, EPOCH + 1, 1));
+    let votes = Crowd::new(&router, &crowd_path, size, |_| {
+        attestation(EPOCH, EPOCH + 1, 1)
+    });
     for _ in 0..10 {
         votes.until_shed().await;
         signed(block(slot, 1)).await;
@@ -477,10 +500,10 @@ async fn what_matters_most_finds_a_place_on_a_saturated_node() {
             ..Limits::default()
         },
     );
-    let blocks = Crowd::new(&router, &theirs, 160, |_| block(EPOCH * 32, 1));
+    let blocks = Crowd::new(&router, &crowd_path, 160, |_| block(EPOCH * 32, 1));
     for slot in slot..slot + 5 {
         blocks.until_shed().await;
-        let answer = post(&ours, block(slot, 1).to_string())
+        let answer = post(&our_path, block(slot, 1).to_string())
             .by("admin")
             .through(&router)
             .await;

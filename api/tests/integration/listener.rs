@@ -52,6 +52,7 @@ async fn signs_for_the_certificate_that_may_and_for_no_other() {
         "genesis_validators_root": ROOT,
     }});
     let body = Bytes::from(body.to_string());
+
     for (name, status) in [
         ("client", 200),
         ("admin", 200),
@@ -80,6 +81,7 @@ async fn a_client_that_sends_too_much_sees_413_and_not_a_broken_connection() {
     let node = Node::with_keys(Network::by_name("mainnet").unwrap(), ROOT, &[secret]).await;
     let url = format!("{}{}", open(&node).await, sign_path(&key));
     let client = node.site.pki.https("client");
+
     let answer = client
         .request(
             Method::POST,
@@ -95,6 +97,7 @@ async fn a_client_that_sends_too_much_sees_413_and_not_a_broken_connection() {
         answer.headers[CONNECTION], "close",
         "no request may follow an unread body"
     );
+
     let foreign = [(HOST, "evil.example".parse().unwrap())];
     let answer = client
         .request(Method::POST, &url, &foreign, Bytes::new(), LONG)
@@ -109,9 +112,11 @@ async fn status_by_curl(node: &Node, url: &str, body: usize) -> String {
     if !version.is_ok_and(|version| String::from_utf8_lossy(&version.stdout).contains("HTTP2")) {
         need::missing("curl", "the installed one does not speak HTTP/2");
     }
+
     let ClientTls { cert, key, ca } = node.site.pki.client("client");
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(&vec![b' '; body]).unwrap();
+
     let mut curl = need::command("curl");
     curl.args([
         "--http2",
@@ -137,6 +142,7 @@ async fn status_by_curl(node: &Node, url: &str, body: usize) -> String {
         .arg("--cacert")
         .arg(ca)
         .arg(url);
+
     let output = tokio::task::spawn_blocking(move || curl.output())
         .await
         .unwrap()
@@ -159,6 +165,7 @@ async fn an_answer_before_the_end_of_a_body_is_seen_over_http2() {
     let node = Node::with_keys(Network::by_name("mainnet").unwrap(), ROOT, &[secret]).await;
     let url = open(&node).await;
     let sign = sign_path(&key);
+
     for (path, mib, status) in [
         (sign.as_str(), 25, 413),
         ("/no/such/path", 5, 404),
@@ -166,8 +173,8 @@ async fn an_answer_before_the_end_of_a_body_is_seen_over_http2() {
         ("/admin/v1/history/import", 5, 403),
         ("/api/v1/eth2/sign/0x12", 5, 400),
     ] {
-        let seen = status_by_curl(&node, &format!("{url}{path}"), mib << 20).await;
-        assert_eq!(seen, format!("2 {status}"), "{path}");
+        let actual = status_by_curl(&node, &format!("{url}{path}"), mib << 20).await;
+        assert_eq!(actual, format!("2 {status}"), "{path}");
     }
 }
 
@@ -176,6 +183,7 @@ async fn an_answer_before_the_end_of_a_body_is_seen_over_http1() {
     let node = Node::lonely(Network::by_name("mainnet").unwrap(), ROOT).await;
     let url = open(&node).await;
     let client = node.site.pki.https("client");
+
     for (path, mib, status) in [
         ("/no/such/path", 5, 404),
         ("/upcheck", 5, 405),
@@ -211,6 +219,7 @@ async fn status_by_token(node: &Node, url: &str, token: Option<&str>) -> String 
         curl.arg("--header")
             .arg(format!("Authorization: Bearer {token}"));
     }
+
     let output = tokio::task::spawn_blocking(move || curl.output())
         .await
         .unwrap()
@@ -245,6 +254,7 @@ async fn a_token_alone_opens_the_key_managers_own_listener_and_no_other() {
     };
     let listener = HttpListener::bind(config).await.unwrap();
     let url = format!("https://{}{KEYSTORES}", listener.local_addr());
+
     let policy = KeyManagerListener {
         hosts: HostAllowlist::parse(&["127.0.0.1"]).unwrap(),
         proof: KeyManagerProof::Token(TokenHash::of(TOKEN).unwrap()),
@@ -254,16 +264,18 @@ async fn a_token_alone_opens_the_key_managers_own_listener_and_no_other() {
         keymanager_router(node.app.clone(), policy),
         CancellationToken::new(),
     ));
+
     for (token, status) in [
         (Some(TOKEN), "200"),
         (Some(&TOKEN[1..]), "401"),
         (None, "401"),
     ] {
-        let seen = status_by_token(&node, &url, token).await;
-        assert_eq!(seen, status, "{token:?}");
+        let actual = status_by_token(&node, &url, token).await;
+        assert_eq!(actual, status, "{token:?}");
     }
+
     // The API port asks for a certificate in the handshake, whatever comes after it.
     let api = open(&node).await;
-    let seen = status_by_token(&node, &format!("{api}{KEYSTORES}"), Some(TOKEN)).await;
-    assert_eq!(seen, "000", "no answer at all");
+    let actual = status_by_token(&node, &format!("{api}{KEYSTORES}"), Some(TOKEN)).await;
+    assert_eq!(actual, "000", "no answer at all");
 }

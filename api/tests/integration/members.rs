@@ -61,6 +61,7 @@ async fn only_administrators_of_the_cluster_may() {
             bare.status
         );
     }
+
     assert_eq!(get(JOIN_TOKENS).of(&node).await.status, 403);
     assert_eq!(get(JOIN_TOKENS).by("admin").of(&node).await.status, 200);
 
@@ -69,6 +70,7 @@ async fn only_administrators_of_the_cluster_may() {
     let clients = "  - {name: looks, certificate: {common-name: looks}, roles: [looker]}\n  \
                    - {name: makes, certificate: {common-name: makes}, roles: [member-maker]}\n";
     node.applied(&policy(roles, clients)).await;
+
     for (path, body) in endpoints() {
         let refused = post(path, body.to_string()).by("looks").of(&node).await;
         assert_eq!(refused.status, 403, "{path}: {}", refused.body);
@@ -77,12 +79,13 @@ async fn only_administrators_of_the_cluster_may() {
             "{path}: {}",
             refused.body
         );
-        let let_in = post(path, body.to_string()).by("makes").of(&node).await;
+
+        let admitted = post(path, body.to_string()).by("makes").of(&node).await;
         assert!(
-            [200, 409].contains(&let_in.status),
+            [200, 409].contains(&admitted.status),
             "{path}: {} {}",
-            let_in.status,
-            let_in.body
+            admitted.status,
+            admitted.body
         );
     }
 }
@@ -153,15 +156,17 @@ async fn refusals_say_why_and_what_to_do_and_change_nothing() {
             "this is node 1",
         ),
     ];
-    for (path, body, status, says) in cases {
+
+    for (path, body, status, expected) in cases {
         let answer = asked(&node, path, &body).await;
         assert_eq!(answer.status, status, "{path} {body}: {}", answer.body);
         assert!(
-            answer.error().contains(says),
+            answer.error().contains(expected),
             "{path} {body}: {}",
             answer.body
         );
     }
+
     let status = get("/admin/v1/cluster/status")
         .by("admin")
         .of(&node)
@@ -177,15 +182,17 @@ async fn refusals_say_why_and_what_to_do_and_change_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_join_token_is_shown_once_and_taken_back_once() {
     let node = node().await;
-    let made = asked(&node, JOIN_TOKENS, &json!({"node": 4, "expires_in_s": 600})).await;
-    assert_eq!(made.status, 200, "{}", made.body);
-    assert_eq!(made.headers[CACHE_CONTROL], "no-store");
-    let made = made.json();
+
+    let created = asked(&node, JOIN_TOKENS, &json!({"node": 4, "expires_in_s": 600})).await;
+    assert_eq!(created.status, 200, "{}", created.body);
+    assert_eq!(created.headers[CACHE_CONTROL], "no-store");
+    let created = created.json();
     let (id, text) = (
-        made["id"].as_str().unwrap(),
-        made["token"].as_str().unwrap(),
+        created["id"].as_str().unwrap(),
+        created["token"].as_str().unwrap(),
     );
     assert!(text.starts_with(&format!("cjt_{id}_")), "{text}");
+
     let listed = get(JOIN_TOKENS).by("admin").of(&node).await;
     assert!(!listed.body.contains(text), "{}", listed.body);
     let line = &listed.json()["data"][0];
@@ -193,6 +200,7 @@ async fn a_join_token_is_shown_once_and_taken_back_once() {
         (&line["id"], &line["node"], &line["expired"]),
         (&json!(id), &json!(4), &json!(false))
     );
+
     for status in ["revoked", "not_found"] {
         let answer = asked(
             &node,

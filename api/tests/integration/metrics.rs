@@ -13,12 +13,14 @@ async fn sign_requests_are_counted_by_what_became_of_them() {
     let secret = interop_secret(0);
     let key = secret.public_key();
     let node = Node::with_keys(network, root, &[secret]).await;
+
     // The handlers run on this thread, since this task polls them.
     let recorder = PrometheusBuilder::new().build_recorder();
     let exported = recorder.handle();
     let guard = metrics::set_default_local_recorder(&recorder);
     consigner_api::describe_metrics();
     consigner_api::record_gauges(&node.app);
+
     let mut foreign = attestation(EPOCH + 9, EPOCH + 10, 9);
     foreign["fork_info"]["genesis_validators_root"] = json!(Root([0xee; 32]));
     for (key, body, status) in [
@@ -33,16 +35,19 @@ async fn sign_requests_are_counted_by_what_became_of_them() {
         let answer = post(&sign_path(&key), body.to_string()).of(&node).await;
         assert_eq!(answer.status, status, "{}", answer.body);
     }
+
     let foreign_host = post(&sign_path(&key), randao(EPOCH).to_string())
         .header(http::header::HOST, "evil.example");
     assert_eq!(foreign_host.of(&node).await.status, 403);
     let stranger = post(&sign_path(&key), randao(EPOCH).to_string()).by("nobody");
     assert_eq!(stranger.of(&node).await.status, 403);
+
     // The cluster is ready, the process is not.
     let importing: consigner_api::NodeReadiness =
         std::sync::Arc::new(|| Err("keys are being imported".to_owned()));
     consigner_api::record_ready(&node.app, &importing);
     drop(guard);
+
     let text = exported.render();
     for line in [
         "signing_signers_loaded_count 1",
@@ -71,6 +76,7 @@ async fn sign_requests_are_counted_by_what_became_of_them() {
             "{line} is not in:\n{text}"
         );
     }
+
     let seconds = |name: &str| -> f64 {
         let sums = text
             .lines()
@@ -112,5 +118,6 @@ async fn the_first_expiry_among_the_callers_certificates_is_exported() {
             post(&sign_path(&key), randao(EPOCH).to_string()).with_certificate(certificate);
         assert_eq!(request.of(&node).await.status, 200);
     }
+
     assert_eq!(exported(), "4000000000");
 }

@@ -43,6 +43,7 @@ async fn the_page_is_served_where_administration_is_and_to_those_who_may_see_the
         ClientAuth::Required,
     );
     let elsewhere = router(node.app_with(|app| app.admin_on_api = false));
+
     for routes in [&node.router, &own] {
         let page = get(PAGE).by("admin").through(routes).await;
         assert_eq!(
@@ -53,6 +54,7 @@ async fn the_page_is_served_where_administration_is_and_to_those_who_may_see_the
             page.headers[CACHE_CONTROL] == "no-store"
                 && page.headers[X_CONTENT_TYPE_OPTIONS] == "nosniff"
         );
+
         let allowed = page.headers[CONTENT_SECURITY_POLICY].to_str().unwrap();
         assert!(
             allowed.starts_with("default-src 'none';")
@@ -60,10 +62,12 @@ async fn the_page_is_served_where_administration_is_and_to_those_who_may_see_the
             "{allowed}"
         );
         assert!(!allowed.contains("unsafe"), "{allowed}");
+
         for path in [PAGE, OVERVIEW] {
             assert_eq!(get(path).by("client").through(routes).await.status, 403);
             assert_eq!(get(path).by("admin").through(&elsewhere).await.status, 404);
         }
+
         for path in ["/", "/admin", "/admin/"] {
             let browsed = || get(path).header(ACCEPT, "text/html,*/*;q=0.8");
             assert_eq!(browsed().through(routes).await.headers[LOCATION], PAGE);
@@ -100,6 +104,7 @@ async fn every_answer_is_counted_and_a_name_stays_text() {
     let node = node().await;
     let anybody = router(node.app_with(|app| app.clients = ClientPolicy::AnyAccepted));
     let name = "<img src=x onerror=\"alert(1)\">";
+
     for (request, status) in [
         (vote(0, 1), 200),
         (vote(0, 2), 412),
@@ -109,11 +114,13 @@ async fn every_answer_is_counted_and_a_name_stays_text() {
         assert_eq!(request.by(name).through(&anybody).await.status, status);
     }
     assert_eq!(vote(0, 1).by("stranger").of(&node).await.status, 403);
+
     let overview = get(OVERVIEW).by("admin").of(&node).await.json();
     assert_eq!(
         overview["members"][0]["hour"],
         json!({"signed": 1, "refused": 4, "failed": 0})
     );
+
     let refusals = overview["refusals"].as_array().unwrap();
     let times = |cause: &str| {
         refusals
@@ -125,11 +132,13 @@ async fn every_answer_is_counted_and_a_name_stays_text() {
         ["Double vote", "Unknown key", "Caller not allowed"].map(times),
         [2, 1, 1].map(|n| json!(n)).each_ref().map(Some)
     );
+
     let page = get(PAGE).by("admin").of(&node).await.body;
     assert!(
         page.contains("&lt;img src=x onerror=&quot;alert(1)&quot;&gt;") && !page.contains("<img"),
         "{page}"
     );
+
     let status = get("/admin/v1/cluster/status")
         .by("admin")
         .of(&node)
@@ -155,6 +164,7 @@ async fn a_caller_sees_no_name_that_other_routes_hide_from_it() {
                    - {name: auditor, certificate: {common-name: auditor}, roles: [looks, lists, reads]}\n";
     node.applied(&policy(&roles, clients)).await;
     let routes = router(node.app_with(|app| app.clients = ClientPolicy::AnyAccepted));
+
     for (number, head, status) in [(0, 1, 200), (0, 2, 412), (1, 1, 200), (1, 2, 412)] {
         assert_eq!(
             vote(number, head)
@@ -165,6 +175,7 @@ async fn a_caller_sees_no_name_that_other_routes_hide_from_it() {
             status
         );
     }
+
     // Two refused keys, an idle one, the client, and a slashing record.
     let names = [0, 1, 2].map(|number| key(number).to_string());
     let names = [
@@ -174,6 +185,7 @@ async fn a_caller_sees_no_name_that_other_routes_hide_from_it() {
         "hidden-client",
         &format!("{EPOCH}-"),
     ];
+
     for (caller, expected) in [
         ("admin", [true; 5]),
         ("auditor", [true, false, false, true, false]),
@@ -235,6 +247,7 @@ async fn watching_does_not_use_up_the_callers_rate() {
     let node = node().await;
     let client = "  - {name: slow, certificate: {common-name: slow}, roles: [operator], rate: {per-second: 1, burst: 1}}\n";
     node.applied(&policy("", client)).await;
+
     for path in [PAGE, OVERVIEW]
         .repeat(5)
         .into_iter()
@@ -253,6 +266,7 @@ async fn another_site_may_link_to_the_page_and_do_nothing_else() {
     };
     let sign = || post(&sign_path(&key(0)), randao(EPOCH).to_string());
     let change = || post("/admin/v1/cluster/join-tokens", r#"{"node": 9}"#);
+
     let admitted = [
         from(get(PAGE), "cross-site", "document"),
         from(get(PAGE), "none", "document"),
@@ -264,6 +278,7 @@ async fn another_site_may_link_to_the_page_and_do_nothing_else() {
     for (row, request) in admitted.into_iter().enumerate() {
         assert_eq!(request.by("admin").of(&node).await.status, 200, "row {row}");
     }
+
     let refused = [
         from(change(), "cross-site", "document"),
         from(change(), "same-site", "empty"),
@@ -286,6 +301,7 @@ async fn another_site_may_link_to_the_page_and_do_nothing_else() {
             answer.body
         );
     }
+
     assert_eq!(
         get("/admin/v1/cluster/join-tokens")
             .by("admin")

@@ -151,10 +151,11 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
     let (node, issuer) = (node().await, Issuer::new());
     let routers = Routers::of(&node, &issuer);
     node.applied(&the_policy()).await;
-    let (_, signs) = node.token("vc-token", &["validator"]).await;
-    let (_, operates) = node.token("ops-token", &["operator"]).await;
+    let (_, signer_token) = node.token("vc-token", &["validator"]).await;
+    let (_, operator_token) = node.token("ops-token", &["operator"]).await;
     let (gone, revoked) = node.token("gone", &["operator"]).await;
     node.revoke(&gone).await;
+
     let Routers {
         api,
         keymanager_by_token,
@@ -163,6 +164,7 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
         admin_optional,
         tokens,
     } = &routers;
+
     let jwt = issuer.token(|_| {});
     let foreign = issuer.token(|claims| claims["aud"] = json!("another"));
     let expired = issuer.token(|claims| claims["exp"] = json!(1_000_000_000));
@@ -171,6 +173,7 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
     let other = if jwt.ends_with('A') { 'Q' } else { 'A' };
     let forged = format!("{}{other}", jwt.split_at(jwt.len() - 1).0);
     let (vote, exit) = (attestation(EPOCH, EPOCH + 1, 1), voluntary_exit());
+
     let row = |routes, who, ask, status, says| Row {
         routes,
         who,
@@ -182,6 +185,7 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
     let status = || get("/admin/v1/cluster/status");
     let show = || get("/admin/v1/policy");
     let list = || get("/api/v1/eth2/publicKeys");
+
     check(vec![
         // The API port: certificates.
         row(
@@ -244,7 +248,7 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
         row(
             api,
             "a token without a certificate",
-            bare(sign(0, &vote)).bearer(&signs),
+            bare(sign(0, &vote)).bearer(&signer_token),
             403,
             "certificate is required",
         ),
@@ -303,21 +307,21 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
         row(
             api,
             "a token on top",
-            sign(0, &vote).by("stranger").bearer(&signs),
+            sign(0, &vote).by("stranger").bearer(&signer_token),
             200,
             "0x",
         ),
         row(
             api,
             "a token on top",
-            sign(1, &vote).by("stranger").bearer(&signs),
+            sign(1, &vote).by("stranger").bearer(&signer_token),
             403,
             "token:vc-token",
         ),
         row(
             api,
             "an operator's token",
-            status().by("stranger").bearer(&operates),
+            status().by("stranger").bearer(&operator_token),
             200,
             "nodes",
         ),
@@ -368,7 +372,7 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
             "Basic",
             sign(0, &vote)
                 .by("client")
-                .header(AUTHORIZATION, &basic("", &signs)),
+                .header(AUTHORIZATION, &basic("", &signer_token)),
             401,
             "token listener",
         ),
@@ -418,14 +422,14 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
         row(
             keymanager_by_token,
             "a token",
-            bare(get(KEYSTORES)).bearer(&operates),
+            bare(get(KEYSTORES)).bearer(&operator_token),
             200,
             "data",
         ),
         row(
             keymanager_by_token,
             "a token",
-            bare(get(KEYSTORES)).bearer(&signs),
+            bare(get(KEYSTORES)).bearer(&signer_token),
             403,
             "does not grant keymanager.list",
         ),
@@ -504,7 +508,7 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
         row(
             admin_optional,
             "a token",
-            bare(status()).bearer(&operates),
+            bare(status()).bearer(&operator_token),
             200,
             "nodes",
         ),
@@ -526,14 +530,14 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
         row(
             tokens,
             "a token",
-            bare(sign(0, &vote)).bearer(&signs),
+            bare(sign(0, &vote)).bearer(&signer_token),
             200,
             "0x",
         ),
         row(
             tokens,
             "Basic",
-            bare(sign(0, &vote)).header(AUTHORIZATION, &basic("vc", &signs)),
+            bare(sign(0, &vote)).header(AUTHORIZATION, &basic("vc", &signer_token)),
             200,
             "0x",
         ),
@@ -547,7 +551,7 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
         row(
             tokens,
             "another key",
-            bare(sign(1, &vote)).bearer(&signs),
+            bare(sign(1, &vote)).bearer(&signer_token),
             403,
             "token:vc-token",
         ),
@@ -576,7 +580,7 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
         row(
             tokens,
             "health with a token",
-            bare(get("/upcheck")).bearer(&signs),
+            bare(get("/upcheck")).bearer(&signer_token),
             200,
             "OK",
         ),
@@ -590,12 +594,13 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
         row(
             tokens,
             "administration",
-            bare(status()).bearer(&operates),
+            bare(status()).bearer(&operator_token),
             404,
             "no such path",
         ),
     ])
     .await;
+
     let keys = |answer: Answer| answer.json().as_array().unwrap().len();
     assert_eq!(
         keys(list().by("client").through(api).await),
@@ -606,6 +611,7 @@ async fn the_table_of_listeners_and_callers_under_a_policy() {
         keys(list().with_certificate(spiffe()).through(api).await),
         2
     );
+
     let challenge = bare(list()).through(tokens).await;
     let offered: Vec<_> = challenge.headers.get_all(WWW_AUTHENTICATE).iter().collect();
     assert_eq!(offered, ["Bearer", "Basic realm=\"consigner\""]);
@@ -632,6 +638,7 @@ async fn without_a_policy_names_decide_and_tokens_count_for_nothing() {
         status,
         says,
     };
+
     check(vec![
         row(api, "a client", sign(0, &vote).by("client"), 200, "0x"),
         row(
@@ -706,6 +713,7 @@ async fn without_a_policy_names_decide_and_tokens_count_for_nothing() {
         ),
     ])
     .await;
+
     let named = node.router_with(consigner_api::FollowerRequests::Auto);
     check(vec![
         row(
@@ -724,6 +732,7 @@ async fn without_a_policy_names_decide_and_tokens_count_for_nothing() {
         ),
     ])
     .await;
+
     let answer = post(
         "/admin/v1/policy/tokens",
         json!({"name": "a", "roles": ["b"]}).to_string(),
@@ -745,6 +754,7 @@ async fn hostile_authorization_headers_are_turned_away_at_every_listener() {
         if is_applied {
             node.applied(&the_policy()).await;
         }
+
         let Routers {
             api,
             keymanager_by_token,
@@ -752,6 +762,7 @@ async fn hostile_authorization_headers_are_turned_away_at_every_listener() {
             tokens,
             ..
         } = &routers;
+
         for (routes, path) in [
             (api, "/api/v1/eth2/publicKeys"),
             (api, "/admin/v1/keys"),
@@ -761,6 +772,7 @@ async fn hostile_authorization_headers_are_turned_away_at_every_listener() {
         ] {
             let twice = get(path).by("admin").bearer("one").bearer("two");
             assert_eq!(twice.through(routes).await.status, 400, "{path}");
+
             let long = [b"Bearer ".as_slice(), &vec![b'a'; 1 << 20]].concat();
             for value in [
                 b"Bearer \xff\xfe".as_slice(),
@@ -801,7 +813,7 @@ async fn this_nodes_own_lists_only_take_away() {
     let named = node.app_with(|app| {
         app.clients = consigner_api::ClientPolicy::Named(vec!["other".to_owned()]);
     });
-    let (_, signs) = node.token("vc-token", &["validator"]).await;
+    let (_, signer_token) = node.token("vc-token", &["validator"]).await;
     let named_tokens = token_router(named.clone(), hosts(), Arc::new(|| Ok(())));
     let named = router(named);
     let row = |routes, who, ask, status, says| Row {
@@ -811,6 +823,7 @@ async fn this_nodes_own_lists_only_take_away() {
         status,
         says,
     };
+
     check(vec![
         row(
             &named,
@@ -830,14 +843,14 @@ async fn this_nodes_own_lists_only_take_away() {
         row(
             &named_tokens,
             "not named here, with a token",
-            sign(0, &vote).by("client").bearer(&signs),
+            sign(0, &vote).by("client").bearer(&signer_token),
             200,
             "0x",
         ),
         row(
             &named_tokens,
             "a token alone",
-            sign(0, &vote).without_certificate().bearer(&signs),
+            sign(0, &vote).without_certificate().bearer(&signer_token),
             200,
             "0x",
         ),
@@ -850,6 +863,7 @@ async fn this_nodes_own_lists_only_take_away() {
         ),
     ])
     .await;
+
     let app = node.app_with(|app| {
         enabled(app);
         app.admin_ca_required = true;
@@ -860,7 +874,8 @@ async fn this_nodes_own_lists_only_take_away() {
     };
     let api = router(app.clone());
     let optional = admin_router(app, hosts(), ClientAuth::Optional);
-    let (_, operates) = node.token("ops", &["operator"]).await;
+    let (_, operator_token) = node.token("ops", &["operator"]).await;
+
     check(vec![
         row(
             &api,
@@ -879,7 +894,7 @@ async fn this_nodes_own_lists_only_take_away() {
         row(
             &api,
             "another CA, a token on top",
-            status().by("admin").bearer(&operates),
+            status().by("admin").bearer(&operator_token),
             403,
             "administrators' CA",
         ),
@@ -914,7 +929,7 @@ async fn this_nodes_own_lists_only_take_away() {
         row(
             &optional,
             "a token",
-            status().without_certificate().bearer(&operates),
+            status().without_certificate().bearer(&operator_token),
             200,
             "nodes",
         ),
@@ -927,6 +942,7 @@ async fn this_nodes_own_lists_only_take_away() {
         ),
     ])
     .await;
+
     let elsewhere = router(node.app_with(|app| app.admin_on_api = false));
     check(vec![
         row(
@@ -958,11 +974,13 @@ async fn hosts_and_addresses_of_the_policy_narrow_every_listener() {
     );
     let vote = attestation(EPOCH, EPOCH + 1, 1);
     let by_name = || get("/upcheck").header(HOST, "127.0.0.1:9000");
+
     assert_eq!(
         by_name().through(&routers.api).await.status,
         200,
         "the node's own list has it"
     );
+
     node.applied(&narrow).await;
     let row = |routes, who, ask, status, says| Row {
         routes,
@@ -972,6 +990,7 @@ async fn hosts_and_addresses_of_the_policy_narrow_every_listener() {
         says,
     };
     let api = &routers.api;
+
     check(vec![
         row(
             api,
@@ -1056,26 +1075,29 @@ async fn whoever_imports_unlocks_or_watches_may_verify_the_keyholder() {
     });
     node.applied(&policy(&roles.concat(), &clients.concat()))
         .await;
+
     let bytes = format!("0x{}", "07".repeat(32));
-    for (verb, looks, unlocks) in rows {
+    for (verb, read_status, unlock_status) in rows {
         let shown = get(&format!("/admin/v1/keyholder?nonce={bytes}"))
             .by(verb)
             .of(&node)
             .await;
-        assert_eq!(shown.status, looks, "{verb}: {}", shown.body);
+        assert_eq!(shown.status, read_status, "{verb}: {}", shown.body);
         assert_eq!(
             shown.body.contains("\"configured\":false"),
-            looks == 200,
+            read_status == 200,
             "{verb}: {}",
             shown.body
         );
+
         let request = json!({"recipient": bytes, "parcel": bytes}).to_string();
         let unlocked = post("/admin/v1/keyholder/unlock", request)
             .by(verb)
             .of(&node)
             .await;
-        assert_eq!(unlocked.status, unlocks, "{verb}: {}", unlocked.body);
+        assert_eq!(unlocked.status, unlock_status, "{verb}: {}", unlocked.body);
     }
+
     for query in ["", "?nonce=0x07", "?other=1"] {
         let answer = get(&format!("/admin/v1/keyholder{query}"))
             .by("admin")

@@ -57,6 +57,7 @@ async fn a_policy_is_shown_compared_and_replaced() {
     let before = shown(&node).await;
     assert_eq!(before["policy"], Value::Null);
     let version = before["version"].as_u64().unwrap();
+
     let dry = admin(&node, APPLY, &json!({"policy": duties(), "dry_run": true})).await;
     assert_eq!(
         (dry.status, dry.json()["version"].as_u64()),
@@ -72,6 +73,7 @@ async fn a_policy_is_shown_compared_and_replaced() {
         "{changes}"
     );
     assert_eq!(shown(&node).await, before, "nothing was applied");
+
     let applied = node.applied(&duties()).await;
     assert_eq!(applied, version + 1);
     let after = shown(&node).await;
@@ -79,6 +81,7 @@ async fn a_policy_is_shown_compared_and_replaced() {
         (after["version"].as_u64(), after["since"].as_u64()),
         (Some(applied), Some(applied))
     );
+
     // The shown policy can be applied: nothing changes, and there is no new version.
     let again = node.apply(after["policy"].as_str().unwrap()).await;
     assert_eq!(
@@ -88,6 +91,7 @@ async fn a_policy_is_shown_compared_and_replaced() {
         again.body
     );
     assert_eq!(again.json()["changes"], json!([]));
+
     let stale = admin(
         &node,
         APPLY,
@@ -100,6 +104,7 @@ async fn a_policy_is_shown_compared_and_replaced() {
         "{}",
         stale.body
     );
+
     let named = admin(
         &node,
         APPLY,
@@ -126,6 +131,7 @@ async fn what_is_wrong_in_a_policy_is_named_with_its_place() {
         .unwrap()
         + 1;
     let place = format!("line {line}, column {column}");
+
     let cases = [
         (json!({"policy": other}), vec![place.as_str(), "validators"]),
         (
@@ -150,13 +156,15 @@ async fn what_is_wrong_in_a_policy_is_named_with_its_place() {
         (json!({"polizy": ""}), vec!["unknown field `polizy`"]),
         (json!([]), vec!["the body is not"]),
     ];
-    for (body, named) in cases {
+
+    for (body, expected) in cases {
         let answer = admin(&node, APPLY, &body).await;
-        assert_eq!(answer.status, 400, "{named:?}: {}", answer.body);
-        for word in named {
+        assert_eq!(answer.status, 400, "{expected:?}: {}", answer.body);
+        for word in expected {
             assert!(answer.error().contains(word), "{word}: {}", answer.body);
         }
     }
+
     assert_eq!(shown(&node).await["policy"], Value::Null);
 }
 
@@ -164,7 +172,8 @@ async fn what_is_wrong_in_a_policy_is_named_with_its_place() {
 async fn nobody_locks_itself_out() {
     let node = node().await;
     let with = |top: &str| duties().replacen("roles:\n", &format!("{top}\nroles:\n"), 1);
-    for (yaml, why) in [
+
+    for (yaml, reason) in [
         (
             duties().replace(OPERATOR, ""),
             "no client of the policy matches",
@@ -185,15 +194,16 @@ async fn nobody_locks_itself_out() {
     ] {
         for dry_run in [true, false] {
             let answer = admin(&node, APPLY, &json!({"policy": yaml, "dry_run": dry_run})).await;
-            assert_eq!(answer.status, 409, "{why}: {}", answer.body);
+            assert_eq!(answer.status, 409, "{reason}: {}", answer.body);
             assert!(
-                answer.error().contains("would lock you out") && answer.error().contains(why),
+                answer.error().contains("would lock you out") && answer.error().contains(reason),
                 "{}",
                 answer.body
             );
         }
     }
     assert_eq!(shown(&node).await["policy"], Value::Null);
+
     // The caller's token counts as a credential too, so its role must stay.
     node.applied(&duties()).await;
     let (_, token) = node.token("ops", &["operator"]).await;
@@ -202,10 +212,12 @@ async fn nobody_locks_itself_out() {
             .by("stranger")
             .bearer(&token)
     };
+
     let answer = by_token(duties().replace("operator", "operators"))
         .of(&node)
         .await;
     assert_eq!(answer.status, 409, "{}", answer.body);
+
     let answer = by_token(duties().replace(OPERATOR, "")).of(&node).await;
     assert_eq!(
         answer.status, 200,
@@ -226,20 +238,24 @@ async fn what_is_probably_not_meant_is_said() {
     let node = node().await;
     node.applied(&duties()).await;
     node.token("old", &["validator"]).await;
-    let held = interop_secret(0).public_key();
-    let unheld = interop_secret(1).public_key();
+    let held_key = interop_secret(0).public_key();
+    let unheld_key = interop_secret(1).public_key();
+
     let next = duties()
         .replace("validator", "duty")
         .replace("common-name: client", "common-name: unnamed");
     let next = next.replacen(
         "roles:\n",
-        &format!("tags: {{pool: [\"{held}\", \"{unheld}\"]}}\nroles:\n"),
+        &format!("tags: {{pool: [\"{held_key}\", \"{unheld_key}\"]}}\nroles:\n"),
         1,
     ) + "  - {name: load, certificate: {uri: \"spiffe://a/vc\"}, roles: [duty]}\n";
+
     let answer = admin(&node, APPLY, &json!({"policy": next, "dry_run": true})).await;
     let answer = answer.json();
     let warnings = texts(&answer["warnings"]);
-    let missing = format!("tag pool: the cluster does not hold 1 of 2 keys, the first is {unheld}");
+    let missing =
+        format!("tag pool: the cluster does not hold 1 of 2 keys, the first is {unheld_key}");
+
     for part in [
         "token old has role validator",
         "api.clients does not name \"unnamed\"",
@@ -256,11 +272,12 @@ async fn what_is_probably_not_meant_is_said() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_policy_that_would_cost_duties_says_so_with_the_numbers() {
     let node = node().await;
-    let held = interop_secret(0).public_key();
-    let unheld = interop_secret(1).public_key();
+    let held_key = interop_secret(0).public_key();
+    let unheld_key = interop_secret(1).public_key();
+
     for _ in 0..3 {
         assert_eq!(
-            post(&sign_path(&held), randao(EPOCH).to_string())
+            post(&sign_path(&held_key), randao(EPOCH).to_string())
                 .from("10.0.0.7")
                 .of(&node)
                 .await
@@ -277,12 +294,14 @@ async fn a_policy_that_would_cost_duties_says_so_with_the_numbers() {
             200
         );
     }
+
     let warnings = async |yaml: &str| {
         let answer = admin(&node, APPLY, &json!({"policy": yaml, "dry_run": true})).await;
         assert_eq!(answer.status, 200, "{}", answer.body);
         texts(&answer.json()["warnings"]).join("\n")
     };
     let with = |line: &str| duties().replacen("roles:\n", &format!("{line}\nroles:\n"), 1);
+
     assert_eq!(
         warnings(&with(
             "addresses: {sign: [10.0.0.0/24, 127.0.0.1]}\nfuture-slots: 66"
@@ -290,7 +309,8 @@ async fn a_policy_that_would_cost_duties_says_so_with_the_numbers() {
         .await,
         ""
     );
-    for (yaml, said) in [
+
+    for (yaml, expected) in [
         (
             with("addresses: {sign: [10.0.0.5]}"),
             "shuts out client at 10.0.0.7, which sent this node 3 validator client requests",
@@ -312,13 +332,14 @@ async fn a_policy_that_would_cost_duties_says_so_with_the_numbers() {
             "no client or token may attest for 1 of the cluster's 1 keys",
         ),
         (
-            duties().replace("keys: all", &format!("keys: [\"{unheld}\"]")),
+            duties().replace("keys: all", &format!("keys: [\"{unheld_key}\"]")),
             "may attest for 1 of the cluster's 1 keys",
         ),
     ] {
         let warnings = warnings(&yaml).await;
-        assert!(warnings.contains(said), "{said}: {warnings}");
+        assert!(warnings.contains(expected), "{expected}: {warnings}");
     }
+
     assert_eq!(
         get("/ready")
             .by("health")
@@ -328,11 +349,12 @@ async fn a_policy_that_would_cost_duties_says_so_with_the_numbers() {
             .status,
         200
     );
-    let of_hosts = warnings(&with("hosts: [localhost]")).await;
+    let host_warnings = warnings(&with("hosts: [localhost]")).await;
     assert!(
-        of_hosts.contains("hosts does not include \"127.0.0.1\""),
-        "{of_hosts}"
+        host_warnings.contains("hosts does not include \"127.0.0.1\""),
+        "{host_warnings}"
     );
+
     let many: Vec<String> = (0..200)
         .map(|number| format!("\"{}\"", interop_secret(number).public_key()))
         .collect();
@@ -353,6 +375,7 @@ async fn a_policy_that_would_cost_duties_says_so_with_the_numbers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_balancer_that_no_list_holds_checks_health_and_nothing_else() {
     let node = node().await;
+
     for path in ["/ready", "/leader", "/upcheck", "/healthcheck"] {
         assert_eq!(
             get(path).health_only().of(&node).await.status,
@@ -360,6 +383,7 @@ async fn a_balancer_that_no_list_holds_checks_health_and_nothing_else() {
             "{path}"
         );
     }
+
     let sign = post(
         &sign_path(&interop_secret(0).public_key()),
         randao(EPOCH).to_string(),
@@ -383,19 +407,22 @@ async fn a_balancer_that_no_list_holds_checks_health_and_nothing_else() {
 async fn a_decision_is_explained() {
     let node = node().await;
     let key = interop_secret(0).public_key().to_string();
-    let asked =
+    let query =
         |who: &[&str], operation: &str| json!({"as": who, "operation": operation, "key": key});
-    let none = admin(&node, CHECK, &asked(&["cn:client"], "ATTESTATION"))
+
+    let none = admin(&node, CHECK, &query(&["cn:client"], "ATTESTATION"))
         .await
         .json();
     assert!(
         none["reason"].as_str().unwrap().contains("no policy"),
         "{none}"
     );
+
     node.applied(&duties()).await;
     let (id, _) = node.token("t", &["validator"]).await;
     let token = format!("token:{id}");
-    for (who, operation, client, says) in [
+
+    for (who, operation, client, expected_reason) in [
         (vec!["cn:client"], "ATTESTATION", Some("vc"), ""),
         (
             vec!["cn:client", "dns:a.example", "uri:spiffe://a"],
@@ -426,12 +453,13 @@ async fn a_decision_is_explained() {
         ),
         (vec!["fingerprint:0707"], "ATTESTATION", None, "fingerprint"),
     ] {
-        let answer = admin(&node, CHECK, &asked(&who, operation)).await;
+        let answer = admin(&node, CHECK, &query(&who, operation)).await;
         if who == ["fingerprint:0707"] {
             assert_eq!(answer.status, 400, "{}", answer.body);
-            assert!(answer.error().contains(says), "{}", answer.body);
+            assert!(answer.error().contains(expected_reason), "{}", answer.body);
             continue;
         }
+
         assert_eq!(answer.status, 200, "{}", answer.body);
         let answer = answer.json();
         assert_eq!(
@@ -441,11 +469,15 @@ async fn a_decision_is_explained() {
         );
         assert_eq!(answer["client"], json!(client), "{who:?} {operation}");
         assert!(
-            answer["reason"].as_str().unwrap_or_default().contains(says),
+            answer["reason"]
+                .as_str()
+                .unwrap_or_default()
+                .contains(expected_reason),
             "{answer}"
         );
     }
-    for (body, named) in [
+
+    for (body, expected) in [
         (json!({"as": [], "operation": "BLESSING"}), "operation"),
         (
             json!({"as": ["cn:a", "cn:b"], "operation": "ATTESTATION"}),
@@ -470,7 +502,11 @@ async fn a_decision_is_explained() {
     ] {
         let answer = admin(&node, CHECK, &body).await;
         assert_eq!(answer.status, 400, "{body}: {}", answer.body);
-        assert!(answer.error().contains(named), "{named}: {}", answer.body);
+        assert!(
+            answer.error().contains(expected),
+            "{expected}: {}",
+            answer.body
+        );
     }
 }
 
@@ -478,22 +514,27 @@ async fn a_decision_is_explained() {
 async fn tokens_are_shown_once_listed_without_their_secret_and_revoked() {
     let node = node().await;
     node.applied(&duties()).await;
+
     let body = json!({"name": "vc-2", "roles": ["validator"], "expires_in_s": 3600});
-    let made = admin(&node, TOKENS, &body).await;
+    let created = admin(&node, TOKENS, &body).await;
     assert_eq!(
-        (made.status, made.headers[CACHE_CONTROL].to_str().unwrap()),
+        (
+            created.status,
+            created.headers[CACHE_CONTROL].to_str().unwrap()
+        ),
         (200, "no-store"),
         "{}",
-        made.body
+        created.body
     );
     let (id, text) = (
-        made.json()["id"].as_str().unwrap().to_owned(),
-        made.json()["token"].as_str().unwrap().to_owned(),
+        created.json()["id"].as_str().unwrap().to_owned(),
+        created.json()["token"].as_str().unwrap().to_owned(),
     );
     assert!(
         text.starts_with(&format!("cst_{id}_")) && text.len() == 4 + 16 + 1 + 64,
         "{text}"
     );
+
     let listed = get(TOKENS).by("admin").of(&node).await;
     let line = listed.json()["data"][0].clone();
     assert_eq!(
@@ -505,6 +546,7 @@ async fn tokens_are_shown_once_listed_without_their_secret_and_revoked() {
         (&json!(false), true)
     );
     assert!(!listed.body.contains(&text[21..]), "the secret is not kept");
+
     let path = sign_path(&interop_secret(0).public_key());
     let sign = || {
         post(&path, randao(EPOCH).to_string())
@@ -512,6 +554,7 @@ async fn tokens_are_shown_once_listed_without_their_secret_and_revoked() {
             .bearer(&text)
     };
     assert_eq!(sign().of(&node).await.status, 200);
+
     assert_eq!(node.revoke(&id).await["status"], "revoked");
     assert_eq!(node.revoke(&id).await["status"], "not_found");
     let refused = sign().of(&node).await;
@@ -519,7 +562,8 @@ async fn tokens_are_shown_once_listed_without_their_secret_and_revoked() {
         refused.status, 401,
         "a credential that does not count is refused although the certificate would do"
     );
-    for (body, named) in [
+
+    for (body, expected) in [
         (
             json!({"name": "a", "roles": ["nobody"]}),
             "no role \"nobody\"",
@@ -544,8 +588,13 @@ async fn tokens_are_shown_once_listed_without_their_secret_and_revoked() {
     ] {
         let answer = admin(&node, TOKENS, &body).await;
         assert_eq!(answer.status, 400, "{body}: {}", answer.body);
-        assert!(answer.error().contains(named), "{named}: {}", answer.body);
+        assert!(
+            answer.error().contains(expected),
+            "{expected}: {}",
+            answer.body
+        );
     }
+
     let wrong = admin(&node, &format!("{TOKENS}/revoke"), &json!({"id": "xyz"})).await;
     assert_eq!(wrong.status, 400, "{}", wrong.body);
 }
@@ -559,6 +608,7 @@ async fn a_token_ends_at_its_time() {
         .as_str()
         .unwrap()
         .to_owned();
+
     let deadline = Deadline::default();
     loop {
         let answer = get("/admin/v1/policy")
@@ -589,6 +639,7 @@ async fn who_may_make_tokens_cannot_make_itself_an_operator() {
     node.applied(&yaml).await;
     let make =
         |role: &str| post(TOKENS, json!({"name": "t", "roles": [role]}).to_string()).by("client");
+
     assert_eq!(make("tokens").of(&node).await.status, 200);
     for role in ["validator", "operator"] {
         let refused = make(role).of(&node).await;
@@ -599,6 +650,7 @@ async fn who_may_make_tokens_cannot_make_itself_an_operator() {
             refused.body
         );
     }
+
     // With some keys of its own it can give those, and not all.
     let own = format!(
         "  own: {{keys: [\"{}\"], operations: [duties]}}\n",
@@ -608,6 +660,7 @@ async fn who_may_make_tokens_cannot_make_itself_an_operator() {
         .replacen("roles:\n", &format!("roles:\n{own}"), 1)
         .replace("[tokens]}", "[tokens, own]}");
     node.applied(&yaml).await;
+
     assert_eq!(make("own").of(&node).await.status, 200);
     let refused = make("validator").of(&node).await;
     assert_eq!(refused.status, 403, "{}", refused.body);
@@ -620,13 +673,14 @@ async fn a_right_to_change_that_ends_while_a_body_comes_gives_nothing_back() {
     let apply = json!({"policy": policy("", "  - {name: back, certificate: {common-name: stranger}, roles: [operator]}\n")});
     let token = json!({"name": "back", "roles": ["operator"]});
     let history = json!({"metadata": {"interchange_format_version": "5", "genesis_validators_root": mainnet().1}, "data": []});
+
     for (path, body) in [
         (APPLY, apply),
         (TOKENS, token),
         ("/admin/v1/history/import", history),
     ] {
-        let (id, right) = node.token("mallory", &["operator"]).await;
-        let answer = on_its_way(&node, path, "stranger", body, &right, async {
+        let (id, credential) = node.token("mallory", &["operator"]).await;
+        let answer = on_its_way(&node, path, "stranger", body, &credential, async {
             assert_eq!(node.revoke(&id).await["status"], "revoked");
         })
         .await;
@@ -637,16 +691,17 @@ async fn a_right_to_change_that_ends_while_a_body_comes_gives_nothing_back() {
             answer.body
         );
     }
+
     let data_keys = || get("/admin/v1/keys/data-keys").by("admin");
     let before = data_keys().of(&node).await.body;
-    let (id, right) = node.token("mallory", &["operator"]).await;
+    let (id, credential) = node.token("mallory", &["operator"]).await;
     let body = json!({"sealer": "local"});
     let answer = on_its_way(
         &node,
         "/admin/v1/keys/data-keys",
         "stranger",
         body,
-        &right,
+        &credential,
         async {
             node.revoke(&id).await;
         },
@@ -654,10 +709,11 @@ async fn a_right_to_change_that_ends_while_a_body_comes_gives_nothing_back() {
     .await;
     assert_eq!(answer.status, 403, "{}", answer.body);
     assert_eq!(data_keys().of(&node).await.body, before, "nothing was made");
-    let held = shown(&node).await;
+
+    let current = shown(&node).await;
     assert!(
-        !held["policy"].as_str().unwrap().contains("stranger"),
-        "{held}"
+        !current["policy"].as_str().unwrap().contains("stranger"),
+        "{current}"
     );
     assert_eq!(
         get(TOKENS).by("admin").of(&node).await.json()["data"],
@@ -671,6 +727,7 @@ async fn an_address_that_is_taken_away_while_a_request_comes_counts() {
     node.applied(&duties()).await;
     let narrow = duties().replacen("roles:\n", "addresses: {sign: [10.0.0.0/8]}\nroles:\n", 1);
     let path = sign_path(&interop_secret(0).public_key());
+
     for body in [attestation(EPOCH, EPOCH + 1, 1), randao(EPOCH)] {
         node.applied(&duties()).await;
         let (_, token) = node.token("t", &["validator"]).await;
@@ -684,6 +741,7 @@ async fn an_address_that_is_taken_away_while_a_request_comes_counts() {
             "{}",
             answer.body
         );
+
         let inside = post(&path, body.to_string())
             .by("client")
             .from("10.1.2.3")
@@ -703,13 +761,15 @@ async fn the_last_way_to_change_the_policy_stays() {
         .as_str()
         .unwrap()
         .to_owned();
-    let without = json!({"policy": duties().replace(OPERATOR, "")}).to_string();
-    let answer = post(APPLY, without.clone())
+
+    let without_operator = json!({"policy": duties().replace(OPERATOR, "")}).to_string();
+    let answer = post(APPLY, without_operator.clone())
         .by("stranger")
         .bearer(&token)
         .of(&node)
         .await;
     assert_eq!(answer.status, 200, "{}", answer.body);
+
     let revoke =
         |id: &str| post(&format!("{TOKENS}/revoke"), json!({"id": id}).to_string()).by("stranger");
     let refused = revoke(&id).bearer(&token).of(&node).await;
@@ -719,11 +779,12 @@ async fn the_last_way_to_change_the_policy_stays() {
         "{}",
         refused.body
     );
+
     // With such a client the token may be revoked; then a policy whose only writer is an expiring
     // token is refused.
-    let with = json!({"policy": duties()}).to_string();
+    let with_operator = json!({"policy": duties()}).to_string();
     assert_eq!(
-        post(APPLY, with)
+        post(APPLY, with_operator)
             .by("stranger")
             .bearer(&token)
             .of(&node)
@@ -732,7 +793,8 @@ async fn the_last_way_to_change_the_policy_stays() {
         200
     );
     assert_eq!(revoke(&id).bearer(&token).of(&node).await.status, 200);
-    let refused = post(APPLY, without)
+
+    let refused = post(APPLY, without_operator)
         .by("stranger")
         .bearer(&short)
         .of(&node)
@@ -780,6 +842,7 @@ async fn on_its_way(
         begun.send(()).unwrap();
         head
     });
+
     let pieces = first.chain(gate).map(Ok::<Bytes, Infallible>);
     let ask = post(path, Body::from_stream(pieces))
         .by(by)
@@ -791,6 +854,7 @@ async fn on_its_way(
         rest.send(tail).await.unwrap();
         drop(rest);
     };
+
     let (answer, ()) = tokio::join!(ask, meanwhile);
     answer
 }
@@ -801,6 +865,7 @@ async fn a_right_that_ends_while_a_request_is_on_its_way_is_gone() {
     // The certificate alone may do nothing: the token is what signs.
     let yaml = policy("  validator: {keys: all, operations: [duties]}\n", "");
     node.applied(&yaml).await;
+
     for body in [attestation(EPOCH, EPOCH + 1, 1), randao(EPOCH)] {
         let (id, token) = node.token("t", &["validator"]).await;
         let answer = revoked_on_its_way(&node, body.clone(), &token, async {
@@ -809,6 +874,7 @@ async fn a_right_that_ends_while_a_request_is_on_its_way_is_gone() {
         .await;
         assert_eq!(answer.status, 403, "{}", answer.body);
         assert!(answer.error().contains("was revoked"), "{}", answer.body);
+
         let (_, token) = node.token("t", &["validator"]).await;
         let narrower = yaml.replace("[duties]", "[DEPOSIT]");
         let answer = revoked_on_its_way(&node, body.clone(), &token, async {
@@ -817,6 +883,7 @@ async fn a_right_that_ends_while_a_request_is_on_its_way_is_gone() {
         .await;
         assert_eq!(answer.status, 403, "{}", answer.body);
         assert!(answer.error().contains("does not grant"), "{}", answer.body);
+
         node.applied(&yaml).await;
         // The refused attestation left no trace: another one for the same target is signed.
         let answer = revoked_on_its_way(&node, body, &token, async {}).await;
@@ -830,9 +897,11 @@ async fn a_bound_on_future_slots_needs_and_uses_the_clock() {
     let yaml = duties().replacen("roles:\n", "future-slots: 64\nroles:\n", 1);
     node.applied(&yaml).await;
     let path = sign_path(&interop_secret(0).public_key());
+
     let far = post(&path, randao(EPOCH * 100).to_string()).of(&node).await;
     assert_eq!(far.status, 403, "{}", far.body);
     assert!(far.error().contains("ahead of the clock"), "{}", far.body);
+
     assert_eq!(
         post(&path, randao(EPOCH).to_string())
             .of(&node)
@@ -857,10 +926,12 @@ async fn anchors_of_the_audit_are_listed() {
         .propose(vec![Command::AnchorAudit(anchor)], LONG)
         .await
         .unwrap();
+
     let listed = get("/admin/v1/audit/anchors").by("admin").of(&node).await;
     let expected =
         json!({"node": 1, "public_key": "ab".repeat(32), "sequence": 7, "hash": "cd".repeat(32)});
     assert_eq!(listed.json(), json!({"data": [expected]}));
+
     assert_eq!(
         get("/admin/v1/audit/anchors")
             .by("client")

@@ -35,13 +35,14 @@ impl Reloader for Scripted {
 async fn a_reload_is_started_once_and_tells_how_it_went() {
     let node = Node::with_keys(Network::by_name("mainnet").unwrap(), Root([0x11; 32]), &[]).await;
     let reloader = Arc::new(Scripted::default());
-    let given = reloader.clone();
-    let router = router(node.app_with(|app| app.reload = Some(given)));
+    let shared = reloader.clone();
+    let router = router(node.app_with(|app| app.reload = Some(shared)));
     let status = async || {
         let answer = get("/reload").through(&router).await;
         assert_eq!(answer.status, 200, "{}", answer.body);
         answer.json()
     };
+
     assert_eq!(status().await, json!({"status": "idle"}));
     assert_eq!(
         post("/reload", "").through(&router).await.status,
@@ -52,6 +53,7 @@ async fn a_reload_is_started_once_and_tells_how_it_went() {
         get("/reload").by("stranger").through(&router).await.status,
         403
     );
+
     let accepted = post("/reload", "").by("admin").through(&router).await;
     assert_eq!(
         (accepted.status, &accepted.json()["status"]),
@@ -68,6 +70,7 @@ async fn a_reload_is_started_once_and_tells_how_it_went() {
     assert_eq!(accepted.json()["code"], 202);
     let running = json!({"status": "running", "lastOperationTime": "2025-12-10T10:30:00Z"});
     assert_eq!(status().await, running);
+
     let again = post("/reload", "").by("admin").through(&router).await;
     assert_eq!(
         (again.status, &again.json()["status"]),
@@ -77,6 +80,7 @@ async fn a_reload_is_started_once_and_tells_how_it_went() {
         (&again.json()["code"], &again.json()["message"]),
         (&json!(409), &json!(again.error()))
     );
+
     *reloader.0.lock().unwrap() = ReloadStatus {
         state: ReloadState::CompletedWithErrors,
         last_operation: Some(UNIX_EPOCH),
@@ -88,6 +92,7 @@ async fn a_reload_is_started_once_and_tells_how_it_went() {
         "lastError": "3 keys could not be read",
     });
     assert_eq!(status().await, ended);
+
     assert_eq!(
         post("/reload", "")
             .by("admin")
@@ -106,6 +111,7 @@ async fn a_node_without_sources_says_so() {
         get("/reload").of(&node).await.json(),
         json!({"status": "idle"})
     );
+
     let answer = post("/reload", "").by("admin").of(&node).await;
     assert_eq!(answer.status, 404, "{}", answer.body);
     assert!(answer.error().contains("keys.source"), "{}", answer.body);

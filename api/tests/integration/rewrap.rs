@@ -58,10 +58,12 @@ async fn rotating(count: u64) -> (Node, Root) {
 async fn operators_calls_are_for_operators() {
     let (network, root) = mainnet();
     let node = Node::with_keys(network, root, &secrets(1)).await;
+
     for path in [KEYS, DATA_KEYS] {
         assert_eq!(get(path).of(&node).await.status, 403, "{path}");
     }
     assert_eq!(post(ERASE, "{}").of(&node).await.status, 403);
+
     for path in [IMPORT, DELETE, DATA_KEYS, REMOVE, REWRAP] {
         assert_eq!(post(path, "{}").of(&node).await.status, 403, "{path}");
         let answer = post(path, "{\"unknown\":1}").by("admin").of(&node).await;
@@ -86,21 +88,24 @@ async fn plain_secrets_come_in_with_their_history_and_go() {
         "keys": [{"secret": known}, {"secret": "0x12"}, {"secret": known}, {"secret": "00".repeat(32)}],
         "slashing_protection": past,
     });
-    let told = done(&node, IMPORT, &body).await;
+
+    let response = done(&node, IMPORT, &body).await;
     assert_eq!(
-        statuses(&told),
+        statuses(&response),
         ["imported", "error", "duplicate", "error"],
-        "{told}"
+        "{response}"
     );
     assert_eq!(
-        told["data"][0],
+        response["data"][0],
         json!({"pubkey": names[0], "status": "imported"})
     );
-    assert!(!told.to_string().contains(&known[2..]), "{told}");
+    assert!(!response.to_string().contains(&known[2..]), "{response}");
+
     assert_eq!(
         statuses(&done(&node, IMPORT, &json!({"keys": [{"secret": known}]})).await),
         ["duplicate"]
     );
+
     let sign = |body: Value| post(&sign_path(&names[0]), body.to_string());
     assert_eq!(
         sign(attestation(EPOCH - 1, EPOCH, 9))
@@ -116,12 +121,14 @@ async fn plain_secrets_come_in_with_their_history_and_go() {
             .status,
         200
     );
+
     let listed = seen(&node, KEYS).await;
     let line = &listed["data"][0];
     assert_eq!(
         (&line["pubkey"], &line["sealer"], &line["open"]),
         (&json!(names[0]), &json!("local"), &json!(true))
     );
+
     let deletion = done(&node, DELETE, &json!({"pubkeys": [names[0], names[1]]})).await;
     assert_eq!(statuses(&deletion), ["deleted", "not_found"]);
     let exported: Value =
@@ -165,10 +172,11 @@ async fn keys_move_to_a_new_master_key_while_they_sign() {
             signed
         }
     });
-    let made = done(&node, DATA_KEYS, &json!({})).await["id"].clone();
+
+    let new_id = done(&node, DATA_KEYS, &json!({})).await["id"].clone();
     let (mut moved, mut calls) = (0, 0);
     loop {
-        let report = done(&node, REWRAP, &json!({"data_key": made, "max": 20})).await;
+        let report = done(&node, REWRAP, &json!({"data_key": new_id, "max": 20})).await;
         moved += report["moved"].as_u64().unwrap();
         calls += 1;
         assert_eq!(report["remaining"], json!(45 - moved), "{report}");
@@ -185,13 +193,15 @@ async fn keys_move_to_a_new_master_key_while_they_sign() {
         assert_eq!(statuses(&in_use), ["in_use"]);
     }
     assert_eq!((moved, calls), (45, 3));
+
     let gone = "ab".repeat(16);
-    let removed = done(&node, REMOVE, &json!({"ids": [old["id"], gone, made]})).await;
+    let removed = done(&node, REMOVE, &json!({"ids": [old["id"], gone, new_id]})).await;
     assert_eq!(
         statuses(&removed),
         ["removed", "not_found", "in_use"],
         "{removed}"
     );
+
     stop.store(true, Ordering::Relaxed);
     assert!(load.await.unwrap() > 0);
 
@@ -200,9 +210,10 @@ async fn keys_move_to_a_new_master_key_while_they_sign() {
     let new = &after["data"][0];
     assert_eq!(
         (&new["id"], &new["current"], &new["keys"]),
-        (&made, &json!(true), &json!(45)),
+        (&new_id, &json!(true), &json!(45)),
         "{after}"
     );
+
     // The next import uses it.
     let secret = "0x51d0b65185db6989ab0b560d6deed19c7ead0e24b9b6372cbecb1f26bdfad000";
     assert_eq!(
@@ -222,24 +233,26 @@ async fn keys_move_to_a_new_master_key_while_they_sign() {
 async fn a_key_that_does_not_open_is_skipped_and_said() {
     let (node, _) = rotating(3).await;
     node.import_damaged(&interop_secret(9)).await;
-    let made = done(&node, DATA_KEYS, &json!({"sealer": "local"})).await["id"].clone();
-    let report = done(&node, REWRAP, &json!({"data_key": made})).await;
+    let new_id = done(&node, DATA_KEYS, &json!({"sealer": "local"})).await["id"].clone();
+
+    let report = done(&node, REWRAP, &json!({"data_key": new_id})).await;
     assert_eq!(
         (&report["moved"], &report["skipped"], &report["remaining"]),
         (&json!(3), &json!(1), &json!(1)),
         "{report}"
     );
-    let why = report["why"][0].as_str().unwrap();
+    let reason = report["why"][0].as_str().unwrap();
     assert!(
-        why.contains(&interop_secret(9).public_key().to_string()) && why.contains("altered"),
-        "{why}"
+        reason.contains(&interop_secret(9).public_key().to_string()) && reason.contains("altered"),
+        "{reason}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_moved_to_is_refused() {
     let (node, _) = rotating(1).await;
-    for (body, status, says) in [
+
+    for (body, status, expected) in [
         (
             json!({"data_key": "ab".repeat(16)}),
             409,
@@ -260,15 +273,18 @@ async fn what_cannot_be_moved_to_is_refused() {
     ] {
         let answer = call(&node, REWRAP, &body).await;
         assert_eq!(answer.status, status, "{body}: {}", answer.body);
-        assert!(answer.error().contains(says), "{body}: {}", answer.body);
+        assert!(answer.error().contains(expected), "{body}: {}", answer.body);
     }
+
     let answer = call(&node, DATA_KEYS, &json!({"sealer": "vault-transit"})).await;
     assert_eq!(answer.status, 400, "{}", answer.body);
     assert!(answer.error().contains("only local"), "{}", answer.body);
+
     assert_eq!(
         call(&node, REMOVE, &json!({"ids": ["zz"]})).await.status,
         400
     );
+
     let ids = |count: u8| {
         (0..count)
             .map(|number| hex::encode([number; 16]))
@@ -277,6 +293,7 @@ async fn what_cannot_be_moved_to_is_refused() {
     let answer = call(&node, REMOVE, &json!({"ids": ids(17)})).await;
     assert_eq!(answer.status, 400, "{}", answer.body);
     assert!(answer.error().contains("more than 16"), "{}", answer.body);
+
     let each_twice = [ids(16), ids(16)].concat();
     assert_eq!(
         statuses(&done(&node, REMOVE, &json!({"ids": each_twice})).await),
@@ -339,6 +356,7 @@ async fn a_sealer_is_asked_for_its_master_key_before_anybody_decides() {
         inner: LocalSealer::from_key_file(&key_file).unwrap(),
         asked: AtomicU64::new(0),
     };
+
     let (network, root) = mainnet();
     let node = Site::with_other_sealer(network, root, Arc::new(elsewhere))
         .node(support::NODE)
@@ -346,21 +364,27 @@ async fn a_sealer_is_asked_for_its_master_key_before_anybody_decides() {
     node.initialise(&[&node]).await;
     node.until_ready().await;
     let sealer = async || seen(&node, DATA_KEYS).await["sealers"][1].clone();
+
     assert_eq!(
         sealer().await,
         json!({"kind": "vault-transit", "master": "key 1", "error": null})
     );
+
     done(&node, DATA_KEYS, &json!({})).await;
-    let told = sealer().await;
+    let status = sealer().await;
     assert_eq!(
-        (&told["kind"], &told["master"]),
+        (&status["kind"], &status["master"]),
         (&json!("vault-transit"), &json!("key 2")),
-        "{told}"
+        "{status}"
     );
     assert!(
-        told["error"].as_str().unwrap().contains("1 wrapped bytes"),
-        "{told}"
+        status["error"]
+            .as_str()
+            .unwrap()
+            .contains("1 wrapped bytes"),
+        "{status}"
     );
+
     // One sealer that cannot name its current master key does not stop sealing with another.
     done(&node, DATA_KEYS, &json!({"sealer": "local"})).await;
 }

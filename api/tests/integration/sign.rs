@@ -27,6 +27,7 @@ fn sign(key: &PublicKey, body: &Value) -> Ask {
 async fn a_signature_comes_as_the_client_accepts_it_and_is_valid() {
     let (node, key) = node().await;
     let body = attestation(EPOCH, EPOCH + 1, 9);
+
     let bare = sign(&key, &body).of(&node).await;
     assert_eq!(
         (bare.status, bare.content_type()),
@@ -34,6 +35,7 @@ async fn a_signature_comes_as_the_client_accepts_it_and_is_valid() {
         "{}",
         bare.body
     );
+
     let signature: Signature = bare
         .body
         .parse()
@@ -41,6 +43,7 @@ async fn a_signature_comes_as_the_client_accepts_it_and_is_valid() {
     assert_eq!(bare.body, signature.to_string(), "0x, lower case");
     let request = SignRequest::parse(key, body.to_string().as_bytes(), &node.app.network).unwrap();
     assert!(verify(&key, &request.signing_root, &signature));
+
     // The same message again, as a client that lost the answer asks: the same signature, now as
     // JSON.
     for accept in ["application/json", "*/*", "text/plain, */*;q=0.1"] {
@@ -56,6 +59,7 @@ async fn a_signature_comes_as_the_client_accepts_it_and_is_valid() {
             "{accept}"
         );
     }
+
     for accept in [
         "text/plain",
         "application/json;q=0",
@@ -76,6 +80,7 @@ async fn the_identifier_and_the_path_are_taken_as_clients_write_them() {
     let body = randao(EPOCH).to_string();
     let expected = post(&sign_path(&key), body.clone()).of(&node).await;
     assert_eq!(expected.status, 200, "{}", expected.body);
+
     let digits = hex::encode(key.0);
     for path in [
         format!("/api/v1/eth2/sign/{digits}"),
@@ -117,6 +122,7 @@ async fn slashable_messages_are_refused_with_both_records_and_no_signature() {
         sign(&key, &block(EPOCH * 32, 9)).of(&node).await.status,
         200
     );
+
     let (from, to, slot) = (
         EPOCH.to_string(),
         (EPOCH + 5).to_string(),
@@ -141,7 +147,8 @@ async fn slashable_messages_are_refused_with_both_records_and_no_signature() {
         ),
         ("double block", block(EPOCH * 32, 8), vec![&slot]),
     ];
-    for (name, body, named) in cases {
+
+    for (name, body, numbers) in cases {
         for accept in ["text/plain", "application/json"] {
             let refused = sign(&key, &body).header(ACCEPT, accept).of(&node).await;
             assert_eq!(refused.status, 412, "{name}: {}", refused.body);
@@ -151,7 +158,7 @@ async fn slashable_messages_are_refused_with_both_records_and_no_signature() {
                 "{name}: {error}"
             );
             assert!(
-                named.iter().all(|number| error.contains(*number)),
+                numbers.iter().all(|number| error.contains(*number)),
                 "{name}: {error}"
             );
             assert!(
@@ -169,6 +176,7 @@ async fn another_chain_is_412_with_both_roots() {
     let foreign = Root([0xee; 32]);
     body["fork_info"]["genesis_validators_root"] = json!(foreign);
     body["fork_info"]["fork"]["current_version"] = json!("0x70000910");
+
     let refused = sign(&key, &body).of(&node).await;
     assert_eq!(refused.status, 412, "{}", refused.body);
     let error = refused.error();
@@ -187,6 +195,7 @@ async fn misuse_is_answered_in_a_fixed_order() {
     no_fork.as_object_mut().unwrap().remove("fork_info");
     let mut wrong_root = good.clone();
     wrong_root["signingRoot"] = json!(Root([0x77; 32]));
+
     let cases = [
         (sign(&key, &json!({"type": "NONSENSE"})), 400, "NONSENSE"),
         (sign(&key, &json!({})), 400, "type"),
@@ -232,11 +241,17 @@ async fn misuse_is_answered_in_a_fixed_order() {
         ),
         (support::get(&sign_path(&key)), 405, "Allow"),
     ];
-    for (ask, status, named) in cases {
+
+    for (ask, status, expected) in cases {
         let answer = ask.accept_json().of(&node).await;
-        assert_eq!(answer.status, status, "{named}: {}", answer.body);
-        assert!(answer.error().contains(named), "{named}: {}", answer.body);
+        assert_eq!(answer.status, status, "{expected}: {}", answer.body);
+        assert!(
+            answer.error().contains(expected),
+            "{expected}: {}",
+            answer.body
+        );
     }
+
     assert_eq!(
         sign(&key, &good).by("admin").of(&node).await.status,
         200,
@@ -248,11 +263,13 @@ async fn misuse_is_answered_in_a_fixed_order() {
 async fn a_body_over_the_limit_is_413_however_it_is_framed() {
     const LIMIT: usize = 24 << 20;
     let (node, key) = node().await;
+
     let whole = post(&sign_path(&key), vec![b' '; LIMIT + 1])
         .of(&node)
         .await;
     assert_eq!(whole.status, 413);
     assert!(whole.error().contains(&LIMIT.to_string()), "{}", whole.body);
+
     let endless = futures::stream::repeat_with(|| {
         Ok::<_, std::io::Error>(Bytes::from_static(&[b' '; 65_536]))
     });
@@ -263,6 +280,7 @@ async fn a_body_over_the_limit_is_413_however_it_is_framed() {
             .status,
         413
     );
+
     // Up to the limit it is read and parsed, off the async threads.
     let mut padded = randao(EPOCH).to_string().into_bytes();
     padded.resize(LIMIT, b' ');
@@ -290,16 +308,18 @@ async fn a_leader_signs_for_clients_that_follow_and_for_those_that_do_not() {
 async fn of_conflicting_requests_at_once_exactly_one_is_signed() {
     let (node, key) = node().await;
     let node = std::sync::Arc::new(node);
-    let mut asking = tokio::task::JoinSet::new();
+
+    let mut requests = tokio::task::JoinSet::new();
     for block in 0..32 {
         let node = node.clone();
-        asking.spawn(async move {
+        requests.spawn(async move {
             sign(&key, &attestation(EPOCH, EPOCH + 1, block))
                 .of(&node)
                 .await
         });
     }
-    let answers = asking.join_all().await;
+
+    let answers = requests.join_all().await;
     let signed = answers.iter().filter(|answer| answer.status == 200).count();
     let refused = answers.iter().filter(|answer| answer.status == 412).count();
     assert_eq!((signed, refused), (1, 31));
@@ -320,6 +340,7 @@ async fn an_unknown_fork_is_400_with_network_version_and_cure_and_is_counted() {
             .lines()
             .any(|found| found == line)
     };
+
     assert_eq!(
         sign(&key, &json!({"type": "NONSENSE"}))
             .of(&node)
@@ -328,6 +349,7 @@ async fn an_unknown_fork_is_400_with_network_version_and_cure_and_is_counted() {
         400
     );
     assert!(is_counted(0));
+
     let mut body = attestation(EPOCH, EPOCH + 1, 9);
     body["fork_info"]["fork"]["current_version"] = json!("0x09000000");
     // A large body is parsed on another thread.
@@ -344,6 +366,7 @@ async fn an_unknown_fork_is_400_with_network_version_and_cure_and_is_counted() {
         );
     }
     assert!(is_counted(2));
+
     assert_eq!(
         sign(&key, &attestation(EPOCH, EPOCH + 1, 8))
             .of(&node)

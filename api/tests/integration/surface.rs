@@ -37,30 +37,36 @@ fn sorted_keys() -> Vec<String> {
 #[ignore = "slow"]
 async fn a_node_without_a_cluster_says_so_everywhere() {
     let node = Node::lonely(network(), ROOT).await;
+
     let up = get("/upcheck").of(&node).await;
     assert_eq!(
         (up.status, up.body.as_str(), up.content_type()),
         (200, "OK", "text/plain; charset=utf-8")
     );
+
     let ready = get("/ready").of(&node).await;
     assert_eq!(
         (ready.status, &ready.headers[RETRY_AFTER]),
         (503, &"1".parse().unwrap())
     );
     assert!(ready.error().contains("not initialised"), "{}", ready.body);
+
     let leader = get("/leader").of(&node).await;
     assert_eq!(
         (leader.status, &leader.json()["leader"]),
         (503, &Value::Null)
     );
+
     let health = get("/healthcheck").of(&node).await;
     assert_eq!(
         (health.status, &health.json()["outcome"]),
         (503, &json!("DOWN"))
     );
+
     for path in ["/api/v1/eth2/publicKeys", "/api/v1/eth2/highWatermark"] {
         let answer = get(path).of(&node).await;
         assert_eq!(answer.status, 503, "{path}: {}", answer.body);
+
         // Without an instance it cannot be the one that is asked for.
         assert!(!answer.headers.contains_key(INSTANCE_HEADER));
         let named = get(path)
@@ -69,6 +75,7 @@ async fn a_node_without_a_cluster_says_so_everywhere() {
             .await;
         assert_eq!(named.status, 421, "{path}: {}", named.body);
     }
+
     for (method, path) in [
         (Method::GET, "/admin/v1/history/export"),
         (Method::POST, "/admin/v1/history/import"),
@@ -92,12 +99,14 @@ async fn a_cluster_is_initialised_once_and_by_the_admin() {
         )
     };
     let members = json!([node.member_json()]);
+
     assert_eq!(
         init(members.clone()).of(&node).await.status,
         403,
         "a client is no admin"
     );
     assert_eq!(init(json!([])).by("admin").of(&node).await.status, 400);
+
     let mut other = node.member_json();
     other["peer_addr"] = json!("127.0.0.1:1");
     assert_eq!(
@@ -105,12 +114,14 @@ async fn a_cluster_is_initialised_once_and_by_the_admin() {
         400,
         "not as it advertises itself"
     );
+
     let done = init(members.clone()).by("admin").of(&node).await;
     assert_eq!(done.status, 200, "{}", done.body);
     assert_eq!(
         done.json(),
         json!({"cluster_id": support::CLUSTER_ID, "members": [support::NODE]})
     );
+
     node.until_ready().await;
     let again = init(members).by("admin").of(&node).await;
     assert_eq!(again.status, 409, "{}", again.body);
@@ -119,11 +130,13 @@ async fn a_cluster_is_initialised_once_and_by_the_admin() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_serving_leader_looks_like_one() {
     let node = Node::with_keys(network(), ROOT, &secrets()).await;
+
     let leader = get("/leader").of(&node).await;
     assert_eq!(
         (leader.status, &leader.json()["leader"]["id"]),
         (200, &json!(support::NODE))
     );
+
     let health = get("/healthcheck").of(&node).await;
     assert_eq!(
         (
@@ -133,11 +146,13 @@ async fn a_serving_leader_looks_like_one() {
         ),
         (200, &json!("UP"), &json!("UP"))
     );
+
     for path in ["/upcheck", "/healthcheck", "/leader", "/ready"] {
         for name in ["lb", "client"] {
             let head = ask(Method::HEAD, path).by(name).of(&node).await;
             assert_eq!((head.status, head.body.as_str()), (200, ""), "{path}");
         }
+
         let options = ask(Method::OPTIONS, path).of(&node).await;
         assert_eq!(
             (options.status, &options.headers[ALLOW]),
@@ -164,9 +179,11 @@ async fn answers_name_their_cluster_and_requests_for_another_are_refused() {
         }
         deadline.pause("the cluster never got its instance").await;
     };
+
     let cluster = support::CLUSTER_ID.to_string();
     let sign = support::sign_path(&interop_secret(0).public_key());
     let other = "0x0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b";
+
     for path in [
         "/upcheck",
         "/no/such/path",
@@ -178,6 +195,7 @@ async fn answers_name_their_cluster_and_requests_for_another_are_refused() {
             assert_eq!(answer.headers[CLUSTER_HEADER], *cluster, "{path} {host}");
             assert_eq!(answer.headers[INSTANCE_HEADER], *instance, "{path} {host}");
         }
+
         assert_ne!(
             get(path)
                 .header(INSTANCE_HEADER, &instance)
@@ -187,6 +205,7 @@ async fn answers_name_their_cluster_and_requests_for_another_are_refused() {
             421,
             "{path}"
         );
+
         for named in [other, &cluster, "", "x"] {
             let answer = get(path).header(INSTANCE_HEADER, named).of(&node).await;
             assert_eq!(
@@ -196,6 +215,7 @@ async fn answers_name_their_cluster_and_requests_for_another_are_refused() {
                 answer.body
             );
         }
+
         let both = get(path)
             .header(INSTANCE_HEADER, &instance)
             .header(INSTANCE_HEADER, other)
@@ -203,6 +223,7 @@ async fn answers_name_their_cluster_and_requests_for_another_are_refused() {
             .await;
         assert_eq!(both.status, 421, "{path}");
     }
+
     for path in ["/ready", "/leader", "/healthcheck"] {
         for (named, status) in [
             (instance.as_str(), 200),
@@ -238,11 +259,13 @@ async fn public_keys_are_complete_sorted_and_json_only() {
         );
         assert_eq!(answer.json(), json!(sorted_keys()));
     }
+
     let text = get("/api/v1/eth2/publicKeys")
         .header(ACCEPT, "text/plain")
         .of(&node)
         .await;
     assert_eq!(text.status, 406, "{}", text.body);
+
     assert_eq!(
         get("/api/v1/eth2/publicKeys")
             .by("stranger")
@@ -258,12 +281,14 @@ async fn a_key_that_this_node_cannot_open_is_503_and_never_404_or_missing() {
     let node = Node::with_keys(network(), ROOT, &secrets()[..3]).await;
     node.import_damaged(&interop_secret(3)).await;
     let key = interop_secret(3).public_key();
+
     let listed = get("/api/v1/eth2/publicKeys").of(&node).await;
     assert_eq!(
         (listed.status, listed.json()),
         (200, json!(sorted_keys())),
         "the list is the cluster's"
     );
+
     let body = json!({"type": "RANDAO_REVEAL", "randao_reveal": {"epoch": "400000"}, "fork_info": {
         "fork": {"previous_version": "0x04000000", "current_version": "0x05000000", "epoch": "364032"},
         "genesis_validators_root": ROOT,
@@ -277,6 +302,7 @@ async fn a_key_that_this_node_cannot_open_is_503_and_never_404_or_missing() {
         "{}",
         signed.body
     );
+
     let health = get("/healthcheck").of(&node).await;
     let loading = health.json()["checks"][2]["checks"][0]["data"].clone();
     assert_eq!(
@@ -292,11 +318,13 @@ async fn the_high_watermark_is_empty_or_two_numbers_as_text() {
         get("/api/v1/eth2/highWatermark").of(&node).await.json(),
         json!({})
     );
+
     let limit = Command::SetHighWatermark(Some(HighWatermark {
         epoch: 500_000,
         slot: 16_000_000,
     }));
     node.app.cluster.propose(vec![limit], LONG).await.unwrap();
+
     let expected = json!({"epoch": "500000", "slot": "16000000"});
     assert_eq!(
         get("/api/v1/eth2/highWatermark").of(&node).await.json(),
@@ -316,6 +344,7 @@ async fn the_status_of_the_cluster_is_for_the_admin() {
             refused.body
         );
     }
+
     let answer = get("/admin/v1/cluster/status").by("admin").of(&node).await;
     assert_eq!(
         (answer.status, answer.content_type()),
@@ -323,6 +352,7 @@ async fn the_status_of_the_cluster_is_for_the_admin() {
         "{}",
         answer.body
     );
+
     let status = answer.json();
     assert_eq!(status["node"], json!(support::NODE));
     assert_eq!(status["nodes"].as_array().unwrap().len(), 1);
@@ -361,6 +391,7 @@ async fn export(node: &Node, query: &str) -> Value {
 async fn history_goes_in_and_comes_out() {
     let node = Node::with_keys(network(), ROOT, &secrets()).await;
     let import = |file: &Value| post("/admin/v1/history/import", file.to_string());
+
     // More validators than fit into one batch; most have no key here.
     let keys: Vec<PublicKey> = (0..=450_u16)
         .map(|index| {
@@ -371,6 +402,7 @@ async fn history_goes_in_and_comes_out() {
         .collect();
     let file = history(&keys, 100);
     assert_eq!(import(&file).of(&node).await.status, 403);
+
     for status in ["merged", "unchanged"] {
         let answer = import(&file).by("admin").of(&node).await;
         assert_eq!(answer.status, 200, "{}", answer.body);
@@ -383,12 +415,15 @@ async fn history_goes_in_and_comes_out() {
         );
         assert_eq!(lines[0]["pubkey"], json!(keys[0]));
     }
+
     let exported = export(&node, "").await;
     assert_eq!(exported["data"].as_array().unwrap().len(), keys.len());
     assert_eq!(exported["metadata"], file["metadata"]);
+
     let two = export(&node, &format!("?pubkeys={},{}", keys[3], keys[5])).await;
     assert_eq!(two["data"].as_array().unwrap().len(), 2);
     assert_eq!(two["data"][0]["signed_blocks"][0]["slot"], "100");
+
     let wrong = get("/admin/v1/history/export?pubkeys=0x12")
         .by("admin")
         .of(&node)
@@ -404,7 +439,8 @@ async fn nothing_of_a_bad_history_file_is_used() {
     broken["data"][3]["signed_attestations"][0]["target_epoch"] = json!("eight");
     let mut foreign = history(&keys, 100);
     foreign["metadata"]["genesis_validators_root"] = json!(Root([0xee; 32]));
-    for (file, status, named) in [
+
+    for (file, status, expected) in [
         (
             broken.to_string(),
             400,
@@ -419,8 +455,13 @@ async fn nothing_of_a_bad_history_file_is_used() {
             .of(&node)
             .await;
         assert_eq!(answer.status, status, "{}", answer.body);
-        assert!(answer.error().contains(named), "{named}: {}", answer.body);
+        assert!(
+            answer.error().contains(expected),
+            "{expected}: {}",
+            answer.body
+        );
     }
+
     assert_eq!(export(&node, "").await["data"], json!([]));
 }
 
@@ -448,6 +489,7 @@ async fn a_process_that_is_not_ready_says_so_wherever_a_load_balancer_asks() {
         "/leader",
         "//leader",
     ];
+
     for path in paths {
         let answer = get(path).through(&router).await;
         assert_eq!(
@@ -471,6 +513,7 @@ async fn a_process_that_is_not_ready_says_so_wherever_a_load_balancer_asks() {
         200,
         "the process answers"
     );
+
     importing.store(false, Ordering::Relaxed);
     for path in paths {
         let answer = get(path).through(&router).await;

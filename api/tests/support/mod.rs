@@ -106,6 +106,7 @@ impl Answer {
     /// The status of each result of a batch.
     pub fn statuses(&self) -> Vec<u64> {
         assert_eq!(self.status, 200, "{}", self.body);
+
         let status = |result: &Value| {
             assert_eq!(
                 result.as_object().unwrap().len(),
@@ -343,6 +344,7 @@ impl Site {
             api_url,
             ..Member::default()
         };
+
         let keyring = Arc::new(Keyring::new(&KeyringOptions::default()).unwrap());
         let key_loader = KeyLoader::new(keyring.clone(), self.sealers.clone(), CLUSTER_ID);
         let stop = CancellationToken::new();
@@ -350,6 +352,7 @@ impl Site {
             stop.clone()
                 .run_until_cancelled_owned(key_loader.clone().run()),
         );
+
         let settling = key_loader.clone();
         let described = key_loader.clone();
         let options = ClusterOptions {
@@ -385,6 +388,7 @@ impl Site {
             }),
             on_fatal: Arc::new(|why| panic!("the node must stop: {why}")),
         };
+
         let (cluster, peers) = Cluster::open(options).await.unwrap();
         tokio::spawn(listener.serve(peers, stop.clone()));
         let app = Arc::new(self.app(cluster, key_loader));
@@ -511,6 +515,7 @@ impl Node {
             .chain(imports)
             .collect();
         let outcomes = self.app.cluster.propose(commands, LONG).await.unwrap();
+
         let refused: Vec<_> = outcomes
             .iter()
             .filter(|outcome| matches!(outcome, Outcome::Rejected(_)))

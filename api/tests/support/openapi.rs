@@ -68,6 +68,7 @@ pub fn check_admin_call(method: &str, path: &str, request: &[u8], answer: &super
             "request",
         ));
     }
+
     for (schema, body, name) in bodies {
         // Some tests send JSON with a byte-order mark.
         if let Some(value) = serde_json::from_slice(body)
@@ -111,6 +112,7 @@ impl Document {
             answer.status,
             answer.body
         );
+
         let (document, response) = self.resolve(response);
         let schema = &response["content"]["application/json"]["schema"];
         assert!(
@@ -126,6 +128,7 @@ impl Document {
         let Some(reference) = node["$ref"].as_str() else {
             return (self.clone(), node.clone());
         };
+
         let (file, pointer) = reference.split_once('#').unwrap_or((reference, ""));
         let document = if file.is_empty() {
             self.clone()
@@ -162,6 +165,7 @@ impl Document {
         {
             return Err(format!("{at}: {value} is none of {}", schema["enum"]));
         }
+
         if schema["pattern"] == "^0x[a-fA-F0-9]{96}$" {
             let digits = value
                 .as_str()
@@ -185,6 +189,7 @@ impl Document {
                 return Err(format!("{at}: {required} is missing in {value}"));
             }
         }
+
         for (name, inner) in value.as_object().into_iter().flatten() {
             match schema["properties"]
                 .get(name)
@@ -197,6 +202,7 @@ impl Document {
                 None => {}
             }
         }
+
         for (index, item) in value.as_array().into_iter().flatten().enumerate() {
             document.fits(&schema["items"], item, &format!("{at}[{index}]"))?;
         }

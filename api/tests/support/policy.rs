@@ -49,10 +49,11 @@ impl Node {
             .of(self)
             .await;
         assert_eq!(answer.status, 200, "{}", answer.body);
-        let made = answer.json();
+
+        let created = answer.json();
         (
-            made["id"].as_str().unwrap().to_owned(),
-            made["token"].as_str().unwrap().to_owned(),
+            created["id"].as_str().unwrap().to_owned(),
+            created["token"].as_str().unwrap().to_owned(),
         )
     }
 
@@ -84,6 +85,7 @@ impl Issuer {
         let file: PathBuf = dir.path().join("jwks.json");
         let jwk = json!({"kty": "OKP", "crv": "Ed25519", "use": "sig", "kid": "one", "x": encode(key.der_bytes())});
         std::fs::write(&file, json!({"keys": [jwk]}).to_string()).unwrap();
+
         let verifier = TokenVerifier::new(OAuth {
             issuer: ISSUER.to_owned(),
             audiences: vec![AUDIENCE.to_owned()],
@@ -108,6 +110,7 @@ impl Issuer {
             "iss": ISSUER, "aud": AUDIENCE, "sub": "alice", "exp": now + 3600, "iat": now, "groups": ["ops", "people"],
         });
         change(&mut claims);
+
         let header = encode(
             json!({"alg": "EdDSA", "kid": "one", "typ": "JWT"})
                 .to_string()

@@ -14,8 +14,8 @@ fn read(read: Read, body: &Value) -> Result<ChangeRequest, String> {
 
 #[test]
 fn what_is_absent_has_its_default() {
-    let wanted = read(read_add, &json!({"id": 4, "peer_addr": "node4:9001"})).unwrap();
-    let Change::Add(new) = wanted.change else {
+    let request = read(read_add, &json!({"id": 4, "peer_addr": "node4:9001"})).unwrap();
+    let Change::Add(new) = request.change else {
         unreachable!()
     };
     assert_eq!(
@@ -26,15 +26,17 @@ fn what_is_absent_has_its_default() {
         (new.promote, new.catch_up),
         (true, Duration::from_secs(120))
     );
-    assert_eq!(wanted.intent, "node 4 at node4:9001");
-    let wanted = read(
+    assert_eq!(request.intent, "node 4 at node4:9001");
+
+    let request = read(
         read_replace,
         &json!({"id": 2, "with": {"id": 4, "peer_addr": "node4:9001", "promote": false}}),
     );
-    let Change::Replace { old: 2, new } = wanted.unwrap().change else {
+    let Change::Replace { old: 2, new } = request.unwrap().change else {
         unreachable!()
     };
     assert!(!new.promote);
+
     assert_eq!(
         read(read_transfer, &json!({})).unwrap().change,
         Change::Transfer { to: None }
@@ -95,8 +97,11 @@ fn what_is_wrong_is_named() {
         (read_replace, json!({"id": 2}), "missing field `with`"),
         (read_transfer, json!({"to": "3"}), "invalid type"),
     ];
-    for (reader, body, named) in cases {
-        let error = read(reader, &body).map(|wanted| wanted.change).unwrap_err();
-        assert!(error.contains(named), "{body}: {error}");
+
+    for (reader, body, expected) in cases {
+        let error = read(reader, &body)
+            .map(|request| request.change)
+            .unwrap_err();
+        assert!(error.contains(expected), "{body}: {error}");
     }
 }

@@ -39,12 +39,14 @@ impl Applied {
             state: State::default(),
             changes: Vec::new(),
         };
+
         applied.one(Command::Initialise(identity));
         applied.one(Command::AddDataKey(DataKey {
             id: [2; 16],
             sealer: "test".into(),
             wrapped: vec![0; 60],
         }));
+
         for public_key in keys.iter().copied() {
             let (nonce, ciphertext) = ([0; 12], vec![0; 48]);
             let sealed = SealedKey {
@@ -60,6 +62,7 @@ impl Applied {
                 deletions_seen: 0,
             });
         }
+
         applied
     }
 
@@ -85,6 +88,7 @@ impl Applied {
             peer,
             policy_version,
         };
+
         let Outcome::Judged(verdict) = self.one(Command::Sign(intent)) else {
             panic!("an intent is judged")
         };
@@ -146,20 +150,21 @@ fn plays(file: &Value) -> Vec<Play> {
         .parse()
         .unwrap();
     let number = |value: &Value| -> u64 { value.as_str().unwrap().parse().unwrap() };
-    let whose = |attempt: &Value| {
+    let key_of = |attempt: &Value| {
         attempt["pubkey"]
             .as_str()
             .unwrap()
             .parse::<PublicKey>()
             .unwrap()
     };
-    let signed = |attempt: &Value| {
+    let root_of = |attempt: &Value| {
         attempt["signing_root"]
             .as_str()
             .unwrap()
             .parse::<Root>()
             .unwrap()
     };
+
     let step = |step: &Value| {
         let file = Interchange::parse(step["interchange"].to_string()).unwrap();
         let histories = if file.check_genesis(&root).is_ok() {
@@ -167,30 +172,34 @@ fn plays(file: &Value) -> Vec<Play> {
         } else {
             Vec::new()
         };
+
         let blocks = step["blocks"].as_array().unwrap().iter();
         let blocks = blocks.map(|block| {
             (
-                whose(block),
+                key_of(block),
                 AgreedDuty::Block {
                     slot: number(&block["slot"]),
                 },
-                signed(block),
+                root_of(block),
             )
         });
+
         let votes = step["attestations"].as_array().unwrap().iter().map(|vote| {
             let (source_epoch, target_epoch) =
                 (number(&vote["source_epoch"]), number(&vote["target_epoch"]));
             (
-                whose(vote),
+                key_of(vote),
                 AgreedDuty::Attestation {
                     source_epoch,
                     target_epoch,
                 },
-                signed(vote),
+                root_of(vote),
             )
         });
+
         (histories, blocks.chain(votes).collect())
     };
+
     file["steps"].as_array().unwrap().iter().map(step).collect()
 }
 
@@ -201,6 +210,7 @@ fn plays(file: &Value) -> Vec<Play> {
 fn what_was_recorded_leads_to_the_same_verdicts_elsewhere() {
     let files = official_files();
     let (mut compared, mut records) = (0, 0);
+
     for file in &files {
         let root: Root = file["genesis_validators_root"]
             .as_str()
@@ -215,6 +225,7 @@ fn what_was_recorded_leads_to_the_same_verdicts_elsewhere() {
             .iter()
             .flat_map(|(histories, _)| histories.iter().map(|history| history.public_key));
         let keys: BTreeSet<PublicKey> = of_signings.chain(of_imports).collect();
+
         let mut first = Applied::new(root, &keys);
         for (histories, signings) in &plays {
             first.import(histories.clone());
@@ -222,17 +233,21 @@ fn what_was_recorded_leads_to_the_same_verdicts_elsewhere() {
                 first.sign(*key, *duty, *signing_root);
             }
         }
+
         let text = first.recorded(root).to_json();
-        let again = Interchange::parse(&text).unwrap();
-        again.check_genesis(&root).unwrap();
+        let exported = Interchange::parse(&text).unwrap();
+        exported.check_genesis(&root).unwrap();
+
         let mut second = Applied::new(root, &keys);
-        second.import(again.reduce());
+        second.import(exported.reduce());
         assert_eq!(first.marks(), second.marks(), "{}: {text}", file["name"]);
-        records += again
+
+        records += exported
             .validators()
             .values()
             .map(|known| known.blocks.len() + known.attestations.len())
             .sum::<usize>();
+
         for (key, duty, signing_root) in plays.iter().flat_map(|(_, signings)| signings) {
             let there = second.sign(*key, *duty, *signing_root);
             let here = first.sign(*key, *duty, *signing_root);
@@ -252,6 +267,7 @@ fn what_was_recorded_leads_to_the_same_verdicts_elsewhere() {
             compared += 1;
         }
     }
+
     assert!(
         files.len() >= 38 && compared > 100 && records > 38,
         "{} {compared} {records}",
@@ -273,6 +289,7 @@ fn exits_refusals_and_other_changes_are_no_records() {
         signing_root: Root([4; 32]),
         peer: "client".into(),
     };
+
     for change in [
         signed(exit),
         Change::KeyAdded(key),
@@ -281,6 +298,7 @@ fn exits_refusals_and_other_changes_are_no_records() {
         assert_eq!(add_change(&mut file, &change), 0, "{change:?}");
     }
     assert!(file.validators().is_empty());
+
     assert_eq!(
         add_change(&mut file, &signed(AgreedDuty::Block { slot: 5 })),
         1
@@ -296,8 +314,9 @@ fn exits_refusals_and_other_changes_are_no_records() {
 
 #[test]
 fn a_query_is_understood_or_refused() {
-    let asked = PageQuery::read("after=7&upto=9").unwrap();
-    assert_eq!((asked.after, asked.upto, asked.only), (7, Some(9), None));
+    let parsed = PageQuery::read("after=7&upto=9").unwrap();
+    assert_eq!((parsed.after, parsed.upto, parsed.only), (7, Some(9), None));
+
     for query in ["after=-1", "upto=x", "before=1", "pubkeys="] {
         assert!(PageQuery::read(query).is_err(), "{query}");
     }

@@ -69,6 +69,7 @@ async fn a_declared_length_over_the_limit_is_refused_before_anything_is_read() {
             http_body::SizeHint::with_exact(4097)
         }
     }
+
     let refused = read(Request::new(Body::new(Declared)), RULES, None).await;
     assert!(
         matches!(refused, Err(BodyError::TooLarge { .. })),
@@ -120,15 +121,18 @@ async fn a_secret_body_in_pieces_is_whole_and_bounded() {
         bytes_max: 500_000,
         time_max: Duration::from_secs(30),
     };
+
     let whole = read_secret(pieces(10), rules).await.unwrap();
     assert_eq!(
         (whole.len(), whole[0], whole[499_999]),
         (500_000, b'a', b'j')
     );
+
     assert!(matches!(
         read_secret(pieces(11), rules).await,
         Err(BodyError::TooLarge { .. })
     ));
+
     let declared = Request::new(Body::from(vec![0; 500_001]));
     assert!(matches!(
         read_secret(declared, rules).await,

@@ -18,6 +18,7 @@ fn read(values: &[&[u8]]) -> Result<(&'static str, String), CredentialError> {
 #[test]
 fn a_header_is_read_whatever_its_case_and_space() {
     assert_eq!(read(&[]), Ok(("nothing", String::new())));
+
     for bearer in [
         &b"Bearer abc.def"[..],
         b"bearer abc.def",
@@ -25,6 +26,7 @@ fn a_header_is_read_whatever_its_case_and_space() {
     ] {
         assert_eq!(read(&[bearer]), Ok(("bearer", "abc.def".to_owned())));
     }
+
     for empty in [&b"Bearer "[..], b"Bearer"] {
         assert_eq!(
             read(&[empty]),
@@ -32,6 +34,7 @@ fn a_header_is_read_whatever_its_case_and_space() {
             "an empty token is a wrong one, not a missing one"
         );
     }
+
     for (pair, password) in [
         ("vc:cst_1", "cst_1"),
         (":cst_1", "cst_1"),
@@ -67,6 +70,7 @@ fn hostile_headers_are_refused() {
         (&[no_colon.as_bytes()], CredentialError::Basic),
         (&[not_text.as_bytes()], CredentialError::Basic),
     ];
+
     for (values, problem) in cases {
         assert_eq!(read(values), Err(*problem), "{values:?}");
     }
@@ -76,9 +80,11 @@ fn hostile_headers_are_refused() {
 fn a_token_has_one_text() {
     let (id, secret) = ("00112233445566ff", "ab".repeat(32));
     let text = format!("cst_{id}_{secret}");
+
     let claim = token_claim(&text).unwrap();
     assert_eq!(claim.id, [0x00, 0x11, 0x22, 0x33, 0x44, 0x55, 0x66, 0xff]);
     assert_eq!(claim.hash, token_hash(&text));
+
     for other in [
         text.to_uppercase(),
         text.replace("ab", "AB"),

@@ -57,10 +57,12 @@ async fn a_change_has_a_beginning_and_an_outcome() {
     let (sink, auditor) = auditor(Disk::Sound, 0);
     let actor = Actor::node();
     let change = Event::new(&actor, Operation::Rewrap, Outcome::Unchanged, "");
+
     auditor.record_intent(&change).await.unwrap();
     auditor.record_outcome(&change).await.unwrap();
-    let words = ["begun", "unchanged"].map(|outcome| ("rewrap".to_owned(), outcome));
-    assert_eq!(told(&sink), words);
+
+    let expected = ["begun", "unchanged"].map(|outcome| ("rewrap".to_owned(), outcome));
+    assert_eq!(told(&sink), expected);
 }
 
 #[tokio::test]
@@ -71,10 +73,12 @@ async fn every_key_of_a_change_has_its_line_in_order() {
         .map(|number| PublicKey([(number % 251) as u8; 48]))
         .collect();
     let event = |key| Event::new(&actor, Operation::KeyDelete, Outcome::Done, "").about(Some(key));
+
     auditor
         .record_intents(keys.iter().map(event))
         .await
         .unwrap();
+
     let lines = sink.lines.lock().unwrap();
     assert!(lines.iter().all(|line| line.outcome == "begun"));
     assert_eq!(
@@ -88,7 +92,7 @@ async fn every_key_of_a_change_has_its_line_in_order() {
 
 #[tokio::test(start_paused = true)]
 async fn a_change_that_cannot_be_recorded_is_not_begun() {
-    for (disk, why) in [
+    for (disk, reason) in [
         (Disk::Full, "the disk is full"),
         (
             Disk::Hanging,
@@ -98,17 +102,18 @@ async fn a_change_that_cannot_be_recorded_is_not_begun() {
         let (_, auditor) = auditor(disk, 0);
         let actor = Actor::node();
         let change = Event::new(&actor, Operation::Rewrap, Outcome::Done, "");
+
         assert_eq!(
             auditor.record_intent(&change).await,
-            Err(AuditError::IntentNotRecorded(why.to_owned()))
+            Err(AuditError::IntentNotRecorded(reason.to_owned()))
         );
         assert_eq!(
             auditor.record_intents([change]).await,
-            Err(AuditError::IntentNotRecorded(why.to_owned()))
+            Err(AuditError::IntentNotRecorded(reason.to_owned()))
         );
         assert_eq!(
             auditor.record_outcome(&change).await,
-            Err(AuditError::OutcomeNotRecorded(why.to_owned()))
+            Err(AuditError::OutcomeNotRecorded(reason.to_owned()))
         );
     }
 }
@@ -117,6 +122,7 @@ async fn a_change_that_cannot_be_recorded_is_not_begun() {
 async fn a_flood_is_told_in_part_and_then_by_its_number() {
     let (sink, auditor) = auditor(Disk::Sound, 0);
     let actor = Actor::stranger(None);
+
     for _ in 0..1000 {
         auditor.record_rate_limited(
             AuditRateLimit::Hosts,
@@ -127,6 +133,7 @@ async fn a_flood_is_told_in_part_and_then_by_its_number() {
         AuditRateLimit::Denied,
         &Event::new(&actor, Operation::Access, Outcome::Refused, ""),
     );
+
     let count = |word: &str| {
         told(&sink)
             .iter()
@@ -136,9 +143,11 @@ async fn a_flood_is_told_in_part_and_then_by_its_number() {
     let (hosts, denied) = (count("host"), count("access"));
     assert!((100..1000).contains(&hosts), "{hosts}");
     assert_eq!(denied, 1, "another kind has its own budget");
+
     while count("left_out") == 0 {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
+
     let lines = sink.lines.lock().unwrap();
     let last = lines.last().unwrap();
     assert_eq!(

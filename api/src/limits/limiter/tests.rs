@@ -38,6 +38,7 @@ fn admitted(limiter: &Limiter, identity: &str, own: Option<RateLimit>) -> bool {
 fn without_limits_nobody_waits() {
     let limiter = limiter(&Limits::default(), ListenerKind::Api);
     assert!((0..10_000).all(|_| admitted(&limiter, "alice", None)));
+
     for _ in 0..1000 {
         limiter.credentials_failed(&peer(None));
     }
@@ -59,6 +60,7 @@ fn an_identity_has_its_own_rate_else_the_nodes() {
             .filter(|_| admitted(&limiter, identity, own))
             .count()
     };
+
     assert!((2..50).contains(&allowed("alice", None)));
     assert!((20..90).contains(&allowed(
         "bob",
@@ -83,11 +85,13 @@ fn a_listener_has_one_rate_for_all_and_others_have_theirs() {
         },
         ..Limits::default()
     };
+
     let admin = limiter(&limits, ListenerKind::Admin { certificate: true });
     let passed = (0..100)
         .filter(|number| admitted(&admin, &number.to_string(), None))
         .count();
     assert!((3..50).contains(&passed), "{passed}");
+
     let api = limiter(&limits, ListenerKind::Api);
     assert!((0..100).all(|_| admitted(&api, "alice", None)));
 }
@@ -109,9 +113,11 @@ fn who_asks_too_often_takes_nothing_from_the_others() {
         ..Limits::default()
     };
     let limiter = limiter(&limits, ListenerKind::Api);
+
     for _ in 0..500 {
         admitted(&limiter, "greedy", None);
     }
+
     assert!(admitted(&limiter, "alice", None));
 }
 
@@ -127,6 +133,7 @@ fn failed_credentials_delay_an_address_and_never_a_certificate() {
         ..Limits::default()
     };
     let limiter = limiter(&limits, ListenerKind::Token);
+
     for _ in 0..50 {
         limiter.credentials_failed(&peer(Some("alice")));
     }
@@ -134,6 +141,7 @@ fn failed_credentials_delay_an_address_and_never_a_certificate() {
         limiter.before_credentials(&peer(None)).is_ok(),
         "failures with a certificate do not count"
     );
+
     for _ in 0..3 {
         assert!(limiter.before_credentials(&peer(None)).is_ok());
         limiter.credentials_failed(&peer(None));
@@ -144,6 +152,7 @@ fn failed_credentials_delay_an_address_and_never_a_certificate() {
         }
         other => panic!("{other:?}"),
     }
+
     assert!(limiter.before_credentials(&peer(Some("alice"))).is_ok());
 }
 
@@ -152,5 +161,6 @@ fn a_wait_is_told_in_whole_seconds() {
     for (wait, seconds) in [(1, 1), (1_000_000_000, 1), (1_000_000_001, 2)] {
         assert_eq!(whole_seconds(Duration::from_nanos(wait)), seconds);
     }
+
     assert_eq!(whole_seconds(Duration::MAX), u64::MAX);
 }

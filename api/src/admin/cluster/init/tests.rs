@@ -24,11 +24,13 @@ fn a_member_list_is_understood() {
         .as_object_mut()
         .unwrap()
         .remove("api_url");
-    let understood = judged(&body).unwrap();
-    assert_eq!(understood.keys().copied().collect::<Vec<_>>(), [1, 2, 3]);
-    assert_eq!(understood[&1].peer_addr, "127.0.0.1:9002");
-    assert_eq!(understood[&2].api_url, "https://node2.example:9000");
-    assert_eq!(understood[&3].api_url, "");
+
+    let parsed = judged(&body).unwrap();
+
+    assert_eq!(parsed.keys().copied().collect::<Vec<_>>(), [1, 2, 3]);
+    assert_eq!(parsed[&1].peer_addr, "127.0.0.1:9002");
+    assert_eq!(parsed[&2].api_url, "https://node2.example:9000");
+    assert_eq!(parsed[&3].api_url, "");
 }
 
 #[test]
@@ -75,8 +77,9 @@ fn what_is_wrong_is_named() {
         (json!({"nodes": []}), "unknown field `nodes`"),
         (json!([]), "invalid"),
     ];
-    for (body, named) in cases {
+
+    for (body, expected) in cases {
         let error = judged(&body).unwrap_err();
-        assert!(error.contains(named), "{body}: {error}");
+        assert!(error.contains(expected), "{body}: {error}");
     }
 }
