@@ -28,6 +28,7 @@ fn content() -> (Vec<u8>, Content) {
             .cloned()
             .map(|(key, value)| Record { key, value }),
     );
+
     (
         bytes,
         Content {
@@ -41,6 +42,7 @@ fn content() -> (Vec<u8>, Content) {
 fn what_was_written_is_read() {
     let (bytes, expected) = content();
     assert!(decode(&bytes).unwrap() == expected);
+
     let empty = decode(&encode(b"", [])).unwrap();
     assert!(empty.meta.is_empty() && empty.records.is_empty());
 }
@@ -48,6 +50,7 @@ fn what_was_written_is_read() {
 #[test]
 fn every_flipped_bit_and_every_cut_is_found() {
     let (bytes, _) = content();
+
     for bit in 0..bytes.len() * 8 {
         let mut damaged = bytes.clone();
         damaged[bit / 8] ^= 1 << (bit % 8);
@@ -56,6 +59,7 @@ fn every_flipped_bit_and_every_cut_is_found() {
             8..12 => format!("has format {};", 1_u32 ^ (1 << (bit - 64))),
             _ => DAMAGED.to_owned(),
         };
+
         assert!(
             decode(&damaged)
                 .err()
@@ -65,6 +69,7 @@ fn every_flipped_bit_and_every_cut_is_found() {
             "bit {bit}"
         );
     }
+
     for cut in 0..bytes.len() {
         assert!(decode(&bytes[..cut]).is_err(), "cut at {cut}");
     }
@@ -81,6 +86,7 @@ fn lengths_that_do_not_fit_are_refused_although_the_checksum_does() {
         bytes.extend(sum.as_ref());
         bytes
     };
+
     assert!(decode(&forge(0, &[])).is_ok());
     for (count, tail) in [
         (1, &[][..]),
@@ -100,7 +106,7 @@ fn lengths_that_do_not_fit_are_refused_although_the_checksum_does() {
 }
 
 fn append(wal: &Wal, index: u64, payload: &[u8]) {
-    let (done, heard) = mpsc::channel();
+    let (done, completion) = mpsc::channel();
     let entry = (
         LogPosition {
             term: 1,
@@ -113,7 +119,7 @@ fn append(wal: &Wal, index: u64, payload: &[u8]) {
         vec![entry],
         Box::new(move |result| done.send(result).unwrap()),
     );
-    heard.recv().unwrap().unwrap();
+    completion.recv().unwrap().unwrap();
 }
 
 fn refusal(dir: &Path) -> String {
@@ -137,8 +143,10 @@ fn a_survivor_is_read_to_its_end_and_stays_as_it_is() {
         .unwrap()
         .write(Some(position), b"meta", b"body")
         .unwrap();
+
     assert!(refusal(dir.path()).contains("is in use: stop the node first"));
     drop((wal, data));
+
     // A torn tail: opening the log cuts it, but only in memory.
     let segment = read_tree(dir.path())
         .into_keys()
@@ -150,6 +158,7 @@ fn a_survivor_is_read_to_its_end_and_stays_as_it_is() {
     bytes[torn..torn + 40].fill(0xee);
     std::fs::write(&segment, bytes).unwrap();
     let before = read_tree(dir.path());
+
     let survivor = Survivor::open(dir.path()).unwrap();
     assert_eq!(survivor.identity, IDENTITY);
     let entries = survivor.wal.read(.., usize::MAX).unwrap();
@@ -160,13 +169,16 @@ fn a_survivor_is_read_to_its_end_and_stays_as_it_is() {
             .collect::<Vec<_>>(),
         [0, 1, 2]
     );
+
     let snapshot = survivor.snapshots.latest().unwrap().unwrap();
     assert_eq!(
         (snapshot.info.position, snapshot.body.as_slice()),
         (Some(position), b"body".as_slice())
     );
+
     drop(survivor);
     assert!(read_tree(dir.path()) == before, "nothing was repaired");
+
     // The node itself finds its files unchanged.
     let data = DataDir::open(Arc::new(RealDisk), dir.path(), IDENTITY).unwrap();
     assert_eq!(data.open_wal(WalOptions::default()).unwrap().entries(), 3);
@@ -175,6 +187,7 @@ fn a_survivor_is_read_to_its_end_and_stays_as_it_is() {
 #[test]
 fn what_is_no_data_directory_is_named() {
     let dir = tempfile::tempdir().unwrap();
+
     let refused = refusal(dir.path());
     assert!(
         refused.contains("is not the data directory of a node"),
@@ -185,17 +198,19 @@ fn what_is_no_data_directory_is_named() {
         0,
         "nothing was made"
     );
+
     drop(DataDir::open(Arc::new(RealDisk), dir.path(), IDENTITY).unwrap());
     let marker = dir.path().join("initialized");
     let text = std::fs::read_to_string(&marker).unwrap();
-    for (from, to, why) in [
+    for (from, to, reason) in [
         ("node 3", "node 4", "checksum"),
         ("format 1", "format 9", "format 9"),
     ] {
         std::fs::write(&marker, text.replace(from, to)).unwrap();
         let refused = refusal(dir.path());
-        assert!(refused.contains(why), "{refused}");
+        assert!(refused.contains(reason), "{refused}");
     }
+
     std::fs::write(&marker, &text).unwrap();
     for entry in std::fs::read_dir(dir.path().join("log")).unwrap() {
         std::fs::remove_file(entry.unwrap().path()).unwrap();

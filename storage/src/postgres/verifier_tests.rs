@@ -45,6 +45,7 @@ fn refusal(
         .map(|certificate| certificate.der().clone())
         .collect();
     let verifier = Verifier::new(vec![root.der().clone()], mode).unwrap();
+
     verifier
         .verify_server_cert(
             &chain[0],
@@ -96,6 +97,7 @@ fn every_link_of_a_chain_is_checked() {
             Verify::Full,
         )
     };
+
     assert_eq!(judge(&root, |_| (), |_| ()), None);
 
     let unknown_extension: Change = |params| {

@@ -47,6 +47,7 @@ fn rows_are_read_from_outside_and_damage_is_reported() {
     for (after, upto) in [(0, 10), (10, 20), (25, 30)] {
         cursor = write(&sim, cursor, after, upto);
     }
+
     let rows: Vec<Row> = reader(&sim).map(Result::unwrap).collect();
     assert_eq!(
         rows.iter().map(|(index, _)| *index).collect::<Vec<_>>(),
@@ -55,9 +56,10 @@ fn rows_are_read_from_outside_and_damage_is_reported() {
     assert!(rows.iter().all(|(index, found)| *found == row(*index)));
     assert_eq!(reader(&sim).holes().as_slice(), [(20, 25)]);
     assert_eq!(reader(&sim).entries(), 25);
-    let mut seen = Vec::new();
+
+    let mut progress = Vec::new();
     let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |done, total| {
-        seen.push((done, total))
+        progress.push((done, total))
     })
     .unwrap();
     assert_eq!(
@@ -65,7 +67,8 @@ fn rows_are_read_from_outside_and_damage_is_reported() {
         (cursor, &[(20, 25)][..], 0)
     );
     assert!(
-        seen.last()
+        progress
+            .last()
             .is_some_and(|(done, total)| done <= total && *done > 0)
     );
 
@@ -87,6 +90,7 @@ fn files_that_contradict_each_other_are_named() {
     let mut writer = SegmentWriter::begin(&sim, Path::new(DIR), CLUSTER_ID, begin, 5).unwrap();
     writer.add(8, &row(80)).unwrap();
     writer.finish(12).unwrap();
+
     let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap();
     assert!(
         report
@@ -95,6 +99,7 @@ fn files_that_contradict_each_other_are_named() {
             .any(|fault| fault.why.contains("log index 8")),
         "{report:?}"
     );
+
     let error = reader(&sim).find_map(Result::err);
     assert!(
         matches!(error, Some(SegmentError::Conflict(8))),
@@ -112,6 +117,7 @@ fn a_file_that_does_not_continue_the_one_before_is_named() {
         ..ArchiveCursor::begin(&CLUSTER_ID)
     };
     write(&sim, other, 10, 20);
+
     let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap();
     assert!(
         report
@@ -130,8 +136,10 @@ fn a_segment_that_goes_away_while_it_is_read_is_passed_over() {
         cursor = write(&sim, cursor, after, upto);
     }
     let reader = reader(&sim);
+
     sim.remove(&Path::new(DIR).join("00000000000000000000-00000000000000000010.seg"))
         .unwrap();
+
     let rows: Vec<u64> = reader.map(|row| row.unwrap().0).collect();
     assert_eq!(rows, (11..=30).collect::<Vec<_>>());
 }
@@ -155,9 +163,11 @@ fn a_bomb_is_not_unpacked() {
         extent,
         number: 0,
     };
+
     let honest = block(64 * 1024 * 1024).encode(&header, &content);
     let refused = BlockHeader::decode(&honest).unwrap_err();
     assert!(refused.contains("67108864"), "{refused}");
+
     let lying = block(BLOCK_PLAIN_MAX).encode(&header, &content);
     assert_eq!(lying.len(), BLOCK_HEADER);
     let refused = BlockHeader::decode(&lying)
@@ -174,12 +184,14 @@ fn no_changed_byte_goes_unnoticed() {
     write(&sim, ArchiveCursor::begin(&CLUSTER_ID), 0, 3);
     let path = Path::new(DIR).join("00000000000000000000-00000000000000000003.seg");
     let good = disk::read_file(&sim, &path).unwrap();
+
     for at in 0..good.len() {
         sim.corrupt(&path, |bytes| {
             bytes.clone_from(&good);
             bytes[at] ^= 0x20;
         })
         .unwrap();
+
         let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap();
         assert!(!report.damaged.is_empty(), "byte {at} of {}", good.len());
         let rows = reader(&sim).filter_map(Result::ok);
@@ -195,6 +207,7 @@ fn no_changed_byte_goes_unnoticed() {
 fn format_1_is_pinned() {
     let path = Path::new(DIR).join("00000000000000000005-00000000000000000009.seg");
     let pinned = hex::decode(PINNED.concat()).unwrap();
+
     // The current writer produces the same bytes, except for differences between zstd versions.
     let again = sim();
     let cursor = ArchiveCursor {
@@ -206,6 +219,7 @@ fn format_1_is_pinned() {
     writer.add(7, &row(7)).unwrap();
     writer.add(8, &row(8)).unwrap();
     writer.finish(9).unwrap();
+
     let written = disk::read_file(&again, &path).unwrap();
     let ends = |bytes: &[u8]| {
         (
@@ -224,6 +238,7 @@ fn format_1_is_pinned() {
     disk::write_file_durably(&sim, &path, &pinned).unwrap();
     let rows: Vec<Row> = reader(&sim).map(Result::unwrap).collect();
     assert_eq!(rows, [(7, row(7)), (8, row(8))]);
+
     let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap();
     assert_eq!(
         (

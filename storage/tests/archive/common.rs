@@ -113,6 +113,7 @@ pub fn told<T>(answer: Result<T, ArchiveError>) -> (&'static str, String) {
         text.push_str(&inner.to_string());
         cause = inner.source();
     }
+
     (error.class(), text)
 }
 
@@ -149,6 +150,7 @@ pub fn one_of_each() -> Vec<Change> {
         asked: 1,
         stored: max,
     };
+
     vec![
         signed(AgreedDuty::Block { slot: max }),
         signed(AgreedDuty::Attestation {
@@ -193,6 +195,7 @@ pub fn history(validator: u8) -> HistoryImport {
         slot: u64::MAX,
         signing_root: None,
     };
+
     HistoryImport {
         public_key: key(validator),
         block: Some(block),
@@ -210,6 +213,7 @@ pub fn batch(
     let rows: Vec<ArchiveRow> = entries
         .flat_map(|(index, changes)| archive_rows(index, 1_700_000_000_000, changes))
         .collect();
+
     let mut after = *before;
     for row in &rows {
         after.add(row);

@@ -26,6 +26,7 @@ async fn refused(what: &str, db: ArchiveDb, class: &str, named: &str) {
         Ok(mut archive) => archive.check_schema().await,
         Err(error) => Err(error),
     };
+
     let told = told(answer);
     assert!(
         told.0 == class && told.1.contains(named),
@@ -45,6 +46,7 @@ async fn who_is_not_right_gets_the_reason() {
     let postgres = &servers.postgres;
     postgres.issue_foreign("foreign", WRITER);
     postgres.issue_expired("expired", WRITER);
+
     // Written by `issue_foreign`: a CA that issued nothing here.
     for route in Route::ALL {
         let right = || servers.writer(route, "roles");
@@ -52,6 +54,7 @@ async fn who_is_not_right_gets_the_reason() {
             server: tls(&servers, ca, certificate),
             ..right()
         };
+
         let fresh = right()
             .connect()
             .await
@@ -63,6 +66,7 @@ async fn who_is_not_right_gets_the_reason() {
             fresh.class() == "schema" && fresh.message.contains("no archive schema"),
             "{fresh}"
         );
+
         refused(
             "unknown CA",
             with("other-ca.pem", Some(WRITER)),
@@ -70,6 +74,7 @@ async fn who_is_not_right_gets_the_reason() {
             "not issued by a configured CA",
         )
         .await;
+
         refused(
             "no certificate",
             with("ca.pem", None),
@@ -77,6 +82,7 @@ async fn who_is_not_right_gets_the_reason() {
             "received none",
         )
         .await;
+
         refused(
             "no such file",
             with("ca.pem", Some("absent")),
@@ -84,6 +90,7 @@ async fn who_is_not_right_gets_the_reason() {
             "absent-key.pem",
         )
         .await;
+
         let other = ArchiveDb {
             password: PasswordSource::File(postgres.path("wrong-password")),
             ..right()
@@ -95,11 +102,13 @@ async fn who_is_not_right_gets_the_reason() {
             "rejected the login of this role",
         )
         .await;
+
         let other = ArchiveDb {
             password: PasswordSource::File(postgres.path("absent")),
             ..right()
         };
         refused("no password file", other, "auth", "absent").await;
+
         refused(
             "a certificate of another CA",
             with("ca.pem", Some("foreign")),
@@ -107,6 +116,7 @@ async fn who_is_not_right_gets_the_reason() {
             "does not know",
         )
         .await;
+
         refused(
             "an expired certificate",
             with("ca.pem", Some("expired")),
@@ -114,6 +124,7 @@ async fn who_is_not_right_gets_the_reason() {
             "expired",
         )
         .await;
+
         let clear = ArchiveDb {
             server: ServerProof::None,
             ..right()
@@ -124,12 +135,14 @@ async fn who_is_not_right_gets_the_reason() {
             "the server refuses it in the clear: {class}"
         );
     }
+
     direct(&servers).await;
 }
 
 async fn direct(servers: &Servers) {
     let postgres = &servers.postgres;
     let right = || servers.writer(Route::Direct, "roles");
+
     let mallory = ArchiveDb {
         server: tls(servers, "ca.pem", Some("other")),
         ..right()
@@ -141,6 +154,7 @@ async fn direct(servers: &Servers) {
         "client certificate",
     )
     .await;
+
     let url = right().url.replace("localhost", "127.0.0.2");
     refused(
         "another host",
@@ -149,6 +163,7 @@ async fn direct(servers: &Servers) {
         "another name",
     )
     .await;
+
     let url = right().url.replace("/roles", "/absent");
     refused(
         "no such database",
@@ -157,6 +172,7 @@ async fn direct(servers: &Servers) {
         "absent",
     )
     .await;
+
     let url = "mysql://x@y/z".to_owned();
     refused(
         "no Postgres URL",
@@ -165,6 +181,7 @@ async fn direct(servers: &Servers) {
         "postgres://",
     )
     .await;
+
     refused(
         "no password",
         ArchiveDb {
@@ -175,6 +192,7 @@ async fn direct(servers: &Servers) {
         "password",
     )
     .await;
+
     let unset = PasswordSource::Env("CONSIGNER_TEST_UNSET".to_owned());
     refused(
         "no variable",
@@ -186,6 +204,7 @@ async fn direct(servers: &Servers) {
         "CONSIGNER_TEST_UNSET",
     )
     .await;
+
     for (certificate, named) in [
         (ServerCertificate::OtherName, "another name"),
         (ServerCertificate::Expired, "has expired"),
@@ -208,6 +227,7 @@ async fn direct(servers: &Servers) {
             "{named}"
         );
     }
+
     postgres.show(ServerCertificate::CommonNameOnly);
     right().connect().await.unwrap();
 
@@ -215,6 +235,7 @@ async fn direct(servers: &Servers) {
     postgres.show(ServerCertificate::Right);
     postgres.issue(WRITER, WRITER);
     right().connect().await.unwrap();
+
     std::fs::write(
         postgres.path("password"),
         "\u{feff}renewed\r\n# since Monday\r\n",
@@ -227,17 +248,22 @@ async fn direct(servers: &Servers) {
         "password",
     )
     .await;
+
     postgres.sql(
         "postgres",
         &format!("ALTER ROLE {WRITER} PASSWORD 'renewed'"),
     );
     right().connect().await.unwrap();
+
     loose(servers).await;
+
     // A direct connection binds the channel; without TLS there is none to bind.
     let shown = "SELECT ssl, version FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE usename = 'archive_writer'";
     let _open = right().connect().await.unwrap();
     assert!(postgres.sql("postgres", shown).starts_with("t,TLSv1.3"));
+
     made_by_openssl(servers).await;
+
     postgres.stop();
     refused("no server", right(), "address", "cannot be reached").await;
 }
@@ -253,6 +279,7 @@ async fn made_by_openssl(servers: &Servers) {
             .unwrap();
         assert!(ended.status.success(), "{line}: {ended:?}");
     };
+
     openssl("req -x509 -key other-key.pem -subj /CN=root -out ca.pem");
     for (file, name) in [("server", "localhost"), (WRITER, WRITER)] {
         openssl(&format!(
@@ -270,6 +297,7 @@ async fn made_by_openssl(servers: &Servers) {
                 &format!("ALTER SYSTEM SET ssl_{bound}_protocol_version = '{version}'"),
             );
         }
+
         postgres.restart();
         servers
             .writer(Route::Direct, "roles")
@@ -283,6 +311,7 @@ async fn made_by_openssl(servers: &Servers) {
 async fn loose(servers: &Servers) {
     use std::os::unix::fs::PermissionsExt as _;
     let right = || servers.writer(Route::Direct, "roles");
+
     for (file, class) in [("password", "auth"), ("archive_writer-key.pem", "tls")] {
         let file = servers.postgres.path(file);
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
@@ -311,6 +340,7 @@ async fn a_channel_is_bound_where_it_can_be_and_a_silent_server_costs_the_deadli
         "PgBouncer",
     )
     .await;
+
     // Accepts, and says nothing.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!(
@@ -343,6 +373,7 @@ async fn several_servers(servers: &Servers, silent: u16) {
             ..servers.writer(Route::Direct, "roles")
         }
     };
+
     let all = [silent, standby.port, primary.port];
     let _required = db(&all, "", 12).connect_to_primary().await.unwrap();
     let _preferred = db(&all[1..], "", 60).connect().await.unwrap();
@@ -350,6 +381,7 @@ async fn several_servers(servers: &Servers, silent: u16) {
     eventually("no session on the standby", || {
         (standby.sql("postgres", sessions).trim() == "0").then_some(())
     });
+
     refused(
         "the URL's own limit",
         db(&[silent], "?connect_timeout=1", 60),

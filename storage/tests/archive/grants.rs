@@ -49,12 +49,13 @@ async fn the_writer_only_adds_and_the_reader_only_looks() {
         .chain(["schema_version", "granted"])
         .collect();
     let denied = |role: &str, statement: &str| {
-        let why = allowed(postgres, database, role, statement).expect_err(statement);
+        let error = allowed(postgres, database, role, statement).expect_err(statement);
         assert!(
-            why.contains("permission denied") || why.contains("must be owner"),
-            "{statement}: {why}"
+            error.contains("permission denied") || error.contains("must be owner"),
+            "{statement}: {error}"
         );
     };
+
     for table in tables.iter().copied().chain(partitions.clone()) {
         for role in [WRITER, READER] {
             denied(role, &format!("DELETE FROM consigner.{table}"));
@@ -71,6 +72,7 @@ async fn the_writer_only_adds_and_the_reader_only_looks() {
             &format!("INSERT INTO consigner.{table} DEFAULT VALUES"),
         );
     }
+
     for role in [WRITER, READER] {
         for table in PARENTS.into_iter().chain(partitions.clone()) {
             denied(role, &format!("UPDATE consigner.{table} SET log_index = 7"));
@@ -88,12 +90,14 @@ async fn the_writer_only_adds_and_the_reader_only_looks() {
             .unwrap();
         }
     }
+
     for partition in partitions {
         denied(
             WRITER,
             &format!("INSERT INTO consigner.{partition} SELECT * FROM consigner.{partition}"),
         );
     }
+
     denied(READER, "SELECT consigner.ensure_partitions(1)");
     allowed(
         postgres,
@@ -102,6 +106,7 @@ async fn the_writer_only_adds_and_the_reader_only_looks() {
         "SELECT consigner.ensure_partitions(1)",
     )
     .unwrap();
+
     reader(&servers, database, &rows, &after).await;
 }
 
@@ -117,6 +122,7 @@ async fn reader(
     archive.check_schema().await.unwrap();
     let clusters = archive.clusters().await.unwrap();
     assert_eq!(archive.head(&clusters[0]).await.unwrap(), Some(*after));
+
     servers
         .postgres
         .sql(database, "DELETE FROM consigner.batches");

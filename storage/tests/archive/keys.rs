@@ -27,6 +27,7 @@ async fn deleted_keys_and_those_of_another_cluster_are_named() {
     let (mut writer, first) = servers.entered(Route::Pooler, DATABASE).await;
     let mut reader = servers.db(READER, DATABASE).connect().await.unwrap();
     let stranger = identity(9).cluster_id;
+
     assert_eq!(
         reader.other_writer(&stranger, None).await.unwrap(),
         None,
@@ -54,21 +55,25 @@ async fn deleted_keys_and_those_of_another_cluster_are_named() {
         (0, vec![Change::KeyRemoved(key(44))]),
     ]);
     write(&mut writer, &first, begin(), &rows, 40, 100).await;
+
     let removed = reader.removed_keys(&first).await.unwrap();
     let known = [(key(42), Some(2_000), Some(32)), (key(44), None, Some(34))];
     assert_eq!(removed, known, "43 came back");
+
     let other = reader.other_writer(&stranger, None).await.unwrap().unwrap();
     assert_eq!(
         (other.cluster_id, other.keys.as_slice()),
         (first.cluster_id, [key(41), key(43)].as_slice())
     );
     assert!(other.written_ms > 1_600_000_000_000, "{other:?}");
+
     let shared = reader
         .other_writer(&stranger, Some(&[key(42), key(43), key(99)]))
         .await
         .unwrap()
         .unwrap();
     assert_eq!(shared.keys, [key(43)]);
+
     assert_eq!(
         reader.other_writer(&first.cluster_id, None).await.unwrap(),
         None,
@@ -98,11 +103,13 @@ async fn deleted_keys_and_those_of_another_cluster_are_named() {
         100,
     )
     .await;
+
     let other = reader.other_writer(&stranger, None).await.unwrap().unwrap();
     assert_eq!(
         (other.cluster_id, other.keys.as_slice()),
         (second.cluster_id, [key(42), key(43), key(45)].as_slice())
     );
+
     assert_eq!(
         reader.removed_keys(&second).await.unwrap(),
         [(key(41), Some(7_000), Some(31))]

@@ -56,6 +56,7 @@ fn any(dice: &mut Dice, index: u64) -> Change {
             target_epoch: mark + 1,
         },
     };
+
     match dice.roll(12) {
         0 => {
             let violation = Violation::BlockBelow {
@@ -108,6 +109,7 @@ pub fn imports(first: u64) -> Vec<ArchiveRow> {
             attestation,
         })
     };
+
     let entries = vec![
         vec![
             Change::KeyAdded(key(100)),
@@ -153,6 +155,7 @@ pub async fn write(
             after.add(row);
         }
         after.pass(if more.is_empty() { upto } else { last });
+
         archive
             .write(cluster, &before, batch, &after, 3)
             .await
@@ -186,6 +189,7 @@ pub fn expected<'a>(
     for row in rows {
         complete.add(&row.change);
     }
+
     let file: Interchange = complete.finish(None);
     file.reduce()
 }

@@ -31,6 +31,7 @@ async fn a_migration_says_what_it_would_do_and_does_it_once() {
             .any(|grant| grant.starts_with("GRANT INSERT") && grant.contains(WRITER))
     );
     assert_eq!(schemas().trim(), "0", "a plan changes nothing");
+
     for (roles, named) in [
         (
             Roles {
@@ -67,6 +68,7 @@ async fn a_migration_says_what_it_would_do_and_does_it_once() {
             "{refused}"
         );
     }
+
     postgres.sql(database, &format!("GRANT pg_write_all_data TO {READER}"));
     let refused = migrate::apply(&mut owner, &roles()).await.unwrap_err();
     assert!(
@@ -77,6 +79,7 @@ async fn a_migration_says_what_it_would_do_and_does_it_once() {
     );
     postgres.sql(database, &format!("REVOKE pg_write_all_data FROM {READER}"));
     assert_eq!(schemas().trim(), "0");
+
     let refused = migrate::apply(
         &mut servers.db(WRITER, database).connect().await.unwrap(),
         &Roles::default(),
@@ -98,6 +101,7 @@ async fn a_migration_says_what_it_would_do_and_does_it_once() {
     let mut steps = [one.unwrap().steps.len(), two.unwrap().steps.len()];
     steps.sort_unstable();
     assert_eq!(steps, [0, plan.steps.len()]);
+
     // Who was given rights keeps them, unasked; who changes sides loses what is too much.
     postgres.sql(
         database,
@@ -121,6 +125,7 @@ async fn a_migration_says_what_it_would_do_and_does_it_once() {
         again.roles,
         [(READER.to_owned(), false), (WRITER.to_owned(), true)]
     );
+
     let (mut writer, _) = servers.entered(Route::Direct, database).await;
     migrate::apply(
         &mut owner,
@@ -133,6 +138,7 @@ async fn a_migration_says_what_it_would_do_and_does_it_once() {
     .unwrap();
     let rights = format!("SELECT has_table_privilege('{WRITER}', 'consigner.batches', 'INSERT')");
     assert_eq!(postgres.sql(database, &rights).trim(), "f");
+
     versions(&servers, database, &mut writer).await;
 }
 
@@ -147,6 +153,7 @@ async fn versions(
         .trim()
         .parse()
         .unwrap();
+
     sql("ALTER TABLE consigner.refusals RENAME TO gone");
     let damaged = archive.check_schema().await.unwrap_err().to_string();
     assert!(
@@ -154,6 +161,7 @@ async fn versions(
         "{damaged}"
     );
     sql("ALTER TABLE consigner.gone RENAME TO refusals");
+
     sql("INSERT INTO consigner.schema_version VALUES (1000, 'of the future', 'x')");
     let fault = format!("schema version 1000, this binary knows up to {version};");
     let newer = archive.check_schema().await.unwrap_err();
@@ -163,6 +171,7 @@ async fn versions(
     );
     let refused = migrate::plan(archive, &Roles::default()).await.unwrap_err();
     assert_eq!(refused, newer);
+
     sql("DELETE FROM consigner.schema_version WHERE version = 1000");
     sql("UPDATE consigner.schema_version SET checksum = 'x' WHERE version = 1");
     let altered = archive.check_schema().await.unwrap_err();
@@ -170,6 +179,7 @@ async fn versions(
         altered.class() == "schema" && altered.message.starts_with("migration 1 of"),
         "{altered}"
     );
+
     sql("DELETE FROM consigner.schema_version");
     let missing = archive.check_schema().await.unwrap_err();
     assert!(missing.message.contains("no archive schema"), "{missing}");
@@ -184,10 +194,12 @@ async fn another_cluster_comes_in_only_by_an_operators_word() {
     for (route, database) in Route::ALL.into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let mut owner = servers.db(OWNER, database).connect().await.unwrap();
+
         let empty = migrate::adopt(&mut owner, &identity(2).cluster_id)
             .await
             .unwrap_err();
         assert!(empty.message.starts_with("nothing to adopt"), "{empty}");
+
         // Two at once into an empty archive: one is the first.
         let mut one = servers.writer(route, database).connect().await.unwrap();
         let mut two = servers.writer(route, database).connect().await.unwrap();
@@ -198,6 +210,7 @@ async fn another_cluster_comes_in_only_by_an_operators_word() {
             (Err(refused), Ok(first)) => (first, own, refused),
             (left, right) => panic!("{left:?} {right:?}"),
         };
+
         assert!(
             refused.kind == ErrorKind::Foreign && refused.class() == "foreign",
             "{refused}"
@@ -208,6 +221,7 @@ async fn another_cluster_comes_in_only_by_an_operators_word() {
             text.contains(&format!("--adopt {}", late.cluster_id)),
             "{text}"
         );
+
         let adopted = migrate::adopt(&mut owner, &late.cluster_id).await.unwrap();
         assert!(adopted.adopted && !first.adopted);
         assert_eq!(two.enter(&late).await.unwrap(), adopted);
@@ -220,6 +234,7 @@ async fn another_cluster_comes_in_only_by_an_operators_word() {
             adopted,
             "again"
         );
+
         // Another chain never does, adopted or not.
         let mut other = late.clone();
         other.genesis_validators_root = consigner_rules::Root([1; 32]);

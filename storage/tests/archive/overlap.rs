@@ -18,6 +18,7 @@ async fn the_same_rows_again_change_nothing_and_others_are_a_conflict() {
             .write(&cluster, &begin(), &rows, &after, 1)
             .await
             .unwrap();
+
         // The link is lost, its rows are not.
         sql("DELETE FROM consigner.batches");
         let written = archive
@@ -25,6 +26,7 @@ async fn the_same_rows_again_change_nothing_and_others_are_a_conflict() {
             .await
             .unwrap();
         assert_eq!(written, 0, "{route:?}");
+
         // Some rows are lost, too.
         sql("DELETE FROM consigner.batches; DELETE FROM consigner.signed_blocks WHERE ordinal = 0");
         let written = archive
@@ -49,17 +51,21 @@ async fn the_same_rows_again_change_nothing_and_others_are_a_conflict() {
         ] {
             sql("DELETE FROM consigner.batches");
             sql(alter);
+
             let refused = archive.write(&cluster, &begin(), &rows, &after, 1).await.unwrap_err();
             let at = refused.message.contains(&format!("log index {}, place {}:", place.0, place.1));
             assert!(at && refused.class() == "conflict", "{route:?} {alter}: {refused}");
             assert_eq!(archive.head(&cluster).await.unwrap(), None, "nothing was written");
+
             let mut gap = begin();
             gap.skip(after.index);
             let refused = archive.write_gap(&cluster, &begin(), &gap, &[], "lost", 1).await.unwrap_err();
             assert_eq!(refused.class(), "conflict", "what lies there is not lost: {refused}");
+
             sql(repair);
             archive.write(&cluster, &begin(), &rows, &after, 1).await.unwrap();
         }
+
         assert_eq!(everything(&servers, database), before);
         renumbered(&servers, database, &mut archive, &cluster, &after).await;
     }
@@ -94,12 +100,14 @@ async fn renumbered(
         "UPDATE consigner.validators SET public_key = sha256(public_key) || substr(sha256(public_key), 1, 16);
          UPDATE consigner.batches SET written_at = written_at + interval '1 second'",
     );
+
     let (rows, after) = batch(head, head.index + 1, vec![vec![vote(1, 8, 9)]]);
     archive
         .write(cluster, head, &rows, &after, 1)
         .await
         .unwrap();
-    let own = "SELECT encode(substr(public_key, 1, 2), 'hex') FROM consigner.validators v
+
+    let query = "SELECT encode(substr(public_key, 1, 2), 'hex') FROM consigner.validators v
         JOIN consigner.signed_attestations a ON a.validator = v.id WHERE a.target_epoch = 9";
-    assert_eq!(servers.postgres.sql(database, own).trim(), "0101");
+    assert_eq!(servers.postgres.sql(database, query).trim(), "0101");
 }

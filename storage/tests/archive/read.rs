@@ -18,11 +18,13 @@ async fn rows_come_back_whole_and_in_order() {
     let servers = Servers::start(dir.path());
     let (_writer, cluster, rows, mark) = archived(&servers, "archive").await;
     let mut archive = servers.db(READER, "archive").connect().await.unwrap();
+
     assert_eq!(
         archive.clusters().await.unwrap(),
         std::slice::from_ref(&cluster)
     );
     assert_eq!(archive.head(&cluster).await.unwrap(), Some(mark));
+
     for max in [1, 7, 100_000] {
         let (mut found, mut after) = (Vec::new(), 0);
         let upto = if max == 1 { 40 } else { mark.index };
@@ -39,6 +41,7 @@ async fn rows_come_back_whole_and_in_order() {
             after = last.index;
             found.extend(part);
         }
+
         let expected: Vec<ArchiveRow> = rows
             .iter()
             .filter(|row| row.index <= upto)
@@ -46,12 +49,15 @@ async fn rows_come_back_whole_and_in_order() {
             .collect();
         assert_eq!(found, expected, "{max}");
     }
+
     let middle = archive
         .rows_after(&cluster, 700, 800, 100_000)
         .await
         .unwrap();
     assert!(!middle.is_empty() && middle.iter().all(|row| (701..=800).contains(&row.index)));
+
     questions(&mut archive, &cluster, &rows).await;
+
     // A reader cannot write; a range beyond the end returns what exists.
     assert!(
         archive
@@ -61,6 +67,7 @@ async fn rows_come_back_whole_and_in_order() {
             .iter()
             .all(|row| row.index > ENTRIES)
     );
+
     let before = archive.head(&cluster).await.unwrap().unwrap();
     let mut after = before;
     after.pass(before.index + 1);
@@ -117,13 +124,13 @@ async fn questions(
                 ..all()
             },
             Box::new(|row| {
-                let asked = row.change.signed().map(|signed| (signed.peer, signed.node));
-                let asked = asked.or_else(|| {
+                let requester = row.change.signed().map(|signed| (signed.peer, signed.node));
+                let requester = requester.or_else(|| {
                     row.change
                         .refused()
                         .map(|refused| (refused.peer, refused.node))
                 });
-                asked == Some(("vc-1\\", Some(2)))
+                requester == Some(("vc-1\\", Some(2)))
             }),
         ),
         (
@@ -145,6 +152,7 @@ async fn questions(
             }),
         ),
     ];
+
     for (question, matches) in cases {
         let expected: Vec<ArchiveRow> = rows.iter().filter(|row| matches(row)).cloned().collect();
         assert!(!expected.is_empty(), "{question:?}");
@@ -153,6 +161,7 @@ async fn questions(
             expected,
             "{question:?}"
         );
+
         let newest = archive
             .show(cluster, &RowFilter { max: 3, ..question })
             .await
@@ -173,10 +182,12 @@ async fn gaps_are_listed_and_are_no_fault() {
     let servers = Servers::start(dir.path());
     servers.migrated("gaps").await;
     let (mut archive, cluster) = servers.entered(crate::common::Route::Pooler, "gaps").await;
+
     let empty = verify(&mut archive, &cluster, Some(begin()), |_, _| ())
         .await
         .unwrap();
     assert!(empty.is_complete() && empty.head.is_none());
+
     let mut after = begin();
     after.skip(70);
     archive
@@ -190,12 +201,14 @@ async fn gaps_are_listed_and_are_no_fault() {
         )
         .await
         .unwrap();
+
     let gaps = archive.gaps(&cluster).await.unwrap();
     let [gap] = gaps.as_slice() else {
         panic!("{gaps:?}")
     };
     assert_eq!((gap.after, gap.upto, gap.node, gap.baseline), (0, 70, 2, 2));
     assert!(gap.reason.starts_with("the disks") && gap.written_at_ms > 1_600_000_000_000);
+
     let rows = crate::life::imports(71);
     let mark = crate::life::write(&mut archive, &cluster, after, &rows, 90, 3).await;
     let report = verify(&mut archive, &cluster, Some(mark), |_, _| ())
@@ -235,6 +248,7 @@ async fn gaps_are_listed_and_are_no_fault() {
             faults.iter().any(|fault| fault.contains(named)),
             "{alter}: {faults:#?}"
         );
+
         sql(repair);
         assert!(
             verify(&mut archive, &cluster, Some(mark), |_, _| ())

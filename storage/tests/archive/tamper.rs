@@ -30,29 +30,31 @@ impl Bench {
         let (mut archive, cluster) = servers.entered(Route::Direct, DATABASE).await;
         let rows = life(ENTRIES);
         let mark = write(&mut archive, &cluster, begin(), &rows, ENTRIES, 40).await;
-        let own = Self {
+        let bench = Self {
             servers,
             archive,
             cluster,
             rows,
             mark,
         };
+
         let copies = Table::ALL.map(Table::name).into_iter().chain(OTHERS);
         let copies =
             copies.map(|table| format!("CREATE TABLE saved.{table} AS TABLE consigner.{table};"));
-        own.sql(&format!(
+        bench.sql(&format!(
             "CREATE SCHEMA saved; {}",
             copies.collect::<String>()
         ));
-        own
+
+        bench
     }
 
     fn sql(&self, text: &str) -> String {
         self.servers.postgres.sql(DATABASE, text)
     }
 
-    /// Restores the tables, runs the statement `deed`, and verifies.
-    async fn after(&mut self, tables: &[&str], deed: &str) -> Vec<Finding<RowLocation>> {
+    /// Restores the tables, runs the statement `statement`, and verifies.
+    async fn after(&mut self, tables: &[&str], statement: &str) -> Vec<Finding<RowLocation>> {
         let mend = |table: &&str| {
             format!(
                 "DELETE FROM consigner.{table}; INSERT INTO consigner.{table} OVERRIDING SYSTEM VALUE TABLE saved.{table};"
@@ -60,8 +62,9 @@ impl Bench {
         };
         let mend: String = tables.iter().map(mend).collect();
         self.sql(&format!(
-            "SET session_replication_role = replica; {mend} {deed}"
+            "SET session_replication_role = replica; {mend} {statement}"
         ));
+
         let report = verify(&mut self.archive, &self.cluster, Some(self.mark), |_, _| ())
             .await
             .unwrap();
@@ -70,8 +73,9 @@ impl Bench {
     }
 
     /// The faults must name the row, or the batch that holds it.
-    async fn names(&mut self, table: &str, (index, ordinal): (u64, u32), deed: &str) {
-        let faults = self.after(&[table], deed).await;
+    async fn names(&mut self, table: &str, (index, ordinal): (u64, u32), statement: &str) {
+        let faults = self.after(&[table], statement).await;
+
         let signed = i64::try_from(index).unwrap();
         let named = faults.iter().any(|fault| {
             let place = fault.location;
@@ -81,16 +85,16 @@ impl Bench {
                 .batch
                 .is_some_and(|(after, upto)| after < index && index <= upto)
         });
-        assert!(named, "{deed}: {faults:#?}");
+        assert!(named, "{statement}: {faults:#?}");
     }
 
     /// Index and ordinal of each row of a table.
     fn places(&self, table: Table) -> Vec<(u64, u32)> {
-        let own = self
+        let rows = self
             .rows
             .iter()
             .filter(|row| Projection::of(&row.change).table() == table);
-        own.map(|row| (row.index, row.ordinal)).collect()
+        rows.map(|row| (row.index, row.ordinal)).collect()
     }
 }
 
@@ -121,6 +125,7 @@ async fn every_altered_column_of_every_table_is_named() {
     let servers = Servers::start(dir.path());
     let mut bench = Bench::new(servers).await;
     assert!(bench.after(&[], "SELECT 1").await.is_empty());
+
     for table in Table::ALL {
         let places = bench.places(table);
         let (name, victim) = (table.name(), places[places.len() / 2]);
@@ -133,16 +138,19 @@ async fn every_altered_column_of_every_table_is_named() {
             .filter_map(|line| line.split_once(','))
             .collect();
         assert!(columns.len() >= 8, "{columns:?}");
+
         for (column, kind) in columns {
-            let deed = format!(
+            let statement = format!(
                 "UPDATE consigner.{name} t SET {column} = {} {}",
                 other(column, kind),
                 at(victim)
             );
-            bench.names(name, victim, &deed).await;
+            bench.names(name, victim, &statement).await;
         }
+
         bench.after(&[name], "SELECT 1").await;
     }
+
     assert!(bench.after(&[], "SELECT 1").await.is_empty(), "mended");
 }
 
@@ -152,10 +160,12 @@ async fn rows_that_are_deleted_doubled_moved_or_swapped_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
     let mut bench = Bench::new(servers).await;
+
     for table in Table::ALL {
         let places = bench.places(table);
         let name = table.name();
         let (one, two) = (places[places.len() / 3], places[2 * places.len() / 3]);
+
         bench
             .names(
                 name,
@@ -172,6 +182,7 @@ async fn rows_that_are_deleted_doubled_moved_or_swapped_are_named() {
                 )
                 .await;
         }
+
         let moved = |from, (index, ordinal)| {
             format!(
                 "UPDATE consigner.{name} SET log_index = {index}, ordinal = {ordinal} {}; ",
@@ -179,8 +190,9 @@ async fn rows_that_are_deleted_doubled_moved_or_swapped_are_named() {
             )
         };
         let aside = (9_999_999, 0);
-        let deed = [moved(one, aside), moved(two, one), moved(aside, two)].concat();
-        bench.names(name, one, &deed).await;
+        let statement = [moved(one, aside), moved(two, one), moved(aside, two)].concat();
+        bench.names(name, one, &statement).await;
+
         let swap = format!(
             "UPDATE consigner.{name} t SET validator = o.validator FROM consigner.{name} o
              WHERE t.validator <> o.validator AND (t.log_index, t.ordinal) IN (({}, {}))
@@ -193,6 +205,7 @@ async fn rows_that_are_deleted_doubled_moved_or_swapped_are_named() {
         if !matches!(table, Table::PolicyEvents | Table::ClusterEvents) {
             bench.names(name, one, &swap).await;
         }
+
         // The owner of the tables can drop their primary key.
         let doubled = format!(
             "ALTER TABLE consigner.{name} DROP CONSTRAINT {name}_pkey;
@@ -200,8 +213,10 @@ async fn rows_that_are_deleted_doubled_moved_or_swapped_are_named() {
             at(one)
         );
         bench.names(name, one, &doubled).await;
+
         bench.after(&[name], "SELECT 1").await;
     }
+
     assert!(bench.after(&[], "SELECT 1").await.is_empty(), "mended");
 }
 
@@ -211,6 +226,7 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
     let mut bench = Bench::new(servers).await;
+
     let ArchivedCluster {
         cluster_id,
         network,
@@ -233,13 +249,16 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
         40,
     )
     .await;
+
     assert!(bench.after(&[], "SELECT 1").await.is_empty());
+
     for column in ["cluster_id", "network", "genesis_validators_root"] {
         let kind = if column == "network" { "text" } else { "bytea" };
         bench.sql(&format!(
             "UPDATE consigner.clusters SET {column} = {}",
             other(column, kind)
         ));
+
         // Reloaded, as a verifier would read it.
         bench.cluster = bench.archive.clusters().await.unwrap().remove(0);
         let faults = bench.after(&[], "SELECT 1").await;
@@ -249,8 +268,10 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
                 .contains("but the cluster's initialisation row says cluster")
         };
         assert!(faults.iter().any(named), "{column}: {faults:#?}");
+
         bench.after(&["clusters"], "SELECT 1").await;
     }
+
     bench.cluster = bench.archive.clusters().await.unwrap().remove(0);
     assert!(bench.after(&[], "SELECT 1").await.is_empty(), "mended");
 }
@@ -261,18 +282,20 @@ async fn rows_of_nobody_are_named_in_every_table() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
     let mut bench = Bench::new(servers).await;
+
     for (table, number) in Table::ALL
         .map(Table::name)
         .into_iter()
         .chain(["batches"])
         .zip([-3, 0, 2, 7].iter().cycle())
     {
-        let deed = format!(
+        let statement = format!(
             "CREATE TEMP TABLE stray AS SELECT * FROM consigner.{table} LIMIT 1;
              UPDATE stray SET cluster = {number}; INSERT INTO consigner.{table} SELECT * FROM stray"
         );
-        let told: Vec<String> = bench
-            .after(&[table], &deed)
+
+        let messages: Vec<String> = bench
+            .after(&[table], &statement)
             .await
             .iter()
             .map(ToString::to_string)
@@ -282,11 +305,13 @@ async fn rows_of_nobody_are_named_in_every_table() {
              does"
         );
         assert!(
-            matches!(&told[..], [one] if one.starts_with(&named)),
-            "{table}: {told:#?}"
+            matches!(&messages[..], [one] if one.starts_with(&named)),
+            "{table}: {messages:#?}"
         );
+
         bench.after(&[table], "SELECT 1").await;
     }
+
     assert!(bench.after(&[], "SELECT 1").await.is_empty(), "mended");
 }
 
@@ -296,6 +321,7 @@ async fn batches_ends_and_strangers_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
     let mut bench = Bench::new(servers).await;
+
     let middle = "(SELECT last_index FROM consigner.batches ORDER BY last_index OFFSET 2 LIMIT 1)";
     let bounds = bench.sql(&format!(
         "SELECT after_index, last_index FROM consigner.batches WHERE last_index = {middle}"
@@ -319,6 +345,7 @@ async fn batches_ends_and_strangers_are_named() {
     let set =
         |text: &str| format!("UPDATE consigner.batches SET {text} WHERE last_index = {middle}");
     let without = format!("DELETE FROM consigner.batches WHERE last_index = {middle};");
+
     let cases = [
         (without.clone(), hole.clone()),
         (without.clone(), "it lies in no batch".to_owned()),
@@ -374,28 +401,31 @@ async fn batches_ends_and_strangers_are_named() {
             "it refers to validator number 1, which is not in the table validators".to_owned(),
         ),
     ];
+
     let names = Table::ALL.map(Table::name);
     let tables: Vec<&str> = names.into_iter().chain(OTHERS).collect();
-    for (deed, named) in cases {
-        let faults = bench.after(&tables, &deed).await;
-        let told: Vec<String> = faults.iter().map(ToString::to_string).collect();
+    for (statement, named) in cases {
+        let faults = bench.after(&tables, &statement).await;
+        let messages: Vec<String> = faults.iter().map(ToString::to_string).collect();
         assert!(
-            told.iter().any(|fault| fault.contains(&named)),
-            "{deed}: {named}: {told:#?}"
+            messages.iter().any(|fault| fault.contains(&named)),
+            "{statement}: {named}: {messages:#?}"
         );
     }
+
     // Plain reading also fails on an altered row, and names it.
     bench
         .after(&tables, "UPDATE consigner.key_events SET content = '\\x00'")
         .await;
-    let stumbled = bench
+    let error = bench
         .archive
         .rows_after(&bench.cluster, 0, u64::MAX, 10_000)
         .await
         .unwrap_err();
     assert!(
-        stumbled.to_string().contains("key_events, log index"),
-        "{stumbled}"
+        error.to_string().contains("key_events, log index"),
+        "{error}"
     );
+
     assert!(bench.after(&tables, "SELECT 1").await.is_empty(), "mended");
 }

@@ -24,6 +24,7 @@ impl Hold {
         );
         let (client, connection) = tokio_postgres::connect(&text, NoTls).await.unwrap();
         let driver = tokio::spawn(async move { drop(connection.await) });
+
         client
             .batch_execute("BEGIN; LOCK TABLE consigner.batches IN EXCLUSIVE MODE")
             .await
@@ -43,6 +44,7 @@ async fn blocked(postgres: &Postgres, database: &str) {
         "SELECT count(*) FROM pg_stat_activity WHERE datname = '{database}' AND usename = 'archive_writer'
          AND wait_event_type = 'Lock'"
     );
+
     let until = Instant::now() + Duration::from_secs(60);
     while postgres.sql("postgres", &sql).trim() != "1" {
         assert!(Instant::now() < until, "nobody waits");
@@ -98,6 +100,7 @@ impl Case<'_> {
 async fn a_database_in_trouble_keeps_all_or_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
+
     for (route, database) in Route::ALL.into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let (rows, after) = batch(&begin(), 1, vec![one_of_each(), vec![vote(1, 2, 3)]]);
@@ -109,11 +112,13 @@ async fn a_database_in_trouble_keeps_all_or_nothing() {
             after,
         };
         let _entered = case.fresh().await;
+
         full(&case).await;
         cut(&case).await;
         late(&case).await;
         read_only(&case).await;
         killed(&case).await;
+
         let (mut archive, cluster) = case.fresh().await;
         assert_eq!(
             case.write(&mut archive, &cluster).await.unwrap(),
@@ -130,10 +135,12 @@ async fn full(case: &Case<'_>) {
     sql("CREATE FUNCTION public.no_room() RETURNS trigger LANGUAGE plpgsql AS
          $$ BEGIN RAISE EXCEPTION 'could not extend file' USING ERRCODE = 'disk_full'; END $$;
          CREATE TRIGGER no_room BEFORE INSERT ON consigner.batches EXECUTE FUNCTION public.no_room()");
+
     let (mut archive, cluster) = case.fresh().await;
     let refused = case.write(&mut archive, &cluster).await.unwrap_err();
     assert_eq!(refused.class(), "full", "{refused}");
     case.nothing();
+
     sql("DROP TRIGGER no_room ON consigner.batches; DROP FUNCTION public.no_room()");
     // The same connection goes on.
     assert_eq!(archive.head(&cluster).await.unwrap(), None);
@@ -144,15 +151,18 @@ async fn cut(case: &Case<'_>) {
     let postgres = &case.servers.postgres;
     let hold = Hold::lock(postgres, case.database).await;
     let (mut archive, cluster) = case.fresh().await;
+
     let end = async {
         blocked(postgres, case.database).await;
         let ended = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = 'archive_writer'
             AND wait_event_type = 'Lock'";
         assert_eq!(postgres.sql("postgres", ended).trim(), "1");
     };
+
     let (answer, ()) = tokio::join!(case.write(&mut archive, &cluster), end);
     let refused = answer.unwrap_err();
     assert_eq!(refused.class(), "address", "{refused}");
+
     hold.release().await;
     case.nothing();
 }
@@ -166,8 +176,10 @@ async fn late(case: &Case<'_>) {
         ..case.db.clone()
     };
     let (mut archive, cluster) = known(&db).await;
+
     let refused = case.write(&mut archive, &cluster).await.unwrap_err();
     assert_eq!(refused.class(), "deadline", "{refused}");
+
     hold.release().await;
     // The cluster's lock is free again, whether the server or this side gave up first.
     let (mut archive, cluster) = case.fresh().await;
@@ -196,6 +208,7 @@ async fn known(db: &ArchiveDb) -> (Archive, ArchivedCluster) {
 async fn read_only(case: &Case<'_>) {
     let postgres = &case.servers.postgres;
     postgres.read_only(case.database, true);
+
     // A pooler may still hand out a session that was ended under it; the next one is new.
     let until = Instant::now() + Duration::from_secs(60);
     loop {
@@ -210,6 +223,7 @@ async fn read_only(case: &Case<'_>) {
         assert_eq!(refused.class(), "read_only", "{refused}");
         break;
     }
+
     postgres.read_only(case.database, false);
     case.nothing();
 }
@@ -218,9 +232,11 @@ async fn read_only(case: &Case<'_>) {
 async fn killed(case: &Case<'_>) {
     let postgres = &case.servers.postgres;
     let (mut archive, cluster) = reached(case).await;
+
     postgres.kill();
     let refused = case.write(&mut archive, &cluster).await.unwrap_err();
     assert_eq!(refused.class(), "address", "{refused}");
+
     postgres.go();
     let (mut archive, cluster) = reached(case).await;
     assert_eq!(archive.head(&cluster).await.unwrap(), None);
@@ -252,6 +268,7 @@ async fn a_batch_is_on_the_disk_before_it_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
     let database = servers.migrated("archive").await;
+
     // An operator's default must not make the cluster forget rows that a power cut would take.
     let sql = |text: &str| servers.postgres.sql(database, text);
     sql("ALTER DATABASE archive SET synchronous_commit = off");
@@ -259,11 +276,14 @@ async fn a_batch_is_on_the_disk_before_it_is_reported() {
          CREATE FUNCTION public.look() RETURNS trigger LANGUAGE plpgsql AS
          $$ BEGIN INSERT INTO public.seen VALUES (current_setting('synchronous_commit')); RETURN NEW; END $$;
          CREATE TRIGGER look BEFORE INSERT ON consigner.batches FOR EACH ROW EXECUTE FUNCTION public.look()");
+
     let (mut archive, cluster) = servers.entered(Route::Direct, database).await;
     let (rows, after) = batch(&begin(), 1, vec![vec![vote(1, 2, 3)]]);
+
     // A spawned task, as the exporter is one.
     let task =
         tokio::spawn(async move { archive.write(&cluster, &begin(), &rows, &after, 1).await });
     task.await.unwrap().unwrap();
+
     assert_eq!(sql("SELECT setting FROM public.seen").trim(), "on");
 }

@@ -25,14 +25,17 @@ async fn some_thousand_rows_are_proven_while_more_come() {
         channel_binding: ChannelBinding::Prefer,
         ..servers.db(READER, "archive")
     });
+
     for db in &readers {
         let mut reader = db.connect().await.unwrap();
-        let mut told = Vec::new();
+        let mut progress = Vec::new();
+
         let report = verify(&mut reader, &cluster, Some(mark), |rows, total| {
-            told.push((rows, total))
+            progress.push((rows, total))
         })
         .await
         .unwrap();
+
         assert!(report.is_complete(), "{:?}", report.faults);
         assert_eq!((report.head, report.rows), (Some(mark), rows.len() as u64));
         assert_eq!(
@@ -44,9 +47,10 @@ async fn some_thousand_rows_are_proven_while_more_come() {
             "a row of every table: {:?}",
             report.tables
         );
-        assert_eq!(told.last(), Some(&(report.rows, report.rows)));
-        assert!(told.len() >= 5 && told.is_sorted());
+        assert_eq!(progress.last(), Some(&(report.rows, report.rows)));
+        assert!(progress.len() >= 5 && progress.is_sorted());
     }
+
     // The exporter writes during a verification: the first progress call triggers the write and
     // waits for it.
     let mut head = mark;
@@ -54,6 +58,7 @@ async fn some_thousand_rows_are_proven_while_more_come() {
     for db in &readers {
         let mut reader = db.connect().await.unwrap();
         let (before, mut written) = (head, false);
+
         let report = verify(&mut reader, &cluster, Some(before), |_, _| {
             if !written {
                 written = true;
@@ -66,6 +71,7 @@ async fn some_thousand_rows_are_proven_while_more_come() {
         })
         .await
         .unwrap();
+
         assert!(written && report.is_complete(), "{:?}", report.faults);
         assert_eq!(
             report.head,
@@ -73,19 +79,22 @@ async fn some_thousand_rows_are_proven_while_more_come() {
             "what came meanwhile is not looked at"
         );
     }
+
     let report = verify(&mut writer, &cluster, Some(head), |_, _| ())
         .await
         .unwrap();
     assert!(report.is_complete() && report.head == Some(head));
+
     marks(&servers, mark, rows.len() as u64).await;
 }
 
 /// The cluster's cursor: at any entry, with another chain, and beyond the end.
 async fn marks(servers: &Servers, mark: ArchiveCursor, rows: u64) {
     let (mut archive, cluster) = servers.entered(Route::Direct, "archive").await;
-    let own = archive.rows_after(&cluster, 0, 777, 100_000).await.unwrap();
+    let archived_rows = archive.rows_after(&cluster, 0, 777, 100_000).await.unwrap();
     let mut within = begin();
-    own.iter().for_each(|row| within.add(row));
+    archived_rows.iter().for_each(|row| within.add(row));
+
     for known in [
         begin(),
         within,
@@ -100,6 +109,7 @@ async fn marks(servers: &Servers, mark: ArchiveCursor, rows: u64) {
             .unwrap();
         assert!(report.is_complete(), "{known:?}: {:?}", report.faults);
     }
+
     let other = ArchiveCursor {
         chain: Root([1; 32]),
         ..within
@@ -121,6 +131,7 @@ async fn marks(servers: &Servers, mark: ArchiveCursor, rows: u64) {
             report.faults
         );
     }
+
     let ahead = ArchiveCursor {
         index: 1 << 40,
         ..mark

@@ -60,6 +60,7 @@ async fn two_lives(
         )
         .await
         .unwrap();
+
     let entries = vec![
         vec![Change::Resumed(floor())],
         vec![vote(4, 65_000, 65_001), vote(104, 65_000, 65_001)],
@@ -69,6 +70,7 @@ async fn two_lives(
         .flat_map(|(index, changes)| archive_rows(index, 2, changes))
         .collect();
     write(&mut archive, &second, after, &new, 9, 10).await;
+
     (archive, [first, second], [old, new], vec![lost])
 }
 
@@ -78,12 +80,14 @@ async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
     let (mut archive, clusters, rows, lost) = two_lives(&servers).await;
+
     for cluster in &clusters {
         let report = verify(&mut archive, cluster, None, |_, _| ())
             .await
             .unwrap();
         assert!(report.is_complete(), "{:?}", report.faults);
     }
+
     let mut archive = servers.db(READER, DATABASE).connect().await.unwrap();
     assert_eq!(
         archive.maxima(Some(&clusters[0])).await.unwrap(),
@@ -93,8 +97,10 @@ async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
         archive.maxima(Some(&clusters[1])).await.unwrap(),
         expected(&rows[1], &lost)
     );
+
     let all = archive.maxima(None).await.unwrap();
     assert_eq!(all, expected(rows.iter().flatten(), &lost));
+
     let named: Vec<_> = all.iter().map(|history| history.public_key).collect();
     assert_eq!(
         archive.maxima_of(&named).await.unwrap(),
@@ -111,6 +117,7 @@ async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
         [],
         "nothing of a stranger, a floor neither"
     );
+
     // Computed by hand: a floor, an import above it, a signature above it, and a baseline.
     let (slot, source, target) = (floor().slot, floor().source, floor().target);
     assert_eq!(
@@ -167,35 +174,40 @@ async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
         })
     );
     assert!(found.unreadable.is_empty() && !found.unowned_attestations);
-    let theirs: Vec<HistoryImport> = found
+
+    let web3signer_histories: Vec<HistoryImport> = found
         .validators
         .iter()
         .filter_map(|found| found.history.clone())
         .collect();
-    assert_eq!(theirs.len(), all.len());
+    assert_eq!(web3signer_histories.len(), all.len());
+
     for history in &all {
         assert_eq!(
-            marks(&theirs, history.public_key),
+            marks(&web3signer_histories, history.public_key),
             marks(&all, history.public_key),
             "{}",
             history.public_key
         );
+
         // A root is either correct or unknown, which is the safer case.
-        let their = theirs
+        let counterpart = web3signer_histories
             .iter()
-            .find(|their| their.public_key == history.public_key)
+            .find(|counterpart| counterpart.public_key == history.public_key)
             .unwrap();
-        let their_root = their.block.and_then(|block| block.signing_root);
+        let counterpart_root = counterpart.block.and_then(|block| block.signing_root);
         assert!(
-            their_root.is_none()
-                || their_root == history.block.and_then(|block| block.signing_root)
+            counterpart_root.is_none()
+                || counterpart_root == history.block.and_then(|block| block.signing_root)
         );
-        let their_vote = their.attestation.and_then(|vote| vote.at_max_target);
+
+        let counterpart_vote = counterpart.attestation.and_then(|vote| vote.at_max_target);
         assert!(
-            their_vote.is_none()
-                || their_vote == history.attestation.and_then(|vote| vote.at_max_target)
+            counterpart_vote.is_none()
+                || counterpart_vote == history.attestation.and_then(|vote| vote.at_max_target)
         );
     }
+
     let enabled: BTreeMap<_, _> = found
         .validators
         .iter()
@@ -205,6 +217,7 @@ async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
         (enabled.get(&key(2)), enabled.get(&key(102))),
         (Some(&false), Some(&true))
     );
+
     tables_are_of_version_12(&servers);
     queries_of_the_document(&servers, &rows);
 }
@@ -223,6 +236,7 @@ async fn read_as_web3signer(servers: &Servers) -> web3signer::SignerRecords {
         identity: Some(identity),
     };
     let password = PasswordSource::File(servers.postgres.path("password"));
+
     web3signer::read(&Web3SignerDb {
         url,
         password,
@@ -250,6 +264,7 @@ fn tables_are_of_version_12(servers: &Servers) {
     let mut found: Vec<&str> = columns.lines().collect();
     found.sort_unstable();
     assert_eq!(found.join(","), expected);
+
     for (table, unique) in [
         ("signed_blocks", "validator_id, slot"),
         ("signed_blocks", "id"),
@@ -262,9 +277,11 @@ fn tables_are_of_version_12(servers: &Servers) {
         );
         assert_eq!(sql(&doubled), "", "{table} {unique}");
     }
+
     let halves = "SELECT count(*) FROM web3signer.low_watermarks
         WHERE (source_epoch IS NULL) <> (target_epoch IS NULL)";
     assert_eq!(sql(halves).trim(), "0");
+
     // An emergency copy: what the views show fits into the tables of Web3Signer.
     let copy = "CREATE SCHEMA copy;
         CREATE TABLE copy.signed_blocks (id bigserial PRIMARY KEY, validator_id integer NOT NULL,
@@ -284,6 +301,7 @@ fn queries_of_the_document(servers: &Servers, rows: &[Vec<ArchiveRow>; 2]) {
     let (validator, epoch) = (hex::encode(key(3).0), 100_u64);
     let cluster = identity(1).cluster_id.to_string();
     let cluster = cluster.trim_start_matches("0x");
+
     let mut answers = BTreeMap::new();
     for part in text.split("-- query: ").skip(1) {
         let (name, query) = part.split_once('\n').unwrap();
@@ -291,9 +309,10 @@ fn queries_of_the_document(servers: &Servers, rows: &[Vec<ArchiveRow>; 2]) {
         let query = query
             .replace(":epoch", &epoch.to_string())
             .replace(":'lineage'", &format!("'{cluster}'"));
-        let asked = format!("SET ROLE {READER}; {query}");
-        answers.insert(name.to_owned(), servers.postgres.sql(DATABASE, &asked));
+        let statement = format!("SET ROLE {READER}; {query}");
+        answers.insert(name.to_owned(), servers.postgres.sql(DATABASE, &statement));
     }
+
     let of = |name: &str| answers.get(name).map_or("", String::as_str);
     let signed = rows[0]
         .iter()
@@ -307,6 +326,7 @@ fn queries_of_the_document(servers: &Servers, rows: &[Vec<ArchiveRow>; 2]) {
         consigner_rules::AgreedDuty::VoluntaryExit { epoch: of, .. } => of == epoch,
     });
     assert_eq!(of("signed-in-epoch").lines().count(), signed.count());
+
     let refused = rows
         .iter()
         .flatten()
@@ -317,6 +337,7 @@ fn queries_of_the_document(servers: &Servers, rows: &[Vec<ArchiveRow>; 2]) {
         .map(|line| line.split(',').nth(2).unwrap().parse::<usize>().unwrap())
         .sum();
     assert_eq!(counted, refused);
+
     assert!(of("through-nodes").lines().count() >= 9, "{answers:?}");
     assert!(of("newest-by-validator").lines().count() >= 10);
     assert!(of("key-events").contains("key_added"));

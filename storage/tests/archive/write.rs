@@ -10,6 +10,7 @@ use consigner_testkit::postgres::OWNER;
 async fn what_is_written_lies_there_once_and_the_head_says_so() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
+
     for (route, database) in Route::ALL.into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let (mut archive, cluster) = servers.entered(route, database).await;
@@ -37,6 +38,7 @@ async fn what_is_written_lies_there_once_and_the_head_says_so() {
             .write(&cluster, &first, &rows, &second, 2)
             .await
             .unwrap();
+
         let mut third = second;
         third.pass(30);
         let none = archive
@@ -44,11 +46,13 @@ async fn what_is_written_lies_there_once_and_the_head_says_so() {
             .await
             .unwrap();
         assert_eq!(none, 0);
+
         let (rows, fourth) = batch(&third, 31, vec![vec![vote(4, 4, 5)]]);
         archive
             .write(&cluster, &third, &rows, &fourth, 1)
             .await
             .unwrap();
+
         assert_eq!(archive.head(&cluster).await.unwrap(), Some(fourth));
         assert_eq!(
             servers.count(database, "signed_attestations"),
@@ -60,6 +64,7 @@ async fn what_is_written_lies_there_once_and_the_head_says_so() {
             "each validator has one number"
         );
         links(&servers, database, &[begin(), first, second, third, fourth]);
+
         // A gap, and what was signed by its end.
         let mut beyond = fourth;
         beyond.skip(100);
@@ -74,6 +79,7 @@ async fn what_is_written_lies_there_once_and_the_head_says_so() {
             )
             .await
             .unwrap();
+
         assert_eq!(archive.head(&cluster).await.unwrap(), Some(beyond));
         let sql = "SELECT g.after_index, g.last_index, b.gap, count(l.*) FROM consigner.gaps g
             JOIN consigner.batches b USING (cluster, last_index) JOIN consigner.baselines l USING (cluster, last_index)
@@ -122,6 +128,7 @@ fn links(servers: &Servers, database: &str, marks: &[ArchiveCursor]) {
         FROM consigner.batches ORDER BY last_index";
     let found = servers.postgres.sql(database, sql);
     let text = |mark: &ArchiveCursor| mark.chain.to_string().trim_start_matches("0x").to_owned();
+
     let expected = marks.windows(2).map(|pair| {
         format!(
             "{},{},{},{},{}",
@@ -147,16 +154,18 @@ async fn of_two_writers_one_finds_that_the_head_moved() {
     let last = Route::ALL.last().copied().unwrap_or(Route::Direct);
     let (mut one, cluster) = servers.entered(Route::Direct, database).await;
     let (mut two, _) = servers.entered(last, database).await;
+
     let mut before = begin();
     for round in 0..10_u64 {
-        let (own, after) = batch(
+        let (rows, after) = batch(
             &before,
             before.index + 1,
             vec![vec![vote(1, round, round + 1), vote(2, 0, round)]],
         );
+
         let (left, right) = tokio::join!(
-            one.write(&cluster, &before, &own, &after, 1),
-            two.write(&cluster, &before, &own, &after, 2)
+            one.write(&cluster, &before, &rows, &after, 1),
+            two.write(&cluster, &before, &rows, &after, 2)
         );
         let moved = match (left, right) {
             (Ok(written), Err(error)) | (Err(error), Ok(written)) => {
@@ -165,6 +174,7 @@ async fn of_two_writers_one_finds_that_the_head_moved() {
             }
             (left, right) => panic!("{left:?} {right:?}"),
         };
+
         assert!(
             moved.class() == "behind" && moved.message.contains(&after.chain.to_string()),
             "{moved}"
@@ -172,6 +182,7 @@ async fn of_two_writers_one_finds_that_the_head_moved() {
         assert_eq!(moved.class(), "behind");
         before = after;
     }
+
     assert_eq!(servers.count(database, "signed_attestations"), 20);
 }
 
@@ -180,6 +191,7 @@ async fn of_two_writers_one_finds_that_the_head_moved() {
 async fn the_writer_makes_the_partitions_that_its_rows_need() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
+
     for (route, database) in Route::ALL.into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let (mut archive, cluster) = servers.entered(route, database).await;
@@ -189,6 +201,7 @@ async fn the_writer_makes_the_partitions_that_its_rows_need() {
             .write(&cluster, &begin(), &[], &before, 1)
             .await
             .unwrap();
+
         // The last of the first partition, the first of the second, and one far away.
         let near = vec![vec![vote(1, 1, 2)], vec![vote(1, 2, 3)]];
         let (mut rows, after) = batch(&before, 9_999_999, near);
@@ -198,6 +211,7 @@ async fn the_writer_makes_the_partitions_that_its_rows_need() {
             .write(&cluster, &before, &rows, &after, 1)
             .await
             .unwrap();
+
         let parts = |table: &str| {
             let sql = format!(
                 "SELECT string_agg(inhrelid::regclass::text, ' ' ORDER BY inhrelid::regclass::text) FROM pg_inherits
@@ -210,6 +224,7 @@ async fn the_writer_makes_the_partitions_that_its_rows_need() {
                 .map(|part| format!("consigner.{table}_p{part}"))
                 .join(" ")
         };
+
         for table in ["signed_attestations", "cluster_events"] {
             assert_eq!(parts(table), named(table), "{route:?}");
         }
@@ -239,6 +254,7 @@ async fn a_batch_that_does_not_follow_from_its_marks_is_never_sent() {
         index: u64::MAX,
         ..after
     };
+
     for (what, rows, after) in [
         ("swapped", swapped.as_slice(), after),
         ("one is missing", &rows[..1], after),
@@ -255,6 +271,7 @@ async fn a_batch_that_does_not_follow_from_its_marks_is_never_sent() {
             "{what}: {refused}"
         );
     }
+
     let refused = archive
         .write_gap(&cluster, &begin(), &after, &[], "", 1)
         .await
@@ -263,6 +280,7 @@ async fn a_batch_that_does_not_follow_from_its_marks_is_never_sent() {
         refused.message.starts_with("the batch is not consistent"),
         "{refused}"
     );
+
     // From another head: said before anything is written.
     let (rows, far) = batch(&after, 9, vec![vec![vote(3, 1, 2)]]);
     let moved = archive
@@ -273,6 +291,7 @@ async fn a_batch_that_does_not_follow_from_its_marks_is_never_sent() {
         moved.class() == "behind" && moved.message.contains("head is empty"),
         "{moved}"
     );
+
     assert_eq!(
         servers.count(database, "validators") + servers.count(database, "batches"),
         0

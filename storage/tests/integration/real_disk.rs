@@ -54,9 +54,11 @@ fn segments(dir: &Path) -> Vec<String> {
 fn segments_of_full_size_are_filled_left_and_removed() {
     let dir = tempfile::tempdir().unwrap();
     let wal = open(dir.path()).unwrap();
+
     for first in (0..400).step_by(20) {
         wait(|done| wal.append((first..first + 20).map(entry).collect(), done));
     }
+
     assert_eq!(segments(dir.path()).len(), 4, "{:?}", segments(dir.path()));
     for name in segments(dir.path()) {
         assert_eq!(
@@ -69,8 +71,10 @@ fn segments_of_full_size_are_filled_left_and_removed() {
         (0..400).map(entry).collect::<Vec<_>>(),
         "most are read from files"
     );
+
     wait(|done| wal.purge(entry(399).0, done));
     assert_eq!(segments(dir.path()).len(), 1);
+
     wait(|done| wal.append(vec![entry(400)], done));
     drop(wal);
     let wal = open(dir.path()).unwrap();
@@ -86,7 +90,9 @@ fn trap_5_a_removed_file_is_refused() {
         wait(|done| wal.append((first..first + 20).map(entry).collect(), done));
     }
     drop(wal);
+
     fs::remove_file(dir.path().join(segments(dir.path()).last().unwrap())).unwrap();
+
     assert!(matches!(open(dir.path()), Err(WalError::Incomplete(_))));
 }
 
@@ -101,7 +107,9 @@ fn directories_are_made_for_their_owner_alone_and_those_that_are_there_are_left(
         cluster_id: [7; 16],
         node_id: 1,
     };
+
     drop(DataDir::open(Arc::new(RealDisk), &data, identity).unwrap());
+
     let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
     assert_eq!(mode(&there), 0o755);
     assert_eq!(mode(&data), 0o700);
@@ -112,9 +120,15 @@ fn trap_4_a_directory_that_cannot_be_written_stops_the_log_once() {
     let dir = tempfile::tempdir().unwrap();
     let gone = dir.path().join("log");
     fs::create_dir(&gone).unwrap();
-    let (told, fatal) = mpsc::channel();
-    let told = std::sync::Mutex::new(told);
-    let on_fatal = Arc::new(move |why: &str| told.lock().unwrap().send(why.to_owned()).unwrap());
+    let (fatal_sender, fatal) = mpsc::channel();
+    let fatal_sender = std::sync::Mutex::new(fatal_sender);
+    let on_fatal = Arc::new(move |reason: &str| {
+        fatal_sender
+            .lock()
+            .unwrap()
+            .send(reason.to_owned())
+            .unwrap()
+    });
     let wal = Wal::open(
         Arc::new(RealDisk),
         &gone,
@@ -124,6 +138,7 @@ fn trap_4_a_directory_that_cannot_be_written_stops_the_log_once() {
         },
     )
     .unwrap();
+
     fs::remove_dir_all(&gone).unwrap();
     // The open segment still takes frames; the next one cannot be made.
     let (answer, answers) = mpsc::channel();
@@ -134,6 +149,7 @@ fn trap_4_a_directory_that_cannot_be_written_stops_the_log_once() {
             Box::new(move |result| answer.send(result).unwrap()),
         );
     }
+
     let results: Vec<_> = (0..10)
         .map(|_| {
             answers
@@ -142,6 +158,7 @@ fn trap_4_a_directory_that_cannot_be_written_stops_the_log_once() {
                 .is_ok()
         })
         .collect();
+
     assert!(
         results.is_sorted_by(|before, after| before >= after) && !results[9],
         "{results:?}"

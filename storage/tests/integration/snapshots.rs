@@ -56,11 +56,13 @@ fn the_newest_two_are_kept_and_survive() {
     let disk = disk(1);
     let store = open(&disk);
     assert!(store.latest().unwrap().is_none());
+
     for index in [10, 20, 30] {
         write(&store, index);
     }
     let kept: Vec<_> = store.list().iter().map(|info| info.position).collect();
     assert_eq!(kept, [at(20), at(30)]);
+
     disk.power_cut();
     assert_eq!(newest(&disk), 30);
     assert_eq!(open(&disk).list().len(), 2);
@@ -70,6 +72,7 @@ fn the_newest_two_are_kept_and_survive() {
 fn the_bytes_are_those_of_earlier_releases() {
     let disk = disk(6);
     open(&disk).write(at(10), b"meta", b"xy").unwrap();
+
     let expected = "434e53474e736e7001000000000000000100000000000000010000000000000001000000000000000300000000000000\
                     0a0000000000000004000000000000000200000000000000a0e90d375cba94186d6574617879";
     assert_eq!(hex::encode(read_file(&disk, &file(1)).unwrap()), expected);
@@ -79,8 +82,10 @@ fn the_bytes_are_those_of_earlier_releases() {
 fn an_empty_snapshot_before_any_entry_is_one_too() {
     let disk = disk(2);
     let store = open(&disk);
+
     let info = store.write(None, b"", b"").unwrap();
     assert_eq!(store.list(), [info]);
+
     let found = open(&disk).latest().unwrap().unwrap();
     assert_eq!(
         (found.info, found.meta.len(), found.body.len()),
@@ -97,9 +102,11 @@ fn trap_6_a_crash_at_any_step_of_writing_leaves_the_old_or_the_new() {
             let store = open(&disk);
             write(&store, 10);
             write(&store, 20);
+
             disk.die_after(step);
             let written = store.write(at(30), b"meta", &body(30));
             disk.power_cut();
+
             let found = newest(&disk);
             assert!(
                 found == 30 || (found == 20 && written.is_err()),
@@ -110,11 +117,13 @@ fn trap_6_a_crash_at_any_step_of_writing_leaves_the_old_or_the_new() {
                 disk.list(dir()).unwrap().len(),
                 "no file is damaged"
             );
+
             if written.is_ok() {
                 break;
             }
             step += 1;
         }
+
         assert!(step > 4);
     }
 }
@@ -131,9 +140,11 @@ fn trap_4_a_failed_fsync_is_an_error_and_the_old_one_stays() {
         let disk = disk(3);
         let store = open(&disk);
         write(&store, 10);
+
         disk.inject(fault, 0);
         store.write(at(20), b"meta", &body(20)).unwrap_err();
         assert_eq!(store.position(), at(10), "{fault:?}");
+
         disk.power_cut();
         assert!([10, 20].contains(&newest(&disk)), "{fault:?}");
     }
@@ -144,9 +155,11 @@ fn trap_7_a_full_disk_keeps_the_old_one() {
     let disk = disk(4);
     let store = open(&disk);
     write(&store, 10);
+
     disk.set_capacity(Some(disk.used() + 100));
     store.write(at(20), b"meta", &body(20)).unwrap_err();
     disk.process_restart();
+
     assert_eq!(newest(&disk), 10);
     assert_eq!(
         disk.list(dir()).unwrap().len(),
@@ -163,6 +176,7 @@ fn every_damaged_byte_is_noticed_and_the_older_one_answers() {
     write(&store, 20);
     let mut len = 0;
     disk.corrupt(&file(2), |bytes| len = bytes.len()).unwrap();
+
     for place in 0..len {
         disk.corrupt(&file(2), |bytes| bytes[place] ^= 0x20)
             .unwrap();
@@ -176,9 +190,11 @@ fn every_damaged_byte_is_noticed_and_the_older_one_answers() {
         disk.corrupt(&file(2), |bytes| bytes[place] ^= 0x20)
             .unwrap();
     }
+
     disk.corrupt(&file(2), |bytes| bytes.truncate(len - 1))
         .unwrap();
     assert_eq!(newest(&disk), 10);
+
     let store = open(&disk);
     write(&store, 30);
     assert_eq!(
@@ -197,6 +213,7 @@ fn the_real_disk_does_the_same() {
         write(&store, index);
     }
     std::fs::write(dir.path().join("half.tmp"), b"half").unwrap();
+
     let found = open().latest().unwrap().unwrap();
     assert_eq!((found.info.position, found.body), (at(3), body(3)));
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);

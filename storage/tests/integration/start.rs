@@ -81,9 +81,11 @@ fn trap_5_what_fits_together_starts() {
             facts(at(0), other(9), None, at(9), at(9)),
         ),
     ];
+
     for (what, facts) in fine {
         assert_eq!(check_start(&facts), Ok(()), "{what}");
     }
+
     let committed = StartFacts {
         committed: at(9),
         ..facts(at(0), at(9), None, None, at(3))
@@ -146,6 +148,7 @@ fn trap_5_what_does_not_fit_is_refused_with_the_reason() {
             "purged none, log 9, snapshot none, state 3",
         ),
     ];
+
     for (facts, reason, ends) in refused {
         let refusal = check_start(&facts).unwrap_err().to_string();
         assert!(
@@ -162,6 +165,7 @@ fn trap_5_what_does_not_fit_is_refused_with_the_reason() {
             );
         }
     }
+
     for diverged in [
         facts(at(5), at(9), at(4), other(4), None),
         facts(at(0), at(9), None, at(7), other(7)),

@@ -78,9 +78,11 @@ fn expected(count: u32) -> Loaded {
 fn a_clean_stop_opens_with_everything() {
     let dir = tempfile::tempdir().unwrap();
     closed(dir.path(), 300);
+
     let (store, opened) = open(dir.path());
     assert_eq!(clean(opened), expected(300));
     assert_eq!(store.outbox_len(), 300);
+
     close_with(store, 299);
     assert_eq!(clean(open(dir.path()).1), expected(299));
 }
@@ -95,11 +97,13 @@ fn an_unclean_stop_is_a_rebuild_that_keeps_the_outbox() {
     }
     store.flush_durable().unwrap();
     drop(store); // no close: what a kill leaves
+
     let (store, opened) = open(dir.path());
     let (reason, rows) = rebuild(opened);
     assert!(reason.contains("not clean"), "{reason}");
     assert_eq!((rows, store.outbox_len()), (80, 80));
     assert_eq!(store.outbox_read(0, 1000).unwrap().len(), 80);
+
     store.close().unwrap();
     assert_eq!(
         clean(open(dir.path()).1),
@@ -113,8 +117,10 @@ fn the_marker_is_gone_as_soon_as_the_store_is_open() {
     let dir = tempfile::tempdir().unwrap();
     closed(dir.path(), 5);
     assert!(dir.path().join("clean").exists());
+
     let (store, _) = open(dir.path());
     assert!(!dir.path().join("clean").exists());
+
     drop(store);
     rebuild(open(dir.path()).1);
 }
@@ -140,6 +146,7 @@ fn a_broken_database_is_set_aside_and_at_most_two_are_kept() {
         let mut bytes = fs::read(&path).unwrap();
         damage(&mut bytes);
         fs::write(&path, bytes).unwrap();
+
         let (store, opened) = open(dir.path());
         let (reason, _) = rebuild(opened);
         assert!(
@@ -147,6 +154,7 @@ fn a_broken_database_is_set_aside_and_at_most_two_are_kept() {
             "damage {number} was not what made it rebuild: {reason}"
         );
         assert!(dir.path().join("aside-1").exists());
+
         let records: Vec<_> = (0..10).map(record).collect();
         store
             .replace_all(records, b"meta".to_vec(), [1; 32])
@@ -158,11 +166,13 @@ fn a_broken_database_is_set_aside_and_at_most_two_are_kept() {
             "damage {number}"
         );
     }
+
     let dir = tempfile::tempdir().unwrap();
     closed(dir.path(), 3);
     for _ in 0..5 {
         drop(open(dir.path()));
     }
+
     let asides = fs::read_dir(dir.path()).unwrap().filter(|entry| {
         entry
             .as_ref()
@@ -189,13 +199,15 @@ fn a_rebuild_that_was_cut_off_leaves_its_rows_to_the_next_start() {
         let expected = store.outbox_read(0, 100).unwrap();
         assert!(!expected.is_empty());
         drop(store);
+
         fs::rename(dir.path().join("sled"), dir.path().join("rescue-1")).unwrap();
         if half_copied {
             // The interrupted start had created a new, empty store.
-            let made = tempfile::tempdir().unwrap();
-            drop(open(made.path()));
-            fs::rename(made.path().join("sled"), dir.path().join("sled")).unwrap();
+            let fresh_dir = tempfile::tempdir().unwrap();
+            drop(open(fresh_dir.path()));
+            fs::rename(fresh_dir.path().join("sled"), dir.path().join("sled")).unwrap();
         }
+
         let (store, opened) = open(dir.path());
         rebuild(opened);
         assert_eq!(
@@ -215,8 +227,10 @@ fn a_database_that_went_back_in_time_is_noticed_in_spite_of_the_marker() {
     for file in ["db", "conf"] {
         fs::copy(dir.path().join("sled").join(file), older.path().join(file)).unwrap();
     }
+
     let (store, _) = open(dir.path());
     close_with(store, 11);
+
     for file in ["db", "conf"] {
         fs::copy(older.path().join(file), dir.path().join("sled").join(file)).unwrap();
     }
@@ -228,6 +242,7 @@ fn a_database_that_went_back_in_time_is_noticed_in_spite_of_the_marker() {
             fs::remove_file(snapshot.path()).unwrap();
         }
     }
+
     rebuild(open(dir.path()).1);
 }
 
@@ -236,6 +251,7 @@ fn a_missing_database_beside_the_marker_is_a_rebuild() {
     let dir = tempfile::tempdir().unwrap();
     closed(dir.path(), 10);
     fs::remove_dir_all(dir.path().join("sled")).unwrap();
+
     let (reason, _) = rebuild(open(dir.path()).1);
     assert!(reason.contains("gone"), "{reason}");
 }
@@ -246,6 +262,7 @@ fn a_wrong_digest_is_the_callers_to_notice_and_sets_the_store_aside() {
     closed(dir.path(), 10);
     let (store, opened) = open(dir.path());
     clean(opened);
+
     let (store, opened) = store.set_aside("digest mismatch".into()).unwrap();
     assert_eq!(rebuild(opened), ("digest mismatch".into(), 10));
     assert_eq!(store.outbox_len(), 10);
@@ -258,11 +275,13 @@ fn replacing_all_leaves_no_old_record_and_keeps_the_outbox() {
     let (store, _) = open(dir.path());
     let mut records: Vec<_> = [5000, 5001, 9500].map(record).into();
     records[1].1 = b"changed".to_vec();
+
     store
         .replace_all(records.clone(), b"installed".to_vec(), [9; 32])
         .unwrap();
     assert_eq!(store.outbox_len(), 9000);
     store.close().unwrap();
+
     let found = clean(open(dir.path()).1);
     assert_eq!(
         found,
@@ -280,6 +299,7 @@ fn a_store_that_is_still_being_released_is_waited_for() {
     closed(dir.path(), 3);
     let file = fs::File::open(dir.path().join("sled/db")).unwrap();
     file.lock().unwrap();
+
     let (sender, opened) = mpsc::channel();
     let path = dir.path().to_owned();
     std::thread::spawn(move || sender.send(open(&path).1).ok());
@@ -287,6 +307,7 @@ fn a_store_that_is_still_being_released_is_waited_for() {
         opened.recv_timeout(Duration::from_millis(200)).is_err(),
         "it did not wait"
     );
+
     drop(file);
     assert_eq!(clean(opened.recv().unwrap()), expected(3));
 }
@@ -299,17 +320,21 @@ fn outbox_rows_come_in_log_order_and_go_once_archived() {
         put_row(&store, index);
     }
     let indexes = |rows: Vec<(u64, Vec<u8>)>| rows.into_iter().map(|row| row.0).collect::<Vec<_>>();
+
     assert_eq!(
         indexes(store.outbox_read(0, 10).unwrap()),
         [1, 3, 256, 300, 70_000]
     );
     assert_eq!(indexes(store.outbox_read(4, 2).unwrap()), [256, 300]);
+
     let bytes = store.outbox_bytes();
     put_row(&store, 300); // applied again after a restart: the same row
     assert_eq!((store.outbox_len(), store.outbox_bytes()), (5, bytes));
+
     store.outbox_purge(256).unwrap();
     assert_eq!(indexes(store.outbox_read(0, 10).unwrap()), [300, 70_000]);
     assert_eq!(store.outbox_len(), 2);
+
     store.outbox_purge(u64::MAX).unwrap();
     assert_eq!((store.outbox_len(), store.outbox_bytes()), (0, 0));
 }

@@ -24,6 +24,7 @@ impl Acks {
     pub fn read(path: &Path) -> Acks {
         let text = fs::read_to_string(path).unwrap_or_default();
         let mut acks = Acks::default();
+
         for line in text
             .split_inclusive('\n')
             .filter_map(|line| line.strip_suffix('\n'))
@@ -39,6 +40,7 @@ impl Acks {
                 _ => panic!("{line}"),
             }
         }
+
         acks
     }
 }

@@ -52,6 +52,7 @@ fn a_power_cut_loses_nothing_that_was_acknowledged() {
     if is_child() {
         return play_role();
     }
+
     let stage = Stage::build().unwrap_or_else(|reason| need::missing("mounts", reason));
 
     for run in 0..RUNS {
@@ -107,6 +108,7 @@ fn cut(stage: &Stage, run: u32, barrier: bool) -> Cut {
 
     // Varies the moment of the cut between runs.
     std::thread::sleep(Duration::from_millis(150 + u64::from(run) * 211 % 700));
+
     // Copy the acknowledgements first: everything in them must be in the image.
     let promised = stage.keep(&acks);
     let copy = stage.copy_image();
@@ -115,6 +117,7 @@ fn cut(stage: &Stage, run: u32, barrier: bool) -> Cut {
         "the writer ended by itself"
     );
     drop(writer);
+
     let mount = Mount::image(&copy, &stage.copy_dir());
     let cut = verify(&mount.dir().join("s"), &promised);
     let acks = Acks::read(&promised);
@@ -122,6 +125,7 @@ fn cut(stage: &Stage, run: u32, barrier: bool) -> Cut {
         "power_cut run {run}{}: {cut:?}, acknowledged {acks:?}",
         if barrier { "" } else { " without barrier" }
     );
+
     drop(mount);
     std::fs::remove_file(&copy).unwrap();
     cut

@@ -61,6 +61,7 @@ impl Stage {
         if !rustix::process::geteuid().is_root() {
             return Err("simulated power cuts need root (loop mounts)".into());
         }
+
         let dir =
             TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).map_err(|error| error.to_string())?;
         let image = sparse(&dir.path().join("xfs.img"), XFS_BYTES)?;
@@ -74,12 +75,14 @@ impl Stage {
             ],
         )?;
         let xfs = Mount::try_image(&image, &dir.path().join("xfs"))?;
+
         let image = sparse(&xfs.dir().join("img"), EXT4_BYTES)?;
         run(
             "mkfs.ext4",
             [OsStr::new("-q"), OsStr::new("-F"), image.as_os_str()],
         )?;
         let ext4 = Mount::try_image(&image, &xfs.dir().join("live"))?;
+
         Ok(Stage {
             ext4,
             xfs,
@@ -108,6 +111,7 @@ impl Stage {
         if data.exists() {
             fs::remove_dir_all(&data).unwrap();
         }
+
         fs::create_dir(&data).unwrap();
         run("sync", [OsStr::new("-f"), self.ext4.dir().as_os_str()]).unwrap();
         fs::write(self.acks(), "").unwrap();
@@ -150,6 +154,7 @@ fn run<S: AsRef<OsStr>>(program: &str, args: impl IntoIterator<Item = S>) -> Res
     if output.status.success() {
         return Ok(());
     }
+
     Err(format!(
         "{program}: {}",
         String::from_utf8_lossy(&output.stderr).trim()

@@ -37,12 +37,14 @@ fn verify(dir: &Path, acks: &Acks) -> Result<Vec<String>, String> {
         .map_err(|error| format!("{error:?}"))?;
     let (state, opened) =
         StateStore::open(&data.state_dir()).map_err(|error| format!("{error:?}"))?;
+
     let mut missing = Vec::new();
     let mut reached = |what: &str, found: Option<u64>, promised: Option<u64>| {
         if found < promised {
             missing.push(format!("{what} at {found:?}, acknowledged {promised:?}"));
         }
     };
+
     reached("log", wal.last().map(|last| last.index), acks.log);
     reached("vote", vote(&wal), acks.vote);
     reached(
@@ -50,6 +52,7 @@ fn verify(dir: &Path, acks: &Acks) -> Result<Vec<String>, String> {
         wal.purged().map(|purged| purged.index),
         acks.purged,
     );
+
     let snapshot = snapshots.latest().map_err(|error| format!("{error:?}"))?;
     let covered = snapshot
         .as_ref()
@@ -60,12 +63,14 @@ fn verify(dir: &Path, acks: &Acks) -> Result<Vec<String>, String> {
         acks.snapshot,
     );
     reached("state", state_reaches(&state, &opened)?, acks.state);
+
     if let (Some(snapshot), Some(covered)) = (snapshot, covered)
         && snapshot.body != snapshot_body(covered.index)
     {
         return Err("the snapshot holds something else".into());
     }
     check_entries(&wal)?;
+
     let facts = StartFacts {
         log_first: wal.first(),
         log_last: wal.last(),
@@ -75,6 +80,7 @@ fn verify(dir: &Path, acks: &Acks) -> Result<Vec<String>, String> {
         state: None,
     };
     check_start(&facts).map_err(|refusal| refusal.to_string())?;
+
     Ok(missing)
 }
 
@@ -110,6 +116,7 @@ fn state_reaches(state: &StateStore, opened: &Opened) -> Result<Option<u64>, Str
             Err("a cut is no clean stop".into())
         };
     }
+
     let rows = state
         .outbox_read(0, usize::MAX)
         .map_err(|error| error.to_string())?;
@@ -118,5 +125,6 @@ fn state_reaches(state: &StateStore, opened: &Opened) -> Result<Option<u64>, Str
             return Ok((place as u64).checked_sub(1));
         }
     }
+
     Ok(rows.last().map(|last| last.0))
 }

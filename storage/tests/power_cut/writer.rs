@@ -37,6 +37,7 @@ pub fn run(dir: &Path, acks: &Path, barrier: bool) {
     let (state, _) = StateStore::open(&data.state_dir()).unwrap();
     let snapshots = data.open_snapshots().unwrap();
     let acks = Arc::new(AckFile::open(acks));
+
     for round in 0.. {
         append(&wal, round * GROUP, &acks);
         let index = round * GROUP + GROUP - 1;
@@ -44,14 +45,17 @@ pub fn run(dir: &Path, acks: &Path, barrier: bool) {
         for index in round * GROUP..=index {
             state.outbox_put(index, &row(index)).unwrap();
         }
+
         if round % 7 == 0 {
             wait(|done| wal.save_vote(Bytes::from(format!("vote {round}")), done));
             acks.note("vote", round);
         }
+
         if round % 20 == 10 {
             state.flush_durable().unwrap();
             acks.note("state", index);
         }
+
         if round % 60 == 40 {
             state.flush_durable().unwrap();
             snapshots
@@ -76,6 +80,7 @@ fn append(wal: &Wal, first: u64, acks: &Arc<AckFile>) {
         };
         wal.append(vec![(position(index), payload(index))], Box::new(note));
     }
+
     for _ in 0..GROUP {
         answers.recv_timeout(Duration::from_secs(60)).unwrap();
     }
@@ -106,6 +111,7 @@ pub fn payload(index: u64) -> Bytes {
     } else {
         u8::try_from(index % 251).unwrap()
     };
+
     let mut bytes = vec![fill; len];
     bytes[..8].copy_from_slice(&index.to_le_bytes());
     bytes.into()

@@ -55,6 +55,7 @@ fn history() -> impl Strategy<Value = HistoryImport> {
                 at_max_target,
             },
         );
+
     (
         key(),
         proptest::option::of(block),
@@ -77,6 +78,7 @@ fn recorded() -> impl Strategy<Value = Change> {
         number(),
         0..4_u8,
     );
+
     what.prop_map(
         |(public_key, duty, signing_root, peer, violation, node, which)| match which {
             0 => Change::Signed {
@@ -141,6 +143,7 @@ fn event() -> impl Strategy<Value = Change> {
     });
     let token = || (any::<[u8; 8]>(), text());
     let join = || (any::<[u8; 8]>(), number());
+
     prop_oneof![
         identity,
         anchor,
@@ -193,9 +196,11 @@ proptest! {
         let Projection::Event(events, columns) = Projection::of(&change) else { panic!("an event") };
         let altered = EventColumns { subject: format!("{} ", columns.subject), ..columns.clone() };
         prop_assert_eq!(Projection::Event(events, altered).change(), Err(ProjectionError::Columns));
+
         let marks = Marks { slot: Some(columns.marks.slot.map_or(other, |slot| slot.wrapping_add(1))), ..columns.marks };
         let altered = EventColumns { marks, ..columns.clone() };
         prop_assert_eq!(Projection::Event(events, altered).change(), Err(ProjectionError::Columns));
+
         let altered = EventColumns { content: vec![1], ..columns };
         prop_assert!(matches!(Projection::Event(events, altered).change(), Err(ProjectionError::Content(_))));
     }
@@ -228,6 +233,7 @@ fn each_change_has_its_table() {
         source_epoch: 1,
         target_epoch: 2,
     };
+
     for (change, table) in [
         (signed(AgreedDuty::Block { slot: 1 }), Table::Blocks),
         (signed(votes), Table::Attestations),

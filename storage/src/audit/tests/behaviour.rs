@@ -8,13 +8,16 @@ use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 fn lines_are_numbered_and_verified_and_the_log_goes_on_after_a_restart() {
     let disk = SimDisk::new(1);
     let log = open(&disk).unwrap();
+
     let first = durably(&log, entry(0)).unwrap();
     assert_eq!(first, 2, "the first line is a checkpoint");
     (1..25).for_each(|number| assert!(durably(&log, entry(number)).unwrap() > first));
+
     let head = log.head();
     assert_eq!(log.find(head.sequence).unwrap(), Lookup::Here(head.hash));
     assert_eq!(log.find(head.sequence + 1).unwrap(), Lookup::Missing);
     drop(log);
+
     let report = verified(&disk);
     assert_eq!(
         (
@@ -37,6 +40,7 @@ fn lines_are_numbered_and_verified_and_the_log_goes_on_after_a_restart() {
     assert_eq!(log.head().public_key, head.public_key);
     assert_eq!(log.stats().breaks, 0);
     drop(log);
+
     assert_eq!(verified(&disk).last_seq, report.last_seq + 3);
     assert_eq!(numbers(&disk), [1]);
 }
@@ -47,6 +51,7 @@ fn the_documented_format_is_enough_to_check_a_line_and_a_checkpoint() {
     let disk = SimDisk::new(2);
     written(&disk, 12);
     let lines = lines(&disk, 1);
+
     let mut prev = "0".repeat(64);
     let mut signed = 0;
     for (number, line) in (1u64..).zip(&lines) {
@@ -60,6 +65,7 @@ fn the_documented_format_is_enough_to_check_a_line_and_a_checkpoint() {
             (seq(line), field(line, "prev").as_str().unwrap()),
             (number, prev.as_str())
         );
+
         prev = field(line, "hash").as_str().unwrap().to_owned();
         if field(line, "kind") == "checkpoint" {
             let (text, _) = head.split_once(",\"signature\":\"").unwrap();
@@ -72,6 +78,7 @@ fn the_documented_format_is_enough_to_check_a_line_and_a_checkpoint() {
         }
     }
     assert!(signed >= 3, "first, periodic, stop");
+
     let keys: Vec<String> =
         serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(&lines[1])
             .unwrap()
@@ -105,6 +112,7 @@ fn the_documented_format_is_enough_to_check_a_line_and_a_checkpoint() {
 fn format_1_is_pinned() {
     let disk = SimDisk::new(3);
     written(&disk, 1);
+
     let line = &lines(&disk, 1)[1];
     let (head, _) = line.split_once(",\"kind\"").unwrap();
     let (_, body) = line.split_once(",\"node\":3,").unwrap();
@@ -127,8 +135,10 @@ fn format_1_is_pinned() {
 fn the_chain_goes_on_across_files_and_each_begins_with_a_checkpoint() {
     let disk = SimDisk::new(4);
     written(&disk, 150);
+
     let numbers = numbers(&disk);
     assert!(numbers.len() > 3, "{numbers:?}");
+
     for number in &numbers[1..] {
         let (before, here) = (lines(&disk, number - 1), lines(&disk, *number));
         assert_eq!(field(before.last().unwrap(), "why"), "full");
@@ -138,6 +148,7 @@ fn the_chain_goes_on_across_files_and_each_begins_with_a_checkpoint() {
             field(before.last().unwrap(), "hash")
         );
     }
+
     let report = verified(&disk);
     assert_eq!(
         (report.files, report.notices.len()),
@@ -153,9 +164,11 @@ fn the_oldest_files_are_deleted_on_request_and_the_chain_says_so() {
         ..small()
     };
     let log = AuditLog::open(Arc::new(disk.clone()), options).unwrap();
+
     fill(&log, 250);
     assert_eq!(log.find(2).unwrap(), Lookup::Behind);
     drop(log);
+
     let kept = numbers(&disk);
     assert_eq!(kept.len(), 3);
     let report = verified(&disk);
@@ -187,6 +200,7 @@ fn a_hundred_thousand_lines_verify() {
         ..small()
     };
     let log = AuditLog::open(Arc::new(disk.clone()), options).unwrap();
+
     let (answer, answered) = mpsc::channel();
     for number in 0..100_000 {
         if number % 1000 == 999 {
@@ -196,14 +210,17 @@ fn a_hundred_thousand_lines_verify() {
             log.append(entry(number));
         }
     }
+
     log.append_durably(
         entry(100_000),
         Box::new(move |result| answer.send(result).unwrap()),
     );
     answered.recv_timeout(DEADLINE).unwrap().unwrap();
+
     let stats = log.stats();
     let anchor = log.head();
     drop(log);
+
     let report = check(
         &disk,
         &Expect {
@@ -212,6 +229,7 @@ fn a_hundred_thousand_lines_verify() {
         },
     )
     .unwrap();
+
     assert_eq!(stats.left_out, 0);
     assert!(report.lines > 100_100 && report.files > 3, "{report:?}");
     assert_eq!(report.anchor, Some(anchor.sequence));
@@ -222,6 +240,7 @@ fn a_hundred_thousand_lines_verify() {
 fn what_does_not_fit_in_the_queue_is_counted_and_the_count_is_a_line() {
     let disk = SimDisk::new(7);
     let log = open(&disk).unwrap();
+
     // Faster than any disk, so most lines cannot be queued.
     let mut sent = 0u64;
     while log.stats().left_out == 0 {
@@ -230,6 +249,7 @@ fn what_does_not_fit_in_the_queue_is_counted_and_the_count_is_a_line() {
     }
     let left_out = log.stats().left_out;
     drop(log);
+
     let report = verified(&disk);
     let all: Vec<String> = numbers(&disk)
         .into_iter()
@@ -244,6 +264,7 @@ fn what_does_not_fit_in_the_queue_is_counted_and_the_count_is_a_line() {
         .iter()
         .filter(|line| field(line, "kind") == "event")
         .count() as u64;
+
     assert_eq!((counted, written + counted), (left_out, sent));
     assert!(
         report
@@ -258,6 +279,7 @@ fn a_line_stays_a_line_whatever_a_caller_calls_himself() {
     let disk = SimDisk::new(8);
     let log = open(&disk).unwrap();
     let identity = "\n\r\u{0}\"}\\,\"hash\":\"é".repeat(1000);
+
     durably(
         &log,
         AuditEntry {
@@ -268,6 +290,7 @@ fn a_line_stays_a_line_whatever_a_caller_calls_himself() {
     )
     .unwrap();
     drop(log);
+
     assert_eq!(verified(&disk).lines, 3);
     let line = &lines(&disk, 1)[1];
     assert!(field(line, "identity").as_str().unwrap().len() < 2100);
@@ -277,12 +300,14 @@ fn a_line_stays_a_line_whatever_a_caller_calls_himself() {
 fn two_processes_never_write_one_log() {
     let disk = SimDisk::new(9);
     let _log = open(&disk).unwrap();
+
     assert!(matches!(open(&disk), Err(AuditError::InUse(_))));
 }
 
 #[test]
 fn settings_that_cannot_work_are_refused() {
     let disk = SimDisk::new(10);
+
     for options in [
         AuditOptions {
             rotate_bytes: 1,

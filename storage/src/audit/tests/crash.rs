@@ -16,14 +16,16 @@ fn live(disk: &SimDisk, life: u64, seed: u64) -> (Vec<(u64, String)>, Option<Aud
     let Ok(log) = open(disk) else {
         return (Vec::new(), None);
     };
+
     let acknowledged = Arc::new(Mutex::new(Vec::new()));
-    let mut known = None;
+    let mut last_anchor = None;
     for number in 0..LINES {
         let reason = format!("seed {seed} life {life} line {number}");
         let event = AuditEntry {
             reason: reason.clone(),
             ..entry(number)
         };
+
         if number % 3 == 0 {
             log.append(event);
         } else if number % 3 == 1 {
@@ -38,12 +40,13 @@ fn live(disk: &SimDisk, life: u64, seed: u64) -> (Vec<(u64, String)>, Option<Aud
             );
         } else if let Ok(seq) = durably(&log, event) {
             acknowledged.lock().unwrap().push((seq, reason));
-            known = Some(log.head());
+            last_anchor = Some(log.head());
         }
     }
+
     drop(log);
     let acknowledged = std::mem::take(&mut *acknowledged.lock().unwrap());
-    (acknowledged, known)
+    (acknowledged, last_anchor)
 }
 
 #[test]
@@ -52,17 +55,18 @@ fn nothing_acknowledged_is_lost_and_the_chain_stays_whole() {
     for seed in seed::series(RUNS) {
         let disk = SimDisk::new(1000 + seed);
         let mut acknowledged = Vec::new();
-        let mut known = None;
+        let mut last_anchor = None;
         for life in 0..4u64 {
             disk.die_after(3 + (seed * 7 + life * 13) % 120);
             let (lines, anchor) = live(&disk, life, seed);
             acknowledged.extend(lines);
-            known = anchor.or(known);
+            last_anchor = anchor.or(last_anchor);
             if (seed + life).is_multiple_of(3) {
                 disk.process_restart()
             } else {
                 disk.power_cut()
             }
+
             let log =
                 open(&disk).unwrap_or_else(|error| panic!("seed {seed}, life {life}: {error}"));
             assert_eq!(
@@ -73,16 +77,18 @@ fn nothing_acknowledged_is_lost_and_the_chain_stays_whole() {
             drop(log);
             disk.power_cut();
         }
+
         let expect = Expect {
-            anchors: Some(known.iter().cloned().collect()),
+            anchors: Some(last_anchor.iter().cloned().collect()),
             ..Expect::default()
         };
         let report = check(&disk, &expect).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_eq!(
             report.anchor,
-            known.map(|anchor| anchor.sequence),
+            last_anchor.map(|anchor| anchor.sequence),
             "seed {seed}"
         );
+
         let kept: Vec<String> = numbers(&disk)
             .into_iter()
             .flat_map(|number| lines(&disk, number))

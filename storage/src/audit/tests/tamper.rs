@@ -69,7 +69,9 @@ fn place(failure: &Finding<LineLocation>) -> (PathBuf, u64, Option<u64>) {
 fn a_removed_line_is_named() {
     let disk = whole(20);
     let gone = seq(&lines(&disk, 2)[7]);
+
     rewrite(&disk, 2, |lines| drop(lines.remove(7)));
+
     let failure = broken(&disk);
     assert_eq!(place(&failure), (path(2), 8, Some(gone + 1)));
     assert_eq!(failure.what, removed(gone));
@@ -83,12 +85,15 @@ fn the_first_and_the_last_line_of_a_file_are_missed_too() {
         seq(lines(&disk, 1).last().unwrap()),
     );
     let other = disk.fork();
+
     rewrite(&disk, 2, |lines| drop(lines.remove(0)));
     assert_eq!(broken(&disk).what, removed(first));
+
     rewrite(&other, 1, |lines| drop(lines.pop()));
     let failure = broken(&other);
     assert_eq!(place(&failure), (path(2), 1, Some(first)));
     assert_eq!(failure.what, removed(last));
+
     rewrite(&other, 1, |lines| drop(lines.remove(0)));
     assert_eq!(broken(&other).what, removed(1));
 }
@@ -97,9 +102,11 @@ fn the_first_and_the_last_line_of_a_file_are_missed_too() {
 fn an_altered_line_is_named() {
     let disk = whole(22);
     let altered = seq(&lines(&disk, 1)[12]);
+
     rewrite(&disk, 1, |lines| {
         lines[12] = lines[12].replace("reason", "season")
     });
+
     let failure = broken(&disk);
     assert_eq!(
         (place(&failure), failure.what.clone()),
@@ -130,9 +137,11 @@ fn a_line_that_was_altered_with_its_hash_is_named() {
         .position(|line| field(line, "kind") == "event")
         .unwrap()
         + 3;
+
     rewrite(&disk, 1, |lines| {
         lines[at] = rehash(&lines[at].replace("vc-", "xx-"))
     });
+
     let failure = broken(&disk);
     assert_eq!(
         (failure.location.line, failure.what),
@@ -145,6 +154,7 @@ fn a_line_that_was_altered_with_all_hashes_after_it_is_found_at_the_next_checkpo
     let disk = whole(24);
     let at = 3;
     let mut checkpoint = 0;
+
     rewrite(&disk, 1, |lines| {
         lines[at] = rehash(&lines[at].replace("vc-", "xx-"));
         for next in at + 1..lines.len() {
@@ -159,6 +169,7 @@ fn a_line_that_was_altered_with_all_hashes_after_it_is_found_at_the_next_checkpo
             .unwrap()
             + at;
     });
+
     let failure = broken(&disk);
     let forged = "forged: the signature of this checkpoint does not fit; it, or a line since line 1, was rewritten";
     assert_eq!(
@@ -172,6 +183,7 @@ fn swapped_and_repeated_lines_are_named() {
     let disk = whole(25);
     let other = disk.fork();
     let expected = seq(&lines(&disk, 1)[4]);
+
     rewrite(&disk, 1, |lines| lines.swap(4, 5));
     let failure = broken(&disk);
     assert_eq!(
@@ -181,6 +193,7 @@ fn swapped_and_repeated_lines_are_named() {
             format!("moved: line {expected} belongs here, but comes after this line")
         )
     );
+
     rewrite(&other, 1, |lines| lines.insert(5, lines[4].clone()));
     let failure = broken(&other);
     assert_eq!(
@@ -199,6 +212,7 @@ fn a_file_cut_at_a_line_end_or_in_a_line_is_named() {
     let (at_end, inside) = (disk.fork(), disk.fork());
     let count = lines(&disk, last).len();
     let upto = seq(&lines(&disk, last)[count - 1]);
+
     rewrite(&at_end, last, |lines| lines.truncate(count - 2));
     let failure = broken(&at_end);
     assert_eq!(
@@ -206,6 +220,7 @@ fn a_file_cut_at_a_line_end_or_in_a_line_is_named() {
         (path(last), count as u64 - 1, Some(upto - 1))
     );
     assert_eq!(failure.what, cut_off(upto - 1, upto, "the head file"));
+
     inside
         .corrupt(&path(last), |bytes| bytes.truncate(bytes.len() - 5))
         .unwrap();
@@ -217,6 +232,7 @@ fn a_file_cut_at_a_line_end_or_in_a_line_is_named() {
             UNFINISHED.to_owned()
         )
     );
+
     // Also in a file that is not the last.
     disk.corrupt(&path(1), |bytes| bytes.truncate(bytes.len() - 5))
         .unwrap();
@@ -245,6 +261,7 @@ fn forge(lines: &mut [String], key: &AuditKey, from: usize) {
         } else {
             field(&lines[at - 1], "hash").as_str().unwrap().to_owned()
         };
+
         if line["kind"] == "checkpoint" {
             let (head, _) = lines[at].split_once(",\"signature\":\"").unwrap();
             let head = head.replacen(line["prev"].as_str().unwrap(), &prev, 1);
@@ -273,7 +290,9 @@ fn a_checkpoint_signed_by_another_key_is_named() {
         .position(|line| field(line, "kind") == "checkpoint")
         .unwrap()
         + 1;
+
     rewrite(&disk, 1, |lines| forge(lines, &key, at));
+
     let failure = broken(&disk);
     assert_eq!(
         (failure.location.file.clone(), failure.location.line),
@@ -299,6 +318,7 @@ fn a_whole_file_that_is_gone_is_named() {
             (path(number), FILE_GONE.to_owned())
         );
     }
+
     let disk = whole(28);
     let last = *numbers(&disk).last().unwrap();
     let first_gone = seq(&lines(&disk, last)[0]);
@@ -319,6 +339,7 @@ fn a_whole_file_that_is_gone_is_named() {
 fn a_replaced_key_file_or_head_is_named() {
     let whole = whole(29);
     let key = foreign_key();
+
     for file in [KEY, PUBLIC_KEY] {
         let disk = whole.fork();
         let text = if file == KEY {
@@ -330,6 +351,7 @@ fn a_replaced_key_file_or_head_is_named() {
             *bytes = format!("{text}\n").into_bytes()
         })
         .unwrap();
+
         let failure = broken(&disk);
         assert_eq!(
             (failure.location.file.clone(), failure.location.seq),
@@ -340,9 +362,11 @@ fn a_replaced_key_file_or_head_is_named() {
             "{failure}"
         );
     }
+
     let disk = whole.fork();
     disk.remove(&dir().join("head")).unwrap();
     assert_eq!(broken(&disk).what, "this file is missing");
+
     // A copy of the lines without the secret verifies, and says what was not compared.
     let disk = whole.fork();
     disk.remove(&dir().join(KEY)).unwrap();
@@ -362,6 +386,7 @@ fn a_log_rewritten_with_the_nodes_own_key_is_found_by_the_clusters_anchor() {
     fill(&log, 20);
     let anchor = log.head();
     drop(log);
+
     let expect = Expect {
         anchors: Some(vec![AuditAnchor { node: 99, ..anchor }, anchor.clone()]),
         ..Expect::default()
@@ -374,9 +399,11 @@ fn a_log_rewritten_with_the_nodes_own_key_is_found_by_the_clusters_anchor() {
         lines[5] = lines[5].replace("vc-", "xx-");
         forge(lines, &signer.key, 5);
     });
+
     let last = lines(&rewritten, 1).last().unwrap().clone();
     crate::audit::head::write(dir_on(&rewritten), &signer, head_at(&last)).unwrap();
     verified(&rewritten);
+
     let failure = broken_with(&rewritten, &expect);
     assert_eq!(failure.location.seq, Some(anchor.sequence));
     assert!(
@@ -399,6 +426,7 @@ fn a_log_rewritten_with_the_nodes_own_key_is_found_by_the_clusters_anchor() {
         failure.what.starts_with("forged: signed with the key "),
         "{failure}"
     );
+
     let cut = disk.fork();
     rewrite(&cut, 1, |lines| lines.truncate(11));
     let at = lines(&cut, 1).last().unwrap().clone();
@@ -413,6 +441,7 @@ fn a_line_of_another_node_does_not_fit() {
     let disk = SimDisk::new(32);
     written(&disk, 5);
     let signer = own_signer(&disk, NODE + 1);
+
     rewrite(&disk, 1, |lines| {
         let body = Body::LeftOut {
             count: 1,
@@ -420,6 +449,7 @@ fn a_line_of_another_node_does_not_fit() {
         };
         lines.push(compose(signer, head_at(lines.last().unwrap()), &body));
     });
+
     assert_eq!(
         broken(&disk).what,
         "foreign: this line is of node 4, the lines before it are of node 3"
@@ -434,6 +464,7 @@ fn a_log_rewritten_for_another_node_is_foreign() {
     fill(&log, 20);
     let anchor = log.head();
     drop(log);
+
     let options = AuditOptions {
         node_id: 99,
         ..small()
@@ -453,6 +484,7 @@ fn a_log_rewritten_for_another_node_is_foreign() {
             .starts_with("foreign: the cluster remembers logs of node 3, and none of node 99 "),
         "{failure}"
     );
+
     let failure = broken_with(
         &forged,
         &Expect {
@@ -465,6 +497,7 @@ fn a_log_rewritten_for_another_node_is_foreign() {
         failure.what,
         "foreign: this is the log of node 99, not of node 3"
     );
+
     let failure = broken_with(
         &disk,
         &Expect {
@@ -478,6 +511,7 @@ fn a_log_rewritten_for_another_node_is_foreign() {
             .starts_with("foreign: this is the log of cluster 0707"),
         "{failure}"
     );
+
     check(
         &disk,
         &Expect {
@@ -487,6 +521,7 @@ fn a_log_rewritten_for_another_node_is_foreign() {
         },
     )
     .unwrap();
+
     // A new cluster has no anchors yet.
     check(
         &disk,
@@ -510,6 +545,7 @@ fn a_record_that_is_gone_is_missed_by_whoever_remembers_it() {
         node: Some(NODE),
         ..Expect::default()
     };
+
     disk.remove(&path(1)).unwrap();
     let at_head = Expect {
         anchors: None,
@@ -519,6 +555,7 @@ fn a_record_that_is_gone_is_missed_by_whoever_remembers_it() {
         broken_with(&disk, &at_head).what,
         cut_off(1, anchor.sequence + 1, "the head file")
     );
+
     disk.remove(&dir().join("head")).unwrap();
     let gone = cut_off(1, anchor.sequence, "the cluster");
     assert_eq!(broken_with(&disk, &expect).what, gone);
@@ -526,6 +563,7 @@ fn a_record_that_is_gone_is_missed_by_whoever_remembers_it() {
         Err(AuditError::Broken(failure)) => assert_eq!(failure.what, gone),
         other => panic!("must not hold: {other:?}"),
     }
+
     // Node 4 has no anchor.
     let other = Expect {
         node: Some(NODE + 1),
@@ -551,6 +589,7 @@ fn a_deletion_that_nobody_signed_hides_no_file() {
     let disk = whole(37);
     let last = *numbers(&disk).last().unwrap();
     let upto = seq(&lines(&disk, 2)[0]) - 1;
+
     append(
         &disk,
         last,
@@ -561,6 +600,7 @@ fn a_deletion_that_nobody_signed_hides_no_file() {
     );
     let at = lines(&disk, last).len() as u64;
     disk.remove(&path(1)).unwrap();
+
     let failure = broken(&disk);
     assert_eq!(
         place(&failure),
@@ -571,6 +611,7 @@ fn a_deletion_that_nobody_signed_hides_no_file() {
         )
     );
     assert_eq!(failure.what, UNSIGNED_DELETION.to_owned());
+
     // Also with a line after it.
     let other = disk.fork();
     append(
@@ -586,6 +627,7 @@ fn a_deletion_that_nobody_signed_hides_no_file() {
         (failure.location.line, failure.what),
         (at, UNSIGNED_DELETION.to_owned())
     );
+
     // The node's next start does not sign it.
     for disk in [disk, other] {
         let log = open(&disk).unwrap();
@@ -610,8 +652,10 @@ fn a_deletion_is_signed_at_once_and_none_is_believed_where_all_files_are_kept() 
         },
     )
     .unwrap();
+
     fill(&log, 150);
     drop(log);
+
     let all: Vec<String> = numbers(&disk)
         .into_iter()
         .flat_map(|number| lines(&disk, number))
@@ -621,6 +665,7 @@ fn a_deletion_is_signed_at_once_and_none_is_believed_where_all_files_are_kept() 
         .position(|line| field(line, "kind") == "deleted")
         .unwrap();
     assert_eq!(field(&all[at + 1], "why"), "deleted");
+
     check(
         &disk,
         &Expect {
@@ -629,6 +674,7 @@ fn a_deletion_is_signed_at_once_and_none_is_believed_where_all_files_are_kept() 
         },
     )
     .unwrap();
+
     let failure = broken_with(
         &disk,
         &Expect {
@@ -658,23 +704,25 @@ fn lines_that_a_start_adopts_unsigned_are_counted_in_its_checkpoint() {
             },
         );
     }
+
     drop(open(&disk).unwrap());
+
     let all = lines(&disk, 1);
     let start = all
         .iter()
         .rfind(|line| field(line, "why") == "start")
         .unwrap();
-    let says = format!(
+    let expected_reason = format!(
         "2 lines that no checkpoint had signed were adopted, from line {} to line {}",
         last + 1,
         last + 2
     );
-    assert_eq!(field(start, "reason"), says);
+    assert_eq!(field(start, "reason"), expected_reason);
     assert!(
         verified(&disk)
             .notices
             .iter()
-            .any(|notice| notice.what == says)
+            .any(|notice| notice.what == expected_reason)
     );
 }
 
@@ -682,6 +730,7 @@ fn lines_that_a_start_adopts_unsigned_are_counted_in_its_checkpoint() {
 fn numbers_that_no_log_reaches_are_refused() {
     let disk = SimDisk::new(40);
     written(&disk, 5);
+
     for far in [u64::MAX, (1 << 53) + 1] {
         let disk = disk.fork();
         rewrite(&disk, 1, |lines| {
@@ -696,6 +745,7 @@ fn numbers_that_no_log_reaches_are_refused() {
                 1,
             )));
         });
+
         assert!(
             broken(&disk)
                 .what
@@ -714,10 +764,12 @@ proptest! {
         let disk = template().fork();
         let files: Vec<String> = disk.list(dir()).unwrap().into_iter().filter(|name| name != "lock").collect();
         let path = dir().join(file.get(&files));
+
         disk.corrupt(&path, |bytes| {
             let at = at.index(bytes.len());
             bytes[at] ^= by;
         }).unwrap();
+
         prop_assert!(check(&disk, &Expect::default()).is_err());
     }
 
@@ -729,6 +781,7 @@ proptest! {
         let disk = template().fork();
         let number = *file.get(&numbers(&disk));
         let mut changed = false;
+
         rewrite(&disk, number, |lines| {
             let (from, to) = (from.index(lines.len()), to.index(lines.len()));
             let line = lines.remove(from);
@@ -737,6 +790,7 @@ proptest! {
                 lines.insert(to, line);
             }
         });
+
         prop_assert_eq!(check(&disk, &Expect::default()).is_err(), changed);
     }
 }

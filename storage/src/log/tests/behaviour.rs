@@ -11,6 +11,7 @@ fn everything_is_there_again_after_a_power_cut() {
         (wal.vote(), wal.last(), wal.purged(), wal.committed()),
         (None, None, None, None)
     );
+
     vote(&wal, "first").unwrap();
     append(&wal, entries(1, 0..100)).unwrap();
     truncate(&wal, 60).unwrap();
@@ -18,8 +19,10 @@ fn everything_is_there_again_after_a_power_cut() {
     purge(&wal, at(1, 19)).unwrap();
     wal.save_committed(Some(at(2, 70)));
     vote(&wal, "second").unwrap();
+
     drop(wal);
     disk.power_cut();
+
     let wal = open(&disk).unwrap();
     assert_eq!(wal.vote().unwrap(), "second");
     assert_eq!(wal.committed(), Some(at(2, 70)));
@@ -37,16 +40,19 @@ fn everything_is_there_again_after_a_power_cut() {
 #[test]
 fn entries_can_be_read_before_they_are_durable() {
     let wal = open(&disk(22)).unwrap();
-    let (release, held) = mpsc::channel::<()>();
-    wal.append(entries(1, 0..1), Box::new(move |_| held.recv().unwrap()));
+    let (release, gate) = mpsc::channel::<()>();
+    wal.append(entries(1, 0..1), Box::new(move |_| gate.recv().unwrap()));
+
     let (answer, answered) = mpsc::channel();
     wal.append(
         entries(1, 1..4),
         Box::new(move |result| answer.send(result).unwrap()),
     );
+
     assert_eq!(all(&wal), entries(1, 0..4));
     assert_eq!(wal.last(), Some(at(1, 3)));
     assert!(answered.try_recv().is_err(), "the writer is held");
+
     release.send(()).unwrap();
     answered.recv_timeout(DEADLINE).unwrap().unwrap();
 }
@@ -54,8 +60,9 @@ fn entries_can_be_read_before_they_are_durable() {
 #[test]
 fn calls_that_wait_together_share_one_fsync() {
     let wal = open(&disk(23)).unwrap();
-    let (release, held) = mpsc::channel::<()>();
-    wal.append(entries(1, 0..1), Box::new(move |_| held.recv().unwrap()));
+    let (release, gate) = mpsc::channel::<()>();
+    wal.append(entries(1, 0..1), Box::new(move |_| gate.recv().unwrap()));
+
     let (answer, answers) = mpsc::channel();
     for index in 1..65 {
         let answer = answer.clone();
@@ -64,6 +71,7 @@ fn calls_that_wait_together_share_one_fsync() {
             Box::new(move |result| answer.send((index, result)).unwrap()),
         );
     }
+
     // The held call was taken alone, or together with some of the others; either way two frames at
     // most.
     release.send(()).unwrap();
@@ -72,6 +80,7 @@ fn calls_that_wait_together_share_one_fsync() {
         result.unwrap();
         assert_eq!(index, expected, "answers come in the order of the calls");
     }
+
     let stats = wal.stats();
     assert!(stats.fsyncs <= 2, "{stats:?}");
     assert_eq!(stats.entries, 65);
@@ -81,10 +90,12 @@ fn calls_that_wait_together_share_one_fsync() {
 #[test]
 fn one_call_at_a_time_costs_one_fsync_each() {
     let wal = open(&disk(23)).unwrap();
+
     for index in 0..10_u64 {
         wal.save_committed(index.checked_sub(1).map(|index| at(1, index)));
         append(&wal, vec![entry(1, index)]).unwrap();
     }
+
     assert_eq!(wal.stats().fsyncs, 10, "the committed position rides along");
 }
 
@@ -94,10 +105,13 @@ fn the_committed_position_alone_writes_nothing() {
     let wal = open(&disk).unwrap();
     append(&wal, entries(1, 0..3)).unwrap();
     let before = disk.operations();
+
     wal.save_committed(Some(at(1, 2)));
     append(&wal, Vec::new()).unwrap(); // nothing to write: an answer, no frame
+
     assert_eq!(disk.operations(), before);
     assert_eq!(wal.committed(), Some(at(1, 2)));
+
     vote(&wal, "vote").unwrap();
     drop(wal);
     assert_eq!(open(&disk).unwrap().committed(), Some(at(1, 2)));
@@ -110,6 +124,7 @@ fn reads_stop_at_the_byte_limit_but_give_at_least_one() {
         .map(|index| (at(1, index), Bytes::from(vec![1; 100])))
         .collect();
     append(&wal, entries.clone()).unwrap();
+
     assert_eq!(wal.read(2..8, 350).unwrap(), entries[2..5]);
     assert_eq!(wal.read(2..8, 1).unwrap(), entries[2..3]);
     assert_eq!(wal.read(2..=3, usize::MAX).unwrap(), entries[2..4]);
@@ -132,10 +147,12 @@ fn evicted_entries_are_read_back_from_their_segments() {
         },
     )
     .unwrap();
+
     for index in 0..60 {
         append(&wal, vec![entry(1, index)]).unwrap();
     }
     assert_eq!(all(&wal), entries(1, 0..60));
+
     truncate(&wal, 30).unwrap();
     append(&wal, entries(2, 30..50)).unwrap();
     purge(&wal, at(1, 9)).unwrap();
@@ -144,6 +161,7 @@ fn evicted_entries_are_read_back_from_their_segments() {
         .chain(entries(2, 30..50))
         .collect();
     assert_eq!(all(&wal), expected);
+
     drop(wal);
     let wal = Wal::open(
         Arc::new(disk),
@@ -162,8 +180,10 @@ fn an_entry_larger_than_a_segment_gets_a_larger_segment() {
     let disk = disk(27);
     let wal = open(&disk).unwrap();
     let large = (at(1, 0), Bytes::from(vec![0; 100_000]));
+
     append(&wal, vec![large.clone()]).unwrap();
     append(&wal, vec![entry(1, 1)]).unwrap();
+
     drop(wal);
     disk.power_cut();
     assert_eq!(all(&open(&disk).unwrap()), vec![large, entry(1, 1)]);
@@ -174,6 +194,7 @@ fn senseless_calls_are_refused_and_harm_nothing() {
     let disk = disk(28);
     let wal = open(&disk).unwrap();
     let refused = |result| matches!(result, Err(WalError::Misuse(_)));
+
     assert!(refused(append(&wal, entries(1, 1..2))), "a log begins at 0");
     append(&wal, entries(1, 0..5)).unwrap();
     assert!(refused(append(&wal, entries(1, 6..7))), "a gap");
@@ -185,11 +206,13 @@ fn senseless_calls_are_refused_and_harm_nothing() {
             Bytes::from(vec![0; crate::log::options::MAX_PAYLOAD_BYTES + 1])
         )]
     )));
+
     purge(&wal, at(1, 2)).unwrap();
     assert!(refused(truncate(&wal, 2)), "purged");
     purge(&wal, at(1, 1)).unwrap();
     truncate(&wal, 77).unwrap();
     assert_eq!((wal.poisoned(), wal.last()), (None, Some(at(1, 4))));
+
     drop(wal);
     assert_eq!(all(&open(&disk).unwrap()), entries(1, 3..5));
 }
@@ -202,9 +225,11 @@ fn rising_indexes_survive_a_restart() {
         ..small()
     };
     let wal = Wal::open(Arc::new(disk.clone()), dir(), options.clone()).unwrap();
+
     append(&wal, vec![entry(1, 2), entry(1, 5)]).unwrap();
     purge(&wal, at(1, 1)).unwrap();
     append(&wal, vec![entry(1, 9)]).unwrap();
+
     drop(wal);
     let wal = Wal::open(Arc::new(disk), dir(), options).unwrap();
     assert_eq!(all(&wal), vec![entry(1, 2), entry(1, 5), entry(1, 9)]);
@@ -214,12 +239,14 @@ fn rising_indexes_survive_a_restart() {
 fn dropping_the_log_writes_what_is_queued() {
     let disk = disk(30);
     let wal = open(&disk).unwrap();
+
     for index in 0..50 {
         wal.append(
             entries(1, index..index + 1),
             Box::new(|result| result.unwrap()),
         );
     }
+
     drop(wal);
     disk.power_cut();
     assert_eq!(all(&open(&disk).unwrap()), entries(1, 0..50));
@@ -230,6 +257,7 @@ fn purging_frees_segments_and_votes_live_on_without_them() {
     let disk = disk(31);
     let wal = open(&disk).unwrap();
     vote(&wal, "the vote").unwrap();
+
     for index in 0..200 {
         append(&wal, vec![entry(1, index)]).unwrap();
         if index % 50 == 49 {
@@ -237,6 +265,7 @@ fn purging_frees_segments_and_votes_live_on_without_them() {
         }
     }
     assert!(segment::list(&disk, dir()).unwrap().len() <= 2);
+
     drop(wal);
     let wal = open(&disk).unwrap();
     assert_eq!(wal.vote().unwrap(), "the vote");
@@ -244,6 +273,7 @@ fn purging_frees_segments_and_votes_live_on_without_them() {
         (wal.purged(), wal.last(), wal.entries()),
         (Some(at(1, 199)), Some(at(1, 199)), 0)
     );
+
     append(&wal, entries(1, 200..201)).unwrap();
     assert_eq!(all(&wal), entries(1, 200..201));
 }
@@ -268,6 +298,7 @@ fn purged_entries_leave_the_disk_once_their_segment_has_ended() {
             purge(&wal, at(1, 2)).unwrap();
         }
         assert!(any_file_contains(&disk, b"entry 1/2"));
+
         wait(|done| wal.end_segment(done)).unwrap();
         append(&wal, entries(2, 3..4)).unwrap();
         assert_eq!(
@@ -275,6 +306,7 @@ fn purged_entries_leave_the_disk_once_their_segment_has_ended() {
             !purge_first,
             "an entry stays until it is purged"
         );
+
         purge(&wal, at(1, 2)).unwrap();
         assert_eq!(wal.segment_numbers(), 2..=2);
 

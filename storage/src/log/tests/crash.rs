@@ -81,6 +81,7 @@ impl Random {
             1 if place % 1024 < 600 => 0,
             _ => salt.wrapping_add(place as u8),
         };
+
         (0..len).map(byte).collect::<Vec<_>>().into()
     }
 
@@ -143,13 +144,16 @@ fn live(wal: &Wal, start: Model, random: &mut Random, term: u64) -> (Vec<Model>,
         let call = random.call(&model, term);
         model.apply(&call);
         states.push(model);
+
         if random.below(3) == 0 {
             wal.save_committed(states.last().unwrap().purged);
         }
+
         let noted = Arc::clone(&answers);
         let note = move |result: &Result<(), WalError>| {
             noted.lock().unwrap().push((number, result.is_ok()))
         };
+
         if random.below(2) == 0 {
             let both = |done: Done| -> Done {
                 Box::new(move |result| {
@@ -164,6 +168,7 @@ fn live(wal: &Wal, start: Model, random: &mut Random, term: u64) -> (Vec<Model>,
             make(wal, call, Box::new(move |result| note(&result)));
         }
     }
+
     // A final empty call completes after all others, except that a poisoned log fails it at once
     // and the rest later.
     let _ = append(wal, Vec::new());
@@ -182,6 +187,7 @@ fn check_answers(answers: &[(u64, bool)]) -> usize {
         acknowledged, first,
         "an answer out of order, or after a failure"
     );
+
     acknowledged.len()
 }
 
@@ -189,6 +195,7 @@ fn run(seed: u64) {
     let disk = disk(seed);
     let mut random = Random(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
     let mut model = Model::default();
+
     for life in 0..LIVES {
         let wal = open(&disk).unwrap_or_else(|error| panic!("seed {seed}, life {life}: {error}"));
         assert_eq!(
@@ -196,15 +203,18 @@ fn run(seed: u64) {
             model,
             "seed {seed}, life {life}: the log opened twice says two things"
         );
+
         arm(&disk, &mut random);
         let (states, acknowledged) = live(&wal, model, &mut random, life + 1);
         drop(wal);
         disk.set_capacity(None);
+
         if random.below(3) == 0 {
             disk.process_restart()
         } else {
             disk.power_cut()
         }
+
         if random.below(3) == 0 {
             // A crash during recovery, too.
             disk.die_after(random.below(12));
@@ -215,6 +225,7 @@ fn run(seed: u64) {
                 disk.power_cut()
             }
         }
+
         let wal = open(&disk).unwrap_or_else(|error| panic!("seed {seed}, life {life}: {error}"));
         let found = Model::of(&wal);
         let place = states.iter().rposition(|state| *state == found);
@@ -225,6 +236,7 @@ fn run(seed: u64) {
             place >= acknowledged,
             "seed {seed}, life {life}: {acknowledged} acknowledged, {place} found"
         );
+
         model = found;
         drop(wal);
         disk.power_cut(); // what was served stays
@@ -240,5 +252,6 @@ fn nothing_acknowledged_is_lost_and_nothing_wrong_appears() {
     {
         return run(seed);
     }
+
     seed::series(RUNS).for_each(run);
 }

@@ -19,6 +19,7 @@ fn sample() -> SimDisk {
     purge(&wal, at(1, 0)).unwrap();
     append(&wal, entries(2, 5..6)).unwrap();
     drop(wal);
+
     assert_eq!(segment::list(&disk, dir()).unwrap().len(), 1);
     disk
 }
@@ -40,12 +41,14 @@ fn trap_2_every_flipped_bit_is_refused_or_harmless() {
     let path = last_segment(&disk);
     let whole = content(&open(&disk).unwrap());
     let end = used(&disk, &path);
+
     for place in 0..usize::try_from(MIN_SEGMENT_BYTES).unwrap() {
         // Flips every bit of the written part, and one bit per byte of the rest.
         for bit in if place < end { 0..8 } else { 3..4 } {
             let copy = disk.fork();
             copy.corrupt(&path, |bytes| bytes[place] ^= 1 << bit)
                 .unwrap();
+
             match open(&copy) {
                 Ok(wal) => {
                     assert!(
@@ -71,6 +74,7 @@ fn trap_2_a_flipped_bit_in_an_older_segment_is_refused() {
         append(&wal, vec![entry(1, index)]).unwrap();
     }
     drop(wal);
+
     let path = segment::path(dir(), 1);
     for place in (0..used(&disk, &path)).step_by(7) {
         let copy = disk.fork();
@@ -101,10 +105,12 @@ fn trap_2_a_bit_that_flips_while_the_log_runs_is_found_on_reading() {
     .unwrap();
     append(&wal, entries(1, 0..3)).unwrap();
     assert_eq!(all(&wal), entries(1, 0..3));
+
     let path = last_segment(&disk);
     let end = used(&disk, &path);
     disk.corrupt(&path, |bytes| bytes[end - SECTOR + 64 + 36] ^= 1)
         .unwrap();
+
     assert!(matches!(wal.read(0..1, 1000), Err(WalError::Corrupt(_))));
     assert!(
         wal.poisoned().is_some(),
@@ -130,6 +136,7 @@ fn trap_5_a_missing_segment_is_refused_wherever_it_was() {
     for number in numbers {
         let disk = long();
         disk.remove(&segment::path(dir(), number)).unwrap();
+
         let refused = open(&disk).unwrap_err();
         assert!(
             matches!(refused, WalError::Incomplete(_)),
@@ -144,6 +151,7 @@ fn trap_5_an_emptied_log_is_refused_when_it_must_exist() {
     for number in segment::list(&disk, dir()).unwrap() {
         disk.remove(&segment::path(dir(), number)).unwrap();
     }
+
     let options = WalOptions {
         create: false,
         ..small()
@@ -160,6 +168,7 @@ fn trap_5_a_shortened_segment_is_refused() {
             let disk = long();
             disk.corrupt(&segment::path(dir(), number), |bytes| bytes.truncate(len))
                 .unwrap();
+
             let refused = open(&disk).unwrap_err();
             assert!(
                 matches!(refused, WalError::Incomplete(_)),
@@ -175,6 +184,7 @@ fn a_segment_of_another_log_is_refused() {
     let foreign = read_file(&other, &segment::path(dir(), 2)).unwrap();
     disk.corrupt(&segment::path(dir(), 2), |bytes| *bytes = foreign)
         .unwrap();
+
     assert!(matches!(open(&disk), Err(WalError::Corrupt(_))));
 }
 
@@ -187,6 +197,7 @@ fn another_format_version_is_refused_with_both_versions() {
         bytes[SECTOR - 4..SECTOR].copy_from_slice(&crc.to_le_bytes());
     })
     .unwrap();
+
     let refused = open(&disk).unwrap_err();
     assert!(
         matches!(

@@ -14,6 +14,7 @@ fn record() -> impl Strategy<Value = Record> {
     let position = (any::<u64>(), any::<u64>(), any::<u64>())
         .prop_map(|(term, node, index)| LogPosition { term, node, index });
     let payload = prop::collection::vec(any::<u8>(), 0..300).prop_map(Bytes::from);
+
     prop_oneof![
         (position.clone(), payload.clone())
             .prop_map(|(position, payload)| Record::Entry(position, payload)),
@@ -48,6 +49,7 @@ proptest! {
     #[test]
     fn frames_decode_to_what_was_encoded(records in prop::collection::vec(record(), 1..12), expected in expected()) {
         let (bytes, crc) = frame::encode(expected, &records);
+
         let header = frame::decode_header(&bytes).unwrap();
         prop_assert_eq!(header.expected, expected);
         prop_assert_eq!(header.extent(), bytes.len());
@@ -69,6 +71,7 @@ proptest! {
             bytes[place] ^= change;
         }
         prop_assume!(bytes != whole);
+
         let header = frame::decode_header(&bytes);
         prop_assert!(header.is_none_or(|header| frame::check_body(&header, &bytes).is_none()));
         let _ = tail::classify(&bytes, expected);
@@ -84,10 +87,12 @@ proptest! {
         append(&wal, entries(1, 0..3)).unwrap();
         drop(wal);
         let end = used(&disk, &last_segment(&disk));
+
         disk.corrupt(&last_segment(&disk), |bytes| {
             let to = (place + junk.len()).min(bytes.len());
             bytes[place..to].copy_from_slice(&junk[..to - place]);
         }).unwrap();
+
         if let Ok(wal) = open(&disk) {
             let found = all(&wal);
             // The documented limit: junk over the whole last frame reads as a write that never

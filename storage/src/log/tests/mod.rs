@@ -105,13 +105,14 @@ fn used(disk: &SimDisk, path: &Path) -> usize {
 
 /// Collects the messages of the fatal hook.
 fn hooked() -> (WalOptions, Arc<Mutex<Vec<String>>>) {
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let hook = Arc::clone(&told);
+    let messages = Arc::new(Mutex::new(Vec::new()));
+    let hook = Arc::clone(&messages);
     let options = WalOptions {
-        on_fatal: Arc::new(move |why| hook.lock().unwrap().push(why.into())),
+        on_fatal: Arc::new(move |reason| hook.lock().unwrap().push(reason.into())),
         ..small()
     };
-    (options, told)
+
+    (options, messages)
 }
 
 fn exists(disk: &SimDisk, name: &str) -> bool {

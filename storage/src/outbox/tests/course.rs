@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 fn rows_come_in_log_order_each_once_wherever_they_lie() {
     let bench = Bench::with((1..=90).filter(|index| index % 3 != 0));
     let all: Vec<u64> = (1..=90).filter(|index| index % 3 != 0).collect();
+
     assert_eq!(bench.spill(40), 27);
     assert_eq!(bench.spill(70), 20);
     assert_eq!(
@@ -18,6 +19,7 @@ fn rows_come_in_log_order_each_once_wherever_they_lie() {
         (2, 13, 60)
     );
     assert_eq!(bench.indexes(), all);
+
     for size in [1, 7, 26, 27, 28, 47, 60, 100] {
         let (mut after, mut paged) = (0, Vec::new());
         loop {
@@ -29,8 +31,10 @@ fn rows_come_in_log_order_each_once_wherever_they_lie() {
         }
         assert_eq!(paged, all, "in pages of {size}");
     }
+
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (0, vec![]));
     assert_eq!(bench.outbox.oldest_after(0).unwrap(), Some((1, 1000)));
+
     let report = bench.verify();
     assert!(report.is_complete(), "{report:?}");
     assert_eq!(
@@ -52,9 +56,11 @@ fn nothing_is_spilled_below_the_limits_and_half_of_them_stays() {
         bytes: u64::MAX,
     };
     assert_eq!(bench.outbox.spill(limits, 100).unwrap(), 0);
+
     bench.apply([101]);
     let spilled = bench.outbox.spill(limits, 101).unwrap();
     assert_eq!((spilled, bench.store.outbox_len()), (51, 50));
+
     let bytes = SpillLimits {
         rows: u64::MAX,
         bytes: bench.store.outbox_bytes() / 2,
@@ -67,11 +73,13 @@ fn nothing_is_spilled_below_the_limits_and_half_of_them_stays() {
 #[test]
 fn entries_beyond_what_is_applied_stay_in_the_store() {
     let bench = Bench::with(1..=10);
+
     assert_eq!(bench.spill(4), 4);
     assert_eq!(
         bench.store.outbox_coverage().unwrap().as_slice(),
         [(4, u64::MAX)]
     );
+
     assert_eq!(bench.spill(4), 0);
 }
 
@@ -79,9 +87,11 @@ fn entries_beyond_what_is_applied_stay_in_the_store() {
 fn it_goes_on_after_an_orderly_restart() {
     let mut bench = Bench::with(1..=20);
     bench.spill(15);
+
     bench.reopen();
     bench.apply(21..=30);
     bench.spill(30);
+
     assert_eq!(bench.indexes(), (1..=30).collect::<Vec<_>>());
     assert_eq!(bench.verify().mark, chain(begin(), 1..=30));
 }
@@ -90,6 +100,7 @@ fn it_goes_on_after_an_orderly_restart() {
 fn a_reader_beside_a_spill_misses_nothing() {
     let bench = Bench::with(1..=2000);
     let (done, all) = (AtomicBool::new(false), (1..=2000).collect::<Vec<u64>>());
+
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for upto in (100..=2000).step_by(100) {
@@ -97,6 +108,7 @@ fn a_reader_beside_a_spill_misses_nothing() {
             }
             done.store(true, Ordering::SeqCst);
         });
+
         let mut is_last = false;
         while !is_last {
             is_last = done.load(Ordering::SeqCst);
@@ -115,6 +127,7 @@ fn a_hole_behind_a_snapshot_is_filled_in_parts() {
     bench.spill(10);
     bench.store.record_outbox_gap(20, 60).unwrap();
     bench.apply(61..=70);
+
     assert_eq!(
         (bench.since(), bench.outbox.holes().unwrap()),
         (60, vec![(20, 60)])
@@ -128,6 +141,7 @@ fn a_hole_behind_a_snapshot_is_filled_in_parts() {
         5,
         "up to the hole"
     );
+
     // The ranges before and after the hole are spilled as two segments; the chain records the gap.
     while bench.spill(70) > 0 {}
     assert_eq!(
@@ -138,25 +152,28 @@ fn a_hole_behind_a_snapshot_is_filled_in_parts() {
     gap.skip(60);
     assert_eq!(bench.verify().mark, chain(gap, 61..=70));
 
-    let theirs = |from: u64, to: u64| {
+    let peer_rows = |from: u64, to: u64| {
         (from..=to)
             .map(|index| (index, row(index)))
             .collect::<Vec<_>>()
     };
-    bench.outbox.fill(10, 30, theirs(11, 30)).unwrap();
+    bench.outbox.fill(10, 30, peer_rows(11, 30)).unwrap();
     assert_eq!(
         (bench.since(), bench.outbox.holes().unwrap()),
         (60, vec![(30, 60)])
     );
-    bench.outbox.fill(50, 65, theirs(51, 65)).unwrap();
+
+    bench.outbox.fill(50, 65, peer_rows(51, 65)).unwrap();
     assert_eq!(
         (bench.since(), bench.outbox.holes().unwrap()),
         (50, vec![(30, 50)])
     );
+
     bench.reopen();
-    bench.outbox.fill(30, 50, theirs(31, 50)).unwrap();
+    bench.outbox.fill(30, 50, peer_rows(31, 50)).unwrap();
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (0, vec![]));
     assert_eq!(bench.indexes(), (1..=70).collect::<Vec<_>>());
+
     let report = bench.verify();
     assert!(report.is_complete(), "{report:?}");
     assert_eq!(
@@ -164,6 +181,7 @@ fn a_hole_behind_a_snapshot_is_filled_in_parts() {
         chain(begin(), 1..=70),
         "as if there had been no hole"
     );
+
     // Later entries are unaffected.
     bench.apply(71..=80);
     bench.spill(80);
@@ -174,8 +192,10 @@ fn a_hole_behind_a_snapshot_is_filled_in_parts() {
 fn a_hole_without_any_row_is_filled_too() {
     let bench = Bench::with(1..=5);
     bench.store.record_outbox_gap(5, 9).unwrap();
+
     bench.outbox.fill(5, 9, Vec::new()).unwrap();
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (0, vec![]));
+
     bench.spill(9);
     let report = bench.verify();
     assert_eq!(
@@ -190,13 +210,14 @@ fn a_node_that_contradicts_is_not_believed() {
     let bench = Bench::with(1..=20);
     bench.spill(10);
     bench.store.record_outbox_gap(20, 60).unwrap();
+
     let conflict = |rows: Vec<Row>| match bench.outbox.fill(0, 60, rows) {
         Err(OutboxError::Segment(SegmentError::Conflict(index))) => index,
         other => panic!("{other:?}"),
     };
-    let theirs: Vec<Row> = (1..=60).map(|index| (index, row(index))).collect();
+    let peer_rows: Vec<Row> = (1..=60).map(|index| (index, row(index))).collect();
     let changed = |at: u64| {
-        theirs.iter().map(move |(index, row)| {
+        peer_rows.iter().map(move |(index, row)| {
             (
                 *index,
                 if *index == at {
@@ -207,11 +228,12 @@ fn a_node_that_contradicts_is_not_believed() {
             )
         })
     };
+
     assert_eq!(conflict(changed(7).collect()), 7, "a row in a segment");
     assert_eq!(conflict(changed(15).collect()), 15, "a row in the store");
     assert_eq!(
         conflict(
-            theirs
+            peer_rows
                 .iter()
                 .filter(|(index, _)| *index != 12)
                 .cloned()
@@ -220,12 +242,13 @@ fn a_node_that_contradicts_is_not_believed() {
         12,
         "one less"
     );
+
     let bench = Bench::with((1..=20).filter(|index| *index != 9));
     bench.store.record_outbox_gap(20, 60).unwrap();
-    let more = bench.outbox.fill(0, 60, theirs);
+    let result = bench.outbox.fill(0, 60, peer_rows);
     assert!(
-        matches!(more, Err(OutboxError::Segment(SegmentError::Conflict(9)))),
-        "one more: {more:?}"
+        matches!(result, Err(OutboxError::Segment(SegmentError::Conflict(9)))),
+        "one more: {result:?}"
     );
     assert_eq!(
         (bench.since(), bench.outbox.segments()),
@@ -238,6 +261,7 @@ fn a_node_that_contradicts_is_not_believed() {
 fn rows_that_do_not_belong_are_refused() {
     let bench = Bench::with(1..=5);
     bench.store.record_outbox_gap(5, 20).unwrap();
+
     for rows in [
         vec![(7, row(7)), (7, row(7))],
         vec![(5, row(5))],
@@ -253,6 +277,7 @@ fn rows_that_do_not_belong_are_refused() {
             "{refused:?}"
         );
     }
+
     let refused = bench.outbox.fill(5, 20, vec![(7, b"no row".to_vec())]);
     assert!(
         matches!(
@@ -261,5 +286,6 @@ fn rows_that_do_not_belong_are_refused() {
         ),
         "{refused:?}"
     );
+
     assert_eq!((bench.since(), bench.files().len()), (20, 0));
 }

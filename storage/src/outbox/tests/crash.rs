@@ -17,10 +17,12 @@ fn rows_leave_the_store_only_after_their_segment_is_durable() {
         while was_cut {
             bench.apply(applied + 1..=applied + 5);
             applied += 5;
+
             bench.sim.die_after(operations);
             was_cut = bench.outbox.spill(EVERYTHING, applied).is_err();
             bench.sim.power_cut();
             bench.reopen();
+
             let all: Vec<u64> = (1..=applied).collect();
             assert_eq!(
                 bench.indexes(),
@@ -35,6 +37,7 @@ fn rows_leave_the_store_only_after_their_segment_is_durable() {
             );
             operations += 1;
         }
+
         assert!(operations > 6, "the cuts came in between");
         bench.spill(applied);
         assert_eq!(bench.store.outbox_len(), 0);
@@ -53,6 +56,7 @@ fn a_failed_step_leaves_the_rows_where_they_are() {
     ] {
         let mut bench = Bench::with(1..=10);
         bench.sim.inject(fault, 0);
+
         assert!(bench.outbox.spill(EVERYTHING, 10).is_err(), "{fault:?}");
         assert!(!bench.sim.is_armed(fault));
         assert_eq!(
@@ -60,6 +64,7 @@ fn a_failed_step_leaves_the_rows_where_they_are() {
             (10, 0),
             "{fault:?}"
         );
+
         bench.spill(10);
         bench.sim.power_cut();
         bench.reopen();
@@ -71,18 +76,21 @@ fn a_failed_step_leaves_the_rows_where_they_are() {
 #[test]
 fn a_full_disk_loses_nothing() {
     let mut bench = Bench::with(1..=10);
+
     for room in [0, 100, 200, 300] {
         bench.sim.set_capacity(Some(bench.sim.used() + room));
         assert!(bench.outbox.spill(EVERYTHING, 10).is_err(), "{room} bytes");
         assert_eq!(bench.store.outbox_len(), 10);
         assert_eq!(bench.indexes().len(), 10);
     }
+
     bench.sim.set_capacity(None);
     bench.reopen();
     assert!(
         bench.sim.list(Path::new(DIR)).unwrap().is_empty(),
         "what was half written is removed"
     );
+
     bench.spill(10);
     assert_eq!(bench.indexes().len(), 10);
 }
@@ -94,8 +102,10 @@ fn rows_that_come_again_leave_the_store_once_they_are_seen_to_be_the_same() {
     bench.spill(20);
     bench.apply(11..=20);
     bench.reopen();
+
     assert_eq!(bench.store.outbox_len(), 20);
     assert_eq!(bench.indexes(), (1..=30).collect::<Vec<_>>(), "each once");
+
     let limits = SpillLimits {
         rows: 1000,
         bytes: u64::MAX,
@@ -111,6 +121,7 @@ fn another_row_of_the_same_index_is_named_and_nothing_behind_it_is_given() {
     let bench = Bench::with(1..=20);
     bench.spill(10);
     bench.store.outbox_put(7, &row(70)).unwrap();
+
     assert_eq!(bench.outbox.read_whole(0, 100).unwrap().len(), 6);
     let conflict = bench.outbox.read_whole(6, 100);
     assert!(
@@ -120,6 +131,7 @@ fn another_row_of_the_same_index_is_named_and_nothing_behind_it_is_given() {
         ),
         "{conflict:?}"
     );
+
     bench.spill(20);
     assert_eq!(
         bench.store.outbox_len(),
@@ -131,6 +143,7 @@ fn another_row_of_the_same_index_is_named_and_nothing_behind_it_is_given() {
         faults.len() == 1 && (faults[0].after, faults[0].upto) == (6, 7),
         "{faults:?}"
     );
+
     bench.outbox.purge(&chain(begin(), 1..=8)).unwrap();
     assert!(bench.outbox.faults().is_empty());
 }
@@ -150,11 +163,13 @@ fn a_rebuilt_store_and_its_segments_still_have_everything() {
         outbox.spill(EVERYTHING, 15).unwrap();
         store.flush_durable().unwrap();
     }
+
     let store = Arc::new(StateStore::open(home.path()).unwrap().0);
     // From a snapshot at 10 on everything is applied again.
     store.begin_outbox_coverage(10).unwrap();
     (11..=25).for_each(|index| commit(&store, index));
     let outbox = open(&sim, &store).unwrap();
+
     assert_eq!(
         (outbox.since().unwrap(), outbox.holes().unwrap()),
         (0, vec![]),
@@ -169,6 +184,7 @@ fn a_rebuilt_store_and_its_segments_still_have_everything() {
             .collect::<Vec<_>>()
     };
     assert_eq!(indexes(&outbox), (1..=25).collect::<Vec<_>>());
+
     outbox.spill(EVERYTHING, 25).unwrap();
     assert_eq!(
         (indexes(&outbox), store.outbox_len()),
@@ -207,6 +223,7 @@ proptest! {
         let mut bench = Bench::new(seed);
         let (mut applied, mut mark) = (0, begin());
         let (mut written, mut jumps) = (std::collections::BTreeSet::new(), Ranges::default());
+
         for step in steps {
             match step {
                 Step::Apply(count) => {
@@ -240,6 +257,7 @@ proptest! {
                     bench.outbox.purge(&mark).unwrap();
                 }
             }
+
             let expected: Vec<u64> = written.range(mark.index + 1..).copied().collect();
             let found: Vec<u64> = bench.indexes().into_iter().filter(|index| *index > mark.index).collect();
             prop_assert_eq!(found, expected);
@@ -250,6 +268,7 @@ proptest! {
             prop_assert!(holes.is_empty() || bench.since() == since);
             prop_assert!(bench.outbox.faults().is_empty());
         }
+
         prop_assert!(bench.verify().damaged.is_empty(), "{:?}", bench.verify());
     }
 }

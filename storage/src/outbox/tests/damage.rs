@@ -38,6 +38,7 @@ fn flip(bench: &Bench, at: impl FnOnce(usize) -> usize) {
 fn a_damaged_block_costs_its_own_rows_and_is_filled_again() {
     let mut bench = long_bench();
     flip(&bench, |len| len / 2);
+
     assert_eq!(bench.since(), 0, "nobody has read it yet");
     assert_eq!(
         bench.outbox.read_whole(0, 100).unwrap().len(),
@@ -50,11 +51,13 @@ fn a_damaged_block_costs_its_own_rows_and_is_filled_again() {
     );
     assert_eq!(bench.outbox.covered_after(2).unwrap(), Some((4, u64::MAX)));
     assert_eq!(found(&bench), [1, 2, 5, 6, 7, 8, 9]);
+
     let faults = bench.outbox.faults();
     assert!(
         faults.len() == 1 && (faults[0].after, faults[0].upto) == (2, 4),
         "{faults:?}"
     );
+
     let report = bench.verify();
     assert!(
         !report.is_complete()
@@ -71,6 +74,7 @@ fn a_damaged_block_costs_its_own_rows_and_is_filled_again() {
         .fill(2, 4, vec![(3, long_row(3)), (4, long_row(4))])
         .unwrap();
     assert_eq!((bench.since(), found(&bench)), (0, (1..=9).collect()));
+
     bench.reopen();
     assert_eq!(
         (bench.since(), found(&bench)),
@@ -86,6 +90,7 @@ fn a_damaged_end_is_read_without_its_directory() {
         let mut bench = long_bench();
         flip(&bench, |len| len - from_end);
         bench.reopen();
+
         assert_eq!(
             (bench.since(), found(&bench)),
             (0, (1..=9).collect()),
@@ -95,6 +100,7 @@ fn a_damaged_end_is_read_without_its_directory() {
         assert!(!bench.verify().damaged.is_empty());
         assert_eq!(bench.files().len(), 1);
     }
+
     let mut bench = long_bench();
     let path = bench.files().remove(0);
     bench
@@ -102,11 +108,13 @@ fn a_damaged_end_is_read_without_its_directory() {
         .corrupt(&path, |bytes| bytes.truncate(bytes.len() / 2))
         .unwrap();
     bench.reopen();
+
     assert_eq!(
         (bench.since(), bench.outbox.holes().unwrap()),
         (5, vec![(2, 5)])
     );
     assert_eq!(found(&bench), [1, 2, 6, 7, 8, 9]);
+
     bench
         .outbox
         .fill(
@@ -124,8 +132,10 @@ fn a_damaged_head_is_a_hole_and_the_file_is_kept() {
     bench.spill(6);
     bench.spill(9);
     let before = bench.files();
+
     flip(&bench, |_| 20);
     bench.reopen();
+
     assert_eq!(
         (bench.since(), bench.outbox.holes().unwrap()),
         (6, vec![(0, 6)])
@@ -136,12 +146,14 @@ fn a_damaged_head_is_a_hole_and_the_file_is_kept() {
         "{faults:?}"
     );
     assert!(before[0].ends_with(&faults[0].name));
+
     let report = bench.verify();
     assert_eq!(
         (report.holes.as_slice(), report.damaged.len()),
         (&[(0, 6)][..], 1),
         "{report:?}"
     );
+
     // The range is written again, to another file.
     bench
         .outbox
@@ -149,6 +161,7 @@ fn a_damaged_head_is_a_hole_and_the_file_is_kept() {
         .unwrap();
     assert_eq!((bench.since(), bench.indexes()), (0, (1..=9).collect()));
     assert_eq!(bench.files().len(), 3);
+
     bench.outbox.purge(&chain(begin(), 1..=9)).unwrap();
     assert_eq!(bench.files(), before[..1], "evidence is never removed");
     assert!(
@@ -162,6 +175,7 @@ fn a_segment_of_another_cluster_is_named_and_left_alone() {
     let bench = Bench::with(1..=9);
     bench.spill(9);
     let other = Bench::with(1..=3);
+
     let foreign = Outbox::open_on(
         Arc::new(bench.sim.clone()),
         other.store,
@@ -169,6 +183,7 @@ fn a_segment_of_another_cluster_is_named_and_left_alone() {
         ClusterId([8; 16]),
     )
     .unwrap();
+
     assert!(foreign.read_after(3, 100).unwrap().is_empty());
     let faults = foreign.faults();
     assert!(
@@ -176,6 +191,7 @@ fn a_segment_of_another_cluster_is_named_and_left_alone() {
         "{faults:?}"
     );
     assert_eq!(foreign.holes().unwrap(), []);
+
     foreign.spill(EVERYTHING, 3).unwrap();
     foreign
         .purge(&ArchiveCursor {
@@ -197,7 +213,9 @@ fn what_is_no_segment_at_all_is_named() {
         crate::disk::write_file_durably(&bench.sim, &Path::new(DIR).join(name), &content).unwrap();
     }
     crate::disk::write_file_durably(&bench.sim, &Path::new(DIR).join("base"), b"no base").unwrap();
+
     bench.reopen();
+
     assert_eq!(
         bench.outbox.faults().len(),
         3,
@@ -211,11 +229,13 @@ fn what_is_no_segment_at_all_is_named() {
 fn a_damaged_row_of_the_store_is_a_hole_that_can_be_filled() {
     let bench = Bench::with(1..=9);
     bench.store.damage_row(5);
+
     assert_eq!(bench.outbox.read_whole(0, 100).unwrap().len(), 4);
     assert_eq!(
         (bench.since(), bench.outbox.holes().unwrap()),
         (5, vec![(4, 5)])
     );
+
     bench.spill(9);
     bench.spill(9);
     assert_eq!(
@@ -226,6 +246,7 @@ fn a_damaged_row_of_the_store_is_a_hole_that_can_be_filled() {
         ),
         (5, 2, 1)
     );
+
     bench.outbox.fill(4, 5, vec![(5, row(5))]).unwrap();
     assert_eq!(
         (bench.since(), bench.indexes(), bench.store.outbox_len()),
@@ -243,6 +264,7 @@ fn damaged_rows_do_not_make_a_page_pass_over_good_ones() {
         .fill(10, 20, (11..=20).map(|index| (index, row(index))).collect())
         .unwrap();
     (1..=2).for_each(|index| bench.store.damage_row(index));
+
     let page = |max| {
         bench
             .outbox
@@ -252,6 +274,7 @@ fn damaged_rows_do_not_make_a_page_pass_over_good_ones() {
             .map(|(index, _)| *index)
             .collect::<Vec<_>>()
     };
+
     assert_eq!(page(1), [3]);
     assert_eq!(page(5), [3, 4, 5, 6, 7]);
     assert_eq!(page(100), (3..=20).collect::<Vec<_>>());

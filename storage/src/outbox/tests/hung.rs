@@ -83,20 +83,25 @@ fn a_segment_that_hangs_keeps_no_new_row_out_of_the_store() {
         gate: Arc::clone(&gate),
     });
     let outbox = Outbox::open_on(disk, bench.store.clone(), Path::new(DIR), CLUSTER_ID).unwrap();
+
     gate.shut(true);
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| outbox.read_after(0, 100));
         gate.until_somebody_waits();
+
         // It waits for the catalog's write lock, and so blocks every later reader.
-        let mover = scope.spawn(|| outbox.purge(&chain(begin(), 1..=3)));
-        let looker = scope.spawn(|| outbox.since());
+        let purger = scope.spawn(|| outbox.purge(&chain(begin(), 1..=3)));
+        let since_reader = scope.spawn(|| outbox.since());
+
         // The state machine only uses the store; if it waited for the others, this test would hang.
         bench.apply(7..=200);
         assert!(!reader.is_finished());
+
         gate.shut(false);
         assert!(reader.join().unwrap().unwrap().len() >= 6);
-        mover.join().unwrap().unwrap();
-        looker.join().unwrap().unwrap();
+        purger.join().unwrap().unwrap();
+        since_reader.join().unwrap().unwrap();
     });
+
     assert_eq!(outbox.read_after(190, 100).unwrap().len(), 10);
 }

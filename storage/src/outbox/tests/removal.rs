@@ -9,6 +9,7 @@ fn a_purge_takes_rows_and_whole_segments_and_the_chain_goes_on() {
     bench.spill(10);
     bench.spill(20);
     bench.spill(30);
+
     // In the middle of the second segment.
     let removed = bench.outbox.purge(&chain(begin(), 1..=15)).unwrap();
     assert_eq!((removed, bench.outbox.rows()), (1, 30));
@@ -19,8 +20,10 @@ fn a_purge_takes_rows_and_whole_segments_and_the_chain_goes_on() {
         "the oldest that is not archived"
     );
     assert_eq!(bench.indexes(), (11..=40).collect::<Vec<_>>());
+
     bench.reopen();
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (10, vec![]));
+
     // Beyond the segments, into the store.
     bench.outbox.purge(&chain(begin(), 1..=35)).unwrap();
     assert_eq!(
@@ -32,6 +35,7 @@ fn a_purge_takes_rows_and_whole_segments_and_the_chain_goes_on() {
         (0, 5, 35)
     );
     assert_eq!(bench.outbox.oldest_after(0).unwrap(), Some((36, 36_000)));
+
     bench.reopen();
     bench.outbox.purge(&chain(begin(), 1..=35)).unwrap();
     bench.spill(40);
@@ -47,15 +51,18 @@ fn a_purge_takes_rows_and_whole_segments_and_the_chain_goes_on() {
 #[test]
 fn the_first_segment_begins_behind_the_mark() {
     let mut bench = Bench::with(1..=30);
+
     bench.outbox.purge(&chain(begin(), 1..=20)).unwrap();
     assert_eq!(
         bench.sim.list(Path::new(DIR)).unwrap().len(),
         0,
         "no file for each move of the mark"
     );
+
     bench.spill(30);
     bench.reopen();
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (20, vec![]));
+
     let report = bench.verify();
     assert!(report.is_complete(), "{report:?}");
     assert_eq!((report.floor, report.mark), (20, chain(begin(), 1..=30)));
@@ -68,6 +75,7 @@ fn a_mark_that_is_known_already_changes_nothing() {
     let mark = chain(begin(), 1..=12);
     bench.outbox.purge(&mark).unwrap();
     let operations = bench.sim.operations();
+
     assert_eq!(bench.outbox.purge(&mark).unwrap(), 0);
     assert_eq!(bench.outbox.purge(&chain(begin(), 1..=5)).unwrap(), 0);
     assert_eq!((bench.sim.operations(), bench.since()), (operations, 12));
@@ -78,10 +86,12 @@ fn rows_of_a_member_that_lie_behind_the_mark_are_not_taken_back() {
     let bench = Bench::with(1..=20);
     bench.outbox.purge(&chain(begin(), 1..=20)).unwrap();
     bench.store.record_outbox_gap(20, 40).unwrap();
+
     bench
         .outbox
         .fill(0, 30, (1..=30).map(|index| (index, row(index))).collect())
         .unwrap();
+
     assert_eq!(bench.indexes(), (21..=30).collect::<Vec<_>>());
     assert_eq!(bench.outbox.holes().unwrap(), [(30, 40)]);
 }
@@ -92,10 +102,12 @@ fn retention_by_age_keeps_what_is_young_and_the_chain() {
     for upto in [20, 40, 60, 80] {
         bench.spill(upto);
     }
+
     let age = |seconds| Retention {
         age: Some(Duration::from_secs(seconds)),
         bytes: None,
     };
+
     // The newest row was proposed at 100 s; a clock that is years ahead does not count.
     let far_ahead = u64::MAX / 2;
     assert_eq!(
@@ -103,13 +115,16 @@ fn retention_by_age_keeps_what_is_young_and_the_chain() {
         0,
         "20 s is just young enough"
     );
+
     assert_eq!(bench.outbox.retain(age(50), far_ahead).unwrap(), 2);
     assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (40, vec![]));
+
     assert_eq!(
         bench.outbox.retain(age(50), 5_000).unwrap(),
         0,
         "a clock that is behind removes nothing"
     );
+
     bench.reopen();
     assert_eq!(
         (bench.since(), bench.outbox.holes().unwrap()),
@@ -119,6 +134,7 @@ fn retention_by_age_keeps_what_is_young_and_the_chain() {
     let report = bench.verify();
     assert!(report.is_complete(), "{report:?}");
     assert_eq!((report.floor, report.mark), (40, chain(begin(), 1..=80)));
+
     bench.spill(100);
     assert_eq!(bench.outbox.retain(age(0), far_ahead).unwrap(), 2);
     assert_eq!(
@@ -134,20 +150,25 @@ fn retention_by_bytes_takes_the_oldest() {
     for upto in [30, 60, 90] {
         bench.spill(upto);
     }
+
     let bytes = |bytes| Retention {
         age: None,
         bytes: Some(bytes),
     };
     let all = bench.outbox.bytes();
+
     assert_eq!(bench.outbox.retain(bytes(all), 0).unwrap(), 0);
+
     assert_eq!(bench.outbox.retain(bytes(all - 1), 0).unwrap(), 1);
     assert_eq!((bench.since(), bench.outbox.bytes() < all), (30, true));
+
     assert_eq!(bench.outbox.retain(bytes(0), 0).unwrap(), 1);
     assert_eq!(
         (bench.since(), bench.indexes()),
         (60, (61..=90).collect()),
         "the newest stays"
     );
+
     assert_eq!(
         bench.outbox.retain(Retention::default(), u64::MAX).unwrap(),
         0
@@ -161,6 +182,7 @@ fn a_cut_while_segments_are_removed_leaves_no_hole() {
         for upto in [20, 40] {
             bench.spill(upto);
         }
+
         bench.sim.die_after(operations);
         let _may_fail = bench.outbox.retain(
             Retention {
@@ -171,6 +193,7 @@ fn a_cut_while_segments_are_removed_leaves_no_hole() {
         );
         bench.sim.power_cut();
         bench.reopen();
+
         assert_eq!(bench.outbox.holes().unwrap(), [], "cut after {operations}");
         let since = bench.since();
         assert!([0, 20, 40].contains(&since), "{since}");
@@ -184,6 +207,7 @@ fn a_full_disk_does_not_keep_what_the_archive_has() {
     bench.spill(10);
     bench.spill(20);
     bench.sim.set_capacity(Some(bench.sim.used()));
+
     let retention = Retention {
         age: None,
         bytes: Some(0),
@@ -192,8 +216,10 @@ fn a_full_disk_does_not_keep_what_the_archive_has() {
         bench.outbox.retain(retention, 0).is_err(),
         "nobody else knows where that ended"
     );
+
     let removed = bench.outbox.purge(&chain(begin(), 1..=25)).unwrap();
     assert_eq!((removed, bench.store.outbox_len()), (2, 5));
+
     bench.reopen();
     assert_eq!(
         (bench.since(), bench.outbox.holes().unwrap()),
@@ -213,8 +239,10 @@ fn a_segment_that_cannot_be_removed_stays() {
     bench.spill(20);
     bench.sim.inject(crate::disk::Fault::Remove, 0);
     let mark = chain(begin(), 1..=20);
+
     assert!(bench.outbox.purge(&mark).is_err());
     assert_eq!((bench.outbox.segments(), bench.files().len()), (1, 1));
+
     assert_eq!(bench.outbox.purge(&mark).unwrap(), 1);
     assert_eq!(
         (bench.files().len(), bench.indexes()),
