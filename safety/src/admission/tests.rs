@@ -119,6 +119,7 @@ impl Course<'_> {
             up: BTreeMap::new(),
             heard: BTreeMap::new(),
         };
+
         for (id, voter) in (0..).zip(voters) {
             if let Fate::Runs { knows } = voter.fate {
                 course.up.insert(
@@ -131,6 +132,7 @@ impl Course<'_> {
                 );
             }
         }
+
         course
     }
 
@@ -145,6 +147,7 @@ impl Course<'_> {
                 enters: None,
             },
         );
+
         let waiting: Vec<u64> = self
             .up
             .iter()
@@ -153,21 +156,23 @@ impl Course<'_> {
             .collect();
         for me in waiting {
             let others = || self.up.iter().filter(|(id, _)| **id != me);
-            let said = |up: &Up| LogStatus {
+            let status_of = |up: &Up| LogStatus {
                 last: at(up.has),
                 is_complete: up.is_complete,
                 ..LogStatus::default()
             };
             let holdings = self.heard.entry(me).or_default();
-            holdings.extend(others().map(|(id, up)| (*id, said(up))));
+            holdings.extend(others().map(|(id, up)| (*id, status_of(up))));
             let welcomed = others().map(|(id, _)| *id).collect();
-            let heard = Responses {
+
+            let responses = Responses {
                 welcomed,
                 is_refused: false,
                 holdings: holdings.clone(),
             };
+
             if let Admission::Enter { reach } =
-                judge(std::slice::from_ref(&self.config), me, &heard)
+                judge(std::slice::from_ref(&self.config), me, &responses)
             {
                 let up = self.up.get_mut(&me).unwrap();
                 up.enters = Some(reach);
@@ -185,6 +190,7 @@ impl Course<'_> {
                 && (reaches(voter) || reaches(candidate))
         };
         let may_stand = |up: &&Up| up.enters.is_some_and(|reach| at(up.has) >= reach);
+
         self.up
             .values()
             .filter(may_stand)
@@ -206,6 +212,7 @@ impl Course<'_> {
             .voters
             .iter()
             .any(|voter| voter.had && voter.fate != Fate::StartsPutBack);
+
         let loses = is_agreed && self.electable(false);
         assert!(
             !loses || !is_left,
@@ -213,6 +220,7 @@ impl Course<'_> {
             self.voters,
             self.up
         );
+
         let is_admitted = self.electable(true) || self.electable(false);
         let has_quorum = self.up.len() > self.voters.len() / 2;
         Tally {
@@ -230,12 +238,14 @@ fn courses(course: &Course<'_>, left: &[u64]) -> Tally {
     if left.is_empty() {
         return course.judge();
     }
+
     let mut tally = Tally::default();
     for (place, next) in left.iter().enumerate() {
         let alike = |other: &u64| course.voters[*other as usize] == course.voters[*next as usize];
         if left[..place].iter().any(alike) {
             continue;
         }
+
         let mut after = Course {
             up: course.up.clone(),
             heard: course.heard.clone(),
@@ -244,9 +254,11 @@ fn courses(course: &Course<'_>, left: &[u64]) -> Tally {
         };
         after.start(*next);
         after.judge();
+
         let rest: Vec<u64> = left.iter().copied().filter(|other| other != next).collect();
         tally += courses(&after, &rest);
     }
+
     tally
 }
 
@@ -261,11 +273,13 @@ fn all(size: usize, from: usize, voters: &mut Vec<Voter>) -> Tally {
         }
         return tally;
     }
+
     let course = Course::new(voters);
     let starts: Vec<u64> = (0..size as u64)
         .filter(|id| !course.up.contains_key(id))
         .collect();
     let is_silent = |id: &u64| voters[*id as usize].fate == Fate::Silent;
+
     courses(
         &course,
         &starts
@@ -285,6 +299,7 @@ fn no_order_of_starts_brings_a_leader_that_lacks_an_agreed_record() {
         no_quorum,
         undetectable,
     };
+
     assert_eq!(all(3, 0, &mut Vec::new()), tally([152, 100, 30, 22, 5]));
     assert_eq!(
         all(5, 0, &mut Vec::new()),
@@ -295,48 +310,52 @@ fn no_order_of_starts_brings_a_leader_that_lacks_an_agreed_record() {
 #[test]
 fn a_restart_is_let_in_at_once_by_one_that_knows() {
     let config = [BTreeSet::from([1, 2, 3])];
-    let said = |is_complete| LogStatus {
+    let status = |is_complete| LogStatus {
         last: at(true),
         is_complete,
         ..LogStatus::default()
     };
-    let heard = |is_complete| Responses {
+    let responses = |is_complete| Responses {
         welcomed: BTreeSet::from([2]),
         is_refused: false,
-        holdings: BTreeMap::from([(2, said(is_complete))]),
+        holdings: BTreeMap::from([(2, status(is_complete))]),
     };
+
     assert_eq!(
-        judge(&config, 1, &heard(true)),
+        judge(&config, 1, &responses(true)),
         Admission::Enter { reach: at(true) }
     );
     assert_eq!(
-        judge(&config, 1, &heard(false)),
+        judge(&config, 1, &responses(false)),
         Admission::Unknown,
         "node 3 may know more"
     );
+
     assert_eq!(
         judge(
             &config,
             1,
             &Responses {
                 is_refused: true,
-                ..heard(true)
+                ..responses(true)
             }
         ),
         Admission::Wait
     );
+
     let gone = Responses {
         welcomed: BTreeSet::new(),
-        ..heard(true)
+        ..responses(true)
     };
     assert_eq!(
         judge(&config, 1, &gone),
         Admission::Wait,
         "who is gone vouches for nobody"
     );
+
     let both = [BTreeSet::from([1, 2]), BTreeSet::from([1, 4, 5])];
     assert_eq!(
-        judge(&both, 1, &heard(true)),
+        judge(&both, 1, &responses(true)),
         Admission::Wait,
         "while the membership changes both sets must answer"
     );
@@ -364,6 +383,7 @@ fn only_a_complete_voter_that_answers_and_names_its_log_shows_that_nothing_is_lo
             is_refused: false,
             holdings,
         };
+
         assert_eq!(responses.is_nothing_lost(), expected, "{responses:?}");
     }
 }

@@ -66,6 +66,7 @@ fn import_votes(
 fn judge(history: &History, duty: AgreedDuty, root: Root) -> Result<Allowed, Violation> {
     let mut after = *history;
     let ruling = after.judge(&duty, &root, None);
+
     assert_eq!(
         ruling == Ok(Allowed::New) && !matches!(duty, AgreedDuty::VoluntaryExit { .. }),
         after != *history
@@ -79,6 +80,7 @@ fn blocks() {
     let one = signed(&[(block(5), A)]);
     let genesis = signed(&[(block(0), A)]);
     let last = signed(&[(block(u64::MAX), A)]);
+
     let cases = [
         (empty, 0, A, Ok(Allowed::New)),
         (empty, u64::MAX, A, Ok(Allowed::New)),
@@ -124,6 +126,7 @@ fn blocks() {
             }),
         ),
     ];
+
     for (history, slot, root, expected) in cases {
         assert_eq!(
             judge(&history, block(slot), root),
@@ -136,6 +139,7 @@ fn blocks() {
 #[test]
 fn a_newer_block_ends_the_repeat_of_the_older() {
     let history = signed(&[(block(5), A), (block(6), B)]);
+
     assert_eq!(
         judge(&history, block(5), A),
         Err(Violation::BlockBelow {
@@ -169,6 +173,7 @@ fn attestations() {
         source_epoch,
         target_epoch,
     };
+
     let cases = [
         (empty, (0, 0), A, Ok(Allowed::New)),
         (empty, (0, 1), A, Ok(Allowed::New)),
@@ -193,6 +198,7 @@ fn attestations() {
         (one, (0, u64::MAX), A, Err(source_below(0, u64::MAX))),
         (one, (u64::MAX, u64::MAX), A, Ok(Allowed::New)),
     ];
+
     for (history, (source, target), root, expected) in cases {
         assert_eq!(
             judge(&history, vote(source, target), root),
@@ -205,19 +211,23 @@ fn attestations() {
 #[test]
 fn the_genesis_vote_repeats_and_is_not_doubled() {
     let history = signed(&[(vote(0, 0), A)]);
+
     assert_eq!(judge(&history, vote(0, 0), A), Ok(Allowed::Repeat));
+
     let double = Violation::DoubleVote {
         source_epoch: 0,
         target_epoch: 0,
         stored_source: 0,
     };
     assert_eq!(judge(&history, vote(0, 0), B), Err(double));
+
     assert_eq!(judge(&history, vote(0, 1), A), Ok(Allowed::New));
 }
 
 #[test]
 fn a_refused_message_names_what_is_stored_and_what_was_asked_but_no_root() {
     let mut history = signed(&[(block(5), A), (vote(3, 5), A)]);
+
     for (duty, parts) in [
         (block(4), vec!["block slot 4", "newest signed slot 5"]),
         (block(5), vec!["asked slot 5", "stored slot 5"]),
@@ -232,6 +242,7 @@ fn a_refused_message_names_what_is_stored_and_what_was_asked_but_no_root() {
         let Err(violation) = history.judge(&duty, &B, None) else {
             panic!("{duty:?}")
         };
+
         let text = violation.to_string();
         assert!(text.starts_with("slashing protection: "), "{text}");
         assert!(parts.iter().all(|part| text.contains(part)), "{text}");
@@ -243,6 +254,7 @@ fn a_refused_message_names_what_is_stored_and_what_was_asked_but_no_root() {
 fn blocks_and_attestations_do_not_concern_each_other() {
     let history = signed(&[(block(100), A)]);
     assert_eq!(judge(&history, vote(0, 0), A), Ok(Allowed::New));
+
     let history = signed(&[(vote(100, 200), A)]);
     assert_eq!(judge(&history, block(0), A), Ok(Allowed::New));
 }
@@ -252,6 +264,7 @@ fn exits_are_always_safe_and_leave_no_mark() {
     let mut history = signed(&[(block(5), A), (vote(3, 5), A)]);
     let before = history;
     let limit = HighWatermark { epoch: 0, slot: 0 };
+
     for epoch in [0, 5, u64::MAX, 0] {
         let exit = AgreedDuty::VoluntaryExit {
             epoch,
@@ -259,6 +272,7 @@ fn exits_are_always_safe_and_leave_no_mark() {
         };
         assert_eq!(history.judge(&exit, &A, Some(&limit)), Ok(Allowed::New));
     }
+
     assert_eq!(history, before);
 }
 
@@ -276,6 +290,7 @@ fn the_high_watermark_stops_everything_at_or_above_it_and_records_nothing() {
         })
     };
     let slot = |asked| Err(Violation::HighWatermarkSlot { asked, limit: 20 });
+
     let cases = [
         (block(19), Ok(Allowed::New)),
         (block(20), slot(20)),
@@ -287,6 +302,7 @@ fn the_high_watermark_stops_everything_at_or_above_it_and_records_nothing() {
         (vote(10, 10), epoch(10, 10)),
         (vote(10, 11), epoch(10, 11)),
     ];
+
     for (duty, expected) in cases {
         let mut history = History::default();
         assert_eq!(history.judge(&duty, &A, Some(&limit)), expected, "{duty:?}");
@@ -298,26 +314,30 @@ fn the_high_watermark_stops_everything_at_or_above_it_and_records_nothing() {
 fn the_high_watermark_stops_a_repeat_too() {
     let limit = HighWatermark { epoch: 5, slot: 5 };
     let mut history = signed(&[(block(5), A), (vote(3, 5), A)]);
+
     assert!(matches!(
         history.judge(&block(5), &A, Some(&limit)),
         Err(Violation::HighWatermarkSlot { .. })
     ));
+
     let ruling = history.judge(&vote(3, 5), &A, Some(&limit));
     assert!(matches!(ruling, Err(Violation::HighWatermarkEpoch { .. })));
 }
 
 #[test]
 fn an_imported_block_is_never_repeatable_by_itself() {
-    for named in [Some(A), Some(B), None] {
+    for imported_root in [Some(A), Some(B), None] {
         let mut history = History::default();
-        assert!(history.merge(&import_block(5, named)));
+
+        assert!(history.merge(&import_block(5, imported_root)));
         for root in [A, B] {
             let double = Err(Violation::DoubleBlock { slot: 5 });
-            assert_eq!(judge(&history, block(5), root), double, "{named:?}");
+            assert_eq!(judge(&history, block(5), root), double, "{imported_root:?}");
         }
         assert_eq!(judge(&history, block(6), A), Ok(Allowed::New));
+
         assert!(
-            !history.merge(&import_block(5, named)),
+            !history.merge(&import_block(5, imported_root)),
             "the same import again changes nothing"
         );
     }
@@ -336,14 +356,17 @@ fn an_imported_block_over_a_signed_one() {
         (6, Some(A), 6, false, true),
         (6, None, 6, false, true),
     ];
+
     for (slot, root, newest, repeats, raised) in cases {
         let mut history = signed(&[(block(5), A)]);
+
         assert_eq!(
             history.merge(&import_block(slot, root)),
             raised,
             "{slot} {root:?}"
         );
         assert_eq!(history.block.unwrap().max_slot, newest);
+
         assert_eq!(
             judge(&history, block(5), A) == Ok(Allowed::Repeat),
             repeats,
@@ -357,12 +380,14 @@ fn an_imported_block_over_a_signed_one() {
 #[test]
 fn what_one_import_made_unrepeatable_no_later_import_makes_repeatable() {
     let mut history = signed(&[(block(5), A), (vote(3, 5), A)]);
+
     history.merge(&import_block(5, Some(B)));
     history.merge(&import_block(5, Some(A)));
     assert_eq!(
         judge(&history, block(5), A),
         Err(Violation::DoubleBlock { slot: 5 })
     );
+
     history.merge(&import_votes(3, 5, Some((3, B))));
     history.merge(&import_votes(3, 5, Some((3, A))));
     let double = Violation::DoubleVote {
@@ -375,16 +400,22 @@ fn what_one_import_made_unrepeatable_no_later_import_makes_repeatable() {
 
 #[test]
 fn imported_attestations_are_never_repeatable_by_themselves() {
-    for named in [Some((3, A)), Some((3, B)), None] {
+    for imported_vote in [Some((3, A)), Some((3, B)), None] {
         let mut history = History::default();
-        assert!(history.merge(&import_votes(3, 5, named)));
+
+        assert!(history.merge(&import_votes(3, 5, imported_vote)));
+
         for root in [A, B] {
             let double = Violation::DoubleVote {
                 source_epoch: 3,
                 target_epoch: 5,
                 stored_source: 3,
             };
-            assert_eq!(judge(&history, vote(3, 5), root), Err(double), "{named:?}");
+            assert_eq!(
+                judge(&history, vote(3, 5), root),
+                Err(double),
+                "{imported_vote:?}"
+            );
         }
         assert_eq!(judge(&history, vote(3, 6), A), Ok(Allowed::New));
     }
@@ -408,19 +439,23 @@ fn imported_attestations_over_a_signed_one() {
         ((0, 6, None), (3, 6), false, true),
         ((9, 2, None), (9, 5), false, true),
     ];
+
     for ((source, target, newest), (max_source, max_target), repeats, raised) in cases {
         let mut history = signed(&[(vote(3, 5), A)]);
+
         assert_eq!(
             history.merge(&import_votes(source, target, newest)),
             raised,
             "{source}->{target} {newest:?}"
         );
+
         let mark = history.attestation.unwrap();
         assert_eq!(
             (mark.max_source, mark.max_target),
             (max_source, max_target),
             "{source}->{target} {newest:?}"
         );
+
         assert_eq!(
             judge(&history, vote(3, 5), A) == Ok(Allowed::Repeat),
             repeats,
@@ -439,6 +474,7 @@ fn an_empty_import_changes_nothing() {
         block: None,
         attestation: None,
     };
+
     assert!(!history.merge(&empty));
     assert!(!History::default().merge(&empty));
 }

@@ -28,6 +28,7 @@ fn running(rules: Option<TimeRules>) -> Timeline {
         }),
         |_| None,
     );
+
     assert_eq!(timeline.rules(), rules);
     timeline
 }
@@ -54,6 +55,7 @@ fn vote(source_epoch: Epoch, target_epoch: Epoch) -> AgreedDuty {
 fn judge(timeline: &mut Timeline, now_ms: u64, duty: AgreedDuty) -> Ruling {
     let mut history = History::default();
     let ruling = timeline.judge(now_ms, (&mut history, None), (&duty, &Root([1; 32])), None);
+
     assert_eq!(
         history != History::default(),
         ruling == Ruling::Safe,
@@ -77,6 +79,7 @@ fn correction(asked_at_ms: u64, justified: Option<Epoch>) -> Correction {
 #[test]
 fn nothing_is_signed_more_than_a_slot_ahead() {
     let last_slot = START + EPOCH_MS - 12_000;
+
     for (now_ms, duty, is_signed) in [
         (START, AgreedDuty::Block { slot: 3_201 }, true),
         (START + 11_999, AgreedDuty::Block { slot: 3_202 }, false),
@@ -114,7 +117,9 @@ fn a_gap_raises_the_floor_unless_a_quorum_was_quiet_throughout() {
             quiet_since_ms: Some(since_ms),
             term: 2,
         };
+
         timeline.advance(START + 2 * LONG_GAP_MS, Some(note), |_| None);
+
         assert_eq!(
             (
                 timeline.floor().is_none(),
@@ -129,6 +134,7 @@ fn a_gap_raises_the_floor_unless_a_quorum_was_quiet_throughout() {
 fn a_refusal_names_the_floor_and_its_end() {
     let mut timeline = after_gap(13_000, false);
     let violation = Violation::BelowFloor(timeline.floor().unwrap());
+
     assert_eq!(
         violation.to_string(),
         "slashing protection: refused by the floor that was set after an outage or a jump of the clocks; this key \
@@ -145,6 +151,7 @@ fn a_refusal_names_the_floor_and_its_end() {
             Ruling::Refused(violation)
         );
     }
+
     for duty in [AgreedDuty::Block { slot: 3_203 }, vote(99, 101)] {
         assert_eq!(judge(&mut timeline, START + EPOCH_MS, duty), Ruling::Safe);
     }
@@ -154,6 +161,7 @@ fn a_refusal_names_the_floor_and_its_end() {
 #[test]
 fn a_blocked_vote_is_reported_until_an_epoch_passes_without_one() {
     let mut timeline = after_gap(13_000, false);
+
     for (duty, blocked) in [
         (vote(98, 101), Some((98, 101))),
         (vote(101, 102), Some((98, 101))),
@@ -167,6 +175,7 @@ fn a_blocked_vote_is_reported_until_an_epoch_passes_without_one() {
 #[test]
 fn a_long_gap_waits_for_the_operator_where_that_is_set() {
     assert_eq!(after_gap(LONG_GAP_MS, false).paused_since_ms(), None);
+
     let mut upgraded = running(Some(TimeRules {
         pauses: Timeline::default().pauses_by_default(),
         ..rules()
@@ -178,6 +187,7 @@ fn a_long_gap_waits_for_the_operator_where_that_is_set() {
     let mut timeline = after_gap(LONG_GAP_MS + 1, true);
     let now_ms = 120 * EPOCH_MS;
     assert_eq!(timeline.paused_since_ms(), Some(START));
+
     assert_eq!(
         timeline.resume(now_ms, &correction(now_ms - GAP_MS - 1, None), false),
         None
@@ -210,6 +220,7 @@ fn clocks_that_go_back_are_covered_once_and_the_operator_can_correct_that() {
     timeline.advance(now_ms, None, |_| None);
     let floor = timeline.floor();
     timeline.advance(now_ms + 1, None, |_| None);
+
     assert_eq!(
         (marks(&timeline), timeline.floor()),
         (Some([3_201, 99, 100]), floor)
@@ -246,6 +257,7 @@ fn returning_voters_end_only_the_bounds_that_a_stalled_chain_got() {
 #[test]
 fn a_key_has_the_higher_of_its_own_floor_and_the_clusters() {
     let timeline = after_gap(13_000, false);
+
     for (slot, cause) in [(3_201, FloorCause::Gap), (3_231, FloorCause::Import)] {
         let own = ActiveFloor {
             marks: Floor {
@@ -256,6 +268,7 @@ fn a_key_has_the_higher_of_its_own_floor_and_the_clusters() {
             cause: FloorCause::Import,
             set_at_ms: 1,
         };
+
         let floor = timeline.floor_with(Some(own)).unwrap();
         assert_eq!(
             (floor.marks, floor.cause),
@@ -310,6 +323,7 @@ fn a_floor_far_ahead_is_reported_unless_the_operator_chose_it() {
             cause,
             set_at_ms,
         };
+
         assert_eq!(floor.is_ahead(rules().clock, START), is_ahead, "{floor:?}");
     }
 }
@@ -318,6 +332,7 @@ fn a_floor_far_ahead_is_reported_unless_the_operator_chose_it() {
 fn a_branch_outranks_the_term_that_fast_clocks_have_left() {
     let fast_term = START / 1_000 + 9 * 3_600;
     let mut timeline = running(Some(rules()));
+
     for term in [fast_term, 7] {
         timeline.advance(
             START,

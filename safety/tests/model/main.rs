@@ -114,6 +114,7 @@ impl Model for Scenario {
                 }));
             }
         }
+
         if left.epochs > 0 {
             actions.push(Action::Tick);
         }
@@ -126,6 +127,7 @@ impl Model for Scenario {
 
     fn next_state(&self, state: &Self::State, action: Action) -> Option<Self::State> {
         let (mut world, mut left) = state.clone();
+
         match action {
             Action::Tick => {
                 world.tick();
@@ -143,6 +145,7 @@ impl Model for Scenario {
                 left.faults -= 1;
             }
         }
+
         (world != state.0).then_some((world, left))
     }
 
@@ -150,12 +153,14 @@ impl Model for Scenario {
         let mut properties = vec![Property::<Self>::always(NEVER_TWO, |_, (world, _)| {
             !world.has_signed_twice
         })];
+
         if self.dropped.is_none() && self.old.is_empty() {
             properties.push(Property::<Self>::always(
                 SIGNS_AGAIN,
                 |scenario, (world, _)| world.clone().signs_again(scenario),
             ));
         }
+
         properties
     }
 }
@@ -178,6 +183,7 @@ impl Scenario {
             .finish_when(HasDiscoveries::AnyFailures)
             .spawn_dfs()
             .join();
+
         if let Some((property, path)) = checker.discoveries().into_iter().next() {
             panic!("{self:?} breaks \"{property}\": {:?}", path.into_actions());
         }
@@ -292,6 +298,7 @@ fn every_limit_is_needed() {
         commands: &[Command::Sign, Command::DeleteKey],
         ..RESTORED_DISKS
     };
+
     for (limit, scenario) in [
         (Limit::RollbackIsLongerThanAGap, RESTORED_DISKS),
         (Limit::OneCopyRuns, MACHINES),
@@ -336,11 +343,13 @@ fn each_old_rule_signs_twice() {
         ..without_gap_rule.within(4, 2, 1)
     };
     one_disk.holds();
+
     Scenario {
         old: &[OldRule::NoGapRule, OldRule::UnrankedForks],
         ..one_disk
     }
     .signs_twice();
+
     Scenario {
         old: &[OldRule::NoGapRule, OldRule::SilenceIsProof],
         ..one_disk

@@ -169,6 +169,7 @@ impl World {
             world.commit(scenario, 1, 0b0111, Command::Resume).unwrap();
             world.run_until(world.true_ms + 3 * TICK_MS);
         }
+
         world.commit(scenario, 1, 0b0111, Command::Pulse).unwrap();
         world.take_snapshot();
         world
@@ -222,6 +223,7 @@ impl World {
         self.compare_pasts(scenario, leader, group);
         let mut log = self.propose(scenario, leader, group)?;
         let now_ms = self.wall_ms(leader);
+
         if let Some(gap) = log
             .timeline
             .awaited_return()
@@ -257,6 +259,7 @@ impl World {
             (node.is_admitted, node.complete_at_ms) = (true, Some(self.true_ms));
             node.witness.stored(now_ms);
         }
+
         Some(has_voted)
     }
 
@@ -267,14 +270,16 @@ impl World {
         for (node, peer) in
             members(group).flat_map(|node| members(group).map(move |peer| (node, peer)))
         {
-            let own = &self.nodes[node].log;
-            let theirs = &self.nodes[peer].committed;
-            let has_forgotten =
-                |entry: &Entry| entry.stored_by & (1 << node) != 0 && !own.entries.contains(entry);
-            if theirs.entries.iter().any(has_forgotten)
+            let own_log = &self.nodes[node].log;
+            let peer_log = &self.nodes[peer].committed;
+            let has_forgotten = |entry: &Entry| {
+                entry.stored_by & (1 << node) != 0 && !own_log.entries.contains(entry)
+            };
+
+            if peer_log.entries.iter().any(has_forgotten)
                 && (!are_forks_ranked
                     || must_believe(
-                        own.rank().0,
+                        own_log.rank().0,
                         self.nodes[node].vote.0,
                         self.nodes[peer].log.rank().0,
                     ))
@@ -335,6 +340,7 @@ impl World {
             voters: &voters,
             reports: &reports,
         };
+
         let mut proposer = Proposer::default();
         let first_try = proposer.step(Duration::ZERO, view);
         let starts_branch = first_try == Err(Delay::AbsentVoters);
@@ -371,6 +377,7 @@ impl World {
         if (starts_branch || is_unknown) && !scenario.old.contains(&OldRule::UnrankedForks) {
             term = term.max(branch_term + waited_seconds);
         }
+
         for node in members(group) {
             (self.nodes[node].vote, self.nodes[node].voted_at_ms) = ((term, leader), self.true_ms);
         }
@@ -400,6 +407,7 @@ impl World {
         let peers = group & !(1 << node);
         let still_holds =
             |at_ms| at_ms == self.true_ms || scenario.old.contains(&OldRule::SilenceIsProof);
+
         let holdings = members(peers).map(|peer| {
             let is_complete = self.nodes[peer].complete_at_ms.is_some_and(still_holds);
             (
@@ -410,6 +418,7 @@ impl World {
                 },
             )
         });
+
         let responses = Responses {
             welcomed: ids(peers),
             is_refused: false,
@@ -425,11 +434,13 @@ impl World {
             0
         };
         let justified = self.stalled_at.unwrap_or(clock().epoch_at(now_ms)) - error;
+
         let correction = Correction {
             asked_at_ms: now_ms,
             limit: Floor::ceiling(clock(), now_ms),
             justified: Some(justified),
         };
+
         log.timeline.resume(now_ms, &correction, false).unwrap();
         // The message of a paused cluster tells the operator to do this first.
         log.is_deleted |= self.signs_elsewhere;
@@ -508,11 +519,13 @@ impl World {
                         Limit::RollbackIsLongerThanAGap,
                         first_ms == Some(self.true_ms),
                     )?;
+
                     let loses_deletion = current.is_deleted && !past.is_deleted;
                     needs_dropped(
                         Limit::LostDeletionIsAnHourOld,
                         loses_deletion && !self.is_long_silent(),
                     )?;
+
                     self.roll_back(node, fault);
                 }
             }
@@ -546,6 +559,7 @@ impl World {
             Limit::ClocksAreRightAroundARollback,
             self.had_wrong_quorum && self.rollbacks > 0,
         )?;
+
         let has_recovered = scenario.is_stalled && self.stalled_at.is_none();
         needs_dropped(
             Limit::StallOutlastsLostRecords,

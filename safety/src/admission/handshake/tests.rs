@@ -36,6 +36,7 @@ fn round(holdings: &[LogStatus]) -> Round {
         holdings: (2..).zip(holdings.iter().copied()).collect(),
         ..Round::default()
     };
+
     for node in [2, 3] {
         let answer = if round.holdings.contains_key(&node) {
             Answer::Welcome
@@ -44,6 +45,7 @@ fn round(holdings: &[LogStatus]) -> Round {
         };
         round.add(node, answer);
     }
+
     round
 }
 
@@ -73,6 +75,7 @@ fn countdown(seconds: u64) -> Result<Terms, Wait> {
 #[test]
 fn a_silent_member_is_asked_twice_and_the_start_is_stored_before_the_node_enters() {
     let mut handshake = Handshake::new(1, false);
+
     for expected in [
         Action::Wait(Wait::Members),
         Action::Register,
@@ -114,6 +117,7 @@ fn the_countdown_survives_a_few_lost_answers_and_ends_in_a_branch() {
         assert_eq!(terms_at(second, &[RESTARTED]), countdown(left));
         assert_eq!(terms_at(second + 1, &[]), Err(Wait::Members));
     }
+
     assert_eq!(terms_at(40, &[RESTARTED]), Ok(branching()));
 }
 
@@ -185,6 +189,7 @@ fn a_wrong_clock_or_an_old_version_counts_as_one_absent_member() {
         ),
         countdown(30)
     );
+
     assert_eq!(
         first_terms(
             &LocalView {
@@ -195,6 +200,7 @@ fn a_wrong_clock_or_an_old_version_counts_as_one_absent_member() {
         ),
         Err(Wait::GenesisTime)
     );
+
     for (peer, wait) in [
         (wrong_clock, Wait::Clocks([2].into())),
         (legacy, Wait::Upgrade),
