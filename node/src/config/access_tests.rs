@@ -13,6 +13,7 @@ fn with(lines: &str) -> Result<Config, ConfigError> {
 #[test]
 fn by_default_validator_clients_are_not_limited_and_everything_is_recorded() {
     let config = with("").unwrap();
+
     assert_eq!(
         (
             config.limits.per_identity,
@@ -21,6 +22,7 @@ fn by_default_validator_clients_are_not_limited_and_everything_is_recorded() {
         ),
         (None, None, None)
     );
+
     let narrow = Some(RateLimit {
         per_second: 50,
         burst: 500,
@@ -32,12 +34,14 @@ fn by_default_validator_clients_are_not_limited_and_everything_is_recorded() {
         ),
         (narrow, narrow)
     );
+
     let back_off = CredentialBackoff {
         free: 5,
         first: Duration::from_secs(1),
         longest: Duration::from_secs(60),
     };
     assert_eq!(config.limits.failed_credentials, Some(back_off));
+
     let audit = config.audit.unwrap();
     assert_eq!(audit.dir, config.node.data_dir.join("audit"));
     assert_eq!(
@@ -48,6 +52,7 @@ fn by_default_validator_clients_are_not_limited_and_everything_is_recorded() {
         ),
         (64 << 20, 0, 0)
     );
+
     assert!(!config.keys.source.allow_loose_permissions);
 }
 
@@ -58,6 +63,7 @@ fn limits_and_the_record_can_be_switched_off() {
          identity: {per-second: 5, burst: 7}}\naudit: {enabled: false}\nkeymanager: {enabled: true, rate: {per-second: 0}}",
     );
     let config = config.unwrap();
+
     assert_eq!(
         (
             config.limits.per_listener.keymanager,
@@ -84,6 +90,7 @@ fn keys_of_access_tokens_come_from_a_file_or_a_server() {
     let file =
         with("oauth: {issuer: \"https://idp\", audience: [consigner], jwks-file: jwks.json}")
             .unwrap();
+
     let oauth = file.oauth.unwrap();
     assert!(
         matches!(&oauth.keys, KeySet::File(file) if file.ends_with("jwks.json")),
@@ -93,6 +100,7 @@ fn keys_of_access_tokens_come_from_a_file_or_a_server() {
         (oauth.leeway, oauth.refresh),
         (Duration::from_secs(30), Duration::from_secs(600))
     );
+
     for url in [
         "https://idp.example/realms/a/keys?x=1",
         "http://127.0.0.1:8080/keys",
@@ -102,15 +110,16 @@ fn keys_of_access_tokens_come_from_a_file_or_a_server() {
             "oauth: {{issuer: i, audience: a, jwks-url: \"{url}\", ca: ca.pem, leeway: 5s}}"
         );
         let oauth = with(&lines).unwrap().oauth.unwrap();
+
         let KeySet::Url {
-            url: seen,
+            url: parsed_url,
             ca: Some(_),
         } = &oauth.keys
         else {
             panic!("{oauth:?}")
         };
         assert_eq!(
-            (seen.as_str(), oauth.audiences.as_slice()),
+            (parsed_url.as_str(), oauth.audiences.as_slice()),
             (url, ["a".to_owned()].as_slice())
         );
     }
@@ -219,10 +228,11 @@ const MISTAKES: &[(&str, &str, &str)] = &[
 
 #[test]
 fn every_mistake_names_its_key_and_the_cure() {
-    for (lines, key, said) in MISTAKES {
+    for (lines, key, expected) in MISTAKES {
         let error = with(lines).expect_err(lines);
+
         let problem = &error.0[0];
         assert_eq!(problem.key, *key, "{lines}: {error}");
-        assert!(problem.what.contains(said), "{lines}: {error}");
+        assert!(problem.what.contains(expected), "{lines}: {error}");
     }
 }

@@ -23,6 +23,7 @@ fn without_a_database_records_stay_on_the_node() {
         (20, None, None)
     );
     assert_eq!(archive.postgres, None);
+
     let archive = with("outbox-share-percent: 5, retention-days: 2, retention-bytes: 1GiB")
         .unwrap()
         .archive;
@@ -44,6 +45,7 @@ fn a_database_is_verified_and_its_password_bound_unless_said_otherwise() {
             .unwrap()
     };
     let url = "url: \"postgres://writer@db.example:5433/archive\"";
+
     let direct = postgres(&format!(
         "{url}, ca: ca.pem, cert: c.pem, key: k.pem, password-file: pw"
     ));
@@ -67,6 +69,7 @@ fn a_database_is_verified_and_its_password_bound_unless_said_otherwise() {
         (5000, Duration::from_secs(2))
     );
     assert_eq!(direct.database.address(), "db.example:5433/archive");
+
     let pooled = postgres(&format!(
         "{url}, ca: ca.pem, password-env: ARCHIVE_PASSWORD, channel-binding: prefer"
     ))
@@ -76,6 +79,7 @@ fn a_database_is_verified_and_its_password_bound_unless_said_otherwise() {
         pooled.password,
         PasswordSource::Env("ARCHIVE_PASSWORD".to_owned())
     );
+
     assert_eq!(
         postgres(&format!("{url}, ca: ca.pem"))
             .database
@@ -83,6 +87,7 @@ fn a_database_is_verified_and_its_password_bound_unless_said_otherwise() {
         ChannelBinding::Prefer,
         "nothing to bind"
     );
+
     let clear = postgres(&format!("{url}, insecure-no-tls: true, password-file: pw")).database;
     assert_eq!(
         (clear.server, clear.channel_binding),
@@ -99,6 +104,7 @@ fn confirmed_records_are_kept_for_two_days_unless_said_otherwise() {
             .archive
             .keep_confirmed
     };
+
     assert_eq!(kept(""), Duration::from_secs(48 * 3600));
     assert_eq!(kept(", keep-confirmed-hours: 0"), Duration::ZERO);
     assert_eq!(
@@ -203,11 +209,12 @@ const MISTAKES: &[(&str, &str, &str)] = &[
 
 #[test]
 fn every_mistake_names_its_key_and_the_cure() {
-    for (archive, key, said) in MISTAKES {
+    for (archive, key, expected) in MISTAKES {
         let error = with(&archive.replace('%', URL)).expect_err(archive);
+
         let problem = error.0.iter().find(|problem| problem.key == *key);
         let problem = problem.unwrap_or_else(|| panic!("{archive}: {error}"));
-        assert!(problem.what.contains(said), "{archive}: {error}");
+        assert!(problem.what.contains(expected), "{archive}: {error}");
         assert!(!error.to_string().contains("w:pw"), "{error}");
     }
 }
@@ -216,6 +223,7 @@ fn every_mistake_names_its_key_and_the_cure() {
 #[test]
 fn a_program_without_postgres_says_so() {
     let error = with(&format!("postgres: {{{URL}, ca: c}}")).unwrap_err();
+
     assert_eq!(error.0[0].key, "archive.postgres.url");
     assert!(
         error.0[0].what.contains("built without `postgres`"),

@@ -28,6 +28,7 @@ fn named(path: &Path) -> &str {
 #[test]
 fn by_default_a_local_key_file_seals_and_nothing_else_is_set_up() {
     let config = loaded(MINIMAL, &[], &[]).unwrap();
+
     let sealer = config.keys.sealer;
     assert_eq!(
         (sealer.in_use, sealer.aws_kms, sealer.vault_transit),
@@ -36,6 +37,7 @@ fn by_default_a_local_key_file_seals_and_nothing_else_is_set_up() {
     let local = sealer.local.unwrap();
     assert!(matches!(&local.secret, LocalSecret::KeyFile(file) if named(file) == "sealing.key"));
     assert!(local.previous_key_files.is_empty() && local.previous_passphrase_files.is_empty());
+
     assert!(config.keys.source.is_empty());
     assert_eq!(config.keys.decrypt.threads.get(), 1);
     assert_eq!(config.keys.decrypt.memory_max, 512 << 20);
@@ -52,18 +54,22 @@ fn every_kind_of_sealer_is_understood() {
           vault-transit: {address: \"https://vault:8200/\", key: signer, mount: t, namespace: n, ca: ca.pem,
             auth: approle, role-id-file: r, secret-id-file: s}}}\n",
     );
+
     let sealer = config.unwrap().keys.sealer;
     assert_eq!(
         (sealer.in_use, sealer.in_use.word()),
         (SealerKind::VaultTransit, "vault-transit")
     );
+
     let local = sealer.local.unwrap();
     assert!(matches!(&local.secret, LocalSecret::PassphraseFile(file) if named(file) == "pass"));
     assert_eq!(local.previous_key_files[1], Path::new("/b.key"));
     assert_eq!(local.previous_passphrase_files, [Path::new("/old")]);
+
     let kms = sealer.aws_kms.unwrap();
     assert_eq!(kms.key_id, "alias/signer");
     assert_eq!(kms.aws.endpoint.as_deref(), Some("http://127.0.0.1:5555"));
+
     let transit = sealer.vault_transit.unwrap();
     assert_eq!(
         (transit.vault.address.as_str(), transit.mount.as_str()),
@@ -95,11 +101,13 @@ fn every_login_to_vault_is_understood() {
             .vault
             .auth
     };
+
     assert_eq!(auth("auth: token"), VaultAuth::Token { file: None });
     assert!(matches!(
         auth("token-file: t"),
         VaultAuth::Token { file: Some(_) }
     ));
+
     let VaultAuth::Kubernetes {
         mount,
         role,
@@ -113,6 +121,7 @@ fn every_login_to_vault_is_understood() {
         jwt_file,
         Path::new("/var/run/secrets/kubernetes.io/serviceaccount/token")
     );
+
     assert!(matches!(
         auth("auth: cert, cert: c, cert-key: k"),
         VaultAuth::Certificate { role: None, .. }
@@ -134,17 +143,21 @@ fn sources_are_understood() {
   decrypt: {threads: 4, memory-max: 2GiB}
 ",
     );
+
     let keys = config.unwrap().keys;
     let keystores = keys.source.keystores.unwrap();
     assert!(matches!(&keystores.passwords, Passwords::File(file) if named(file) == "pw"));
+
     let aws = keys.source.aws_secrets.unwrap();
     assert_eq!(aws.prefixes, ["a/", "b/"]);
     assert_eq!(aws.tags[1], ("team".to_owned(), "a=b".to_owned()));
+
     let kv = keys.source.vault_kv.unwrap();
     assert_eq!(
         (kv.mount.as_str(), kv.path.as_str()),
         ("secret", "validators")
     );
+
     assert_eq!(
         (keys.decrypt.threads.get(), keys.decrypt.memory_max),
         (4, 2 << 30)
@@ -159,9 +172,11 @@ fn azure_and_gcp_are_sources_once_they_have_a_name() {
             "keys: {{sealer: {{local: {{key-file: k}}}}, source: {{{text}}}}}"
         ))
     };
+
     let both = "azure-vault: {enabled: true, name: v, auth-mode: USER_ASSIGNED_MANAGED_IDENTITY, tags: [a=1, b]}, \
                 gcp-secrets: {enabled: true, project-id: p, filter: 'labels.a=1 OR name:b'}";
     let sources = source(both).unwrap().keys.source;
+
     let azure = sources.azure_vault.unwrap();
     assert_eq!(
         azure.vault.auth_mode,
@@ -178,10 +193,12 @@ fn azure_and_gcp_are_sources_once_they_have_a_name() {
             ("b".to_owned(), String::new())
         ]
     );
+
     assert_eq!(
         sources.gcp_secrets.unwrap().filter.unwrap(),
         "labels.a=1 OR name:b"
     );
+
     for (text, key) in [
         (
             "azure-vault: {enabled: true}",
@@ -200,8 +217,8 @@ fn azure_and_gcp_are_sources_once_they_have_a_name() {
             "keys.source.gcp-secrets.project-id",
         ),
     ] {
-        let said = format!("{:?}", source(text).unwrap_err());
-        assert!(said.contains(key), "{said}");
+        let error = format!("{:?}", source(text).unwrap_err());
+        assert!(error.contains(key), "{error}");
     }
 }
 
@@ -212,6 +229,7 @@ fn tags_may_be_written_as_web3signer_has_them() {
         ("CONSIGNER_KEYS_SOURCE_AWS_SECRETS_ENABLED", "true"),
     ];
     let config = loaded(MINIMAL, &variables, &[]).unwrap();
+
     let tags = config.keys.source.aws_secrets.unwrap().tags;
     assert_eq!(
         tags,
@@ -238,6 +256,7 @@ fn the_key_manager_has_a_listener_of_its_own_or_none() {
             rate: Some(RATE)
         })
     );
+
     let own = "keymanager: {enabled: true, listen: 127.0.0.1:9003, token-file: t, tls: {client-certificate: optional}}";
     let own = loaded(&format!("{MINIMAL}{own}\n"), &[], &[])
         .unwrap()
@@ -259,6 +278,7 @@ fn the_key_manager_has_a_listener_of_its_own_or_none() {
         ],
         "the API's unless set"
     );
+
     let off = loaded(
         &format!("{MINIMAL}keymanager: {{listen: 127.0.0.1:9003}}\n"),
         &[],
@@ -360,11 +380,12 @@ const MISTAKES: &[(&str, &str, &str)] = &[
 
 #[test]
 fn every_mistake_names_its_key_and_the_cure() {
-    for (sections, key, said) in MISTAKES {
+    for (sections, key, expected) in MISTAKES {
         let error = with(&format!("{sections}\n")).expect_err(sections);
+
         let problem = &error.0[0];
         assert_eq!(problem.key, *key, "{sections}: {error}");
-        assert!(problem.what.contains(said), "{sections}: {error}");
+        assert!(problem.what.contains(expected), "{sections}: {error}");
     }
 }
 
@@ -372,6 +393,7 @@ fn every_mistake_names_its_key_and_the_cure() {
 #[test]
 fn a_program_without_aws_says_so() {
     let error = with("keys: {sealer: {use: aws-kms, aws-kms: {key-id: k}}}\n").unwrap_err();
+
     assert_eq!(error.0[0].key, "keys.sealer.aws-kms.key-id");
     assert!(error.0[0].what.contains("built without `aws`"), "{error}");
 }
@@ -382,6 +404,7 @@ fn a_program_without_vault_says_so() {
     let sections =
         "keys: {sealer: {use: vault-transit, vault-transit: {address: \"https://v\", key: k}}}\n";
     let error = with(sections).unwrap_err();
+
     assert_eq!(error.0[0].key, "keys.sealer.vault-transit.address");
     assert!(error.0[0].what.contains("built without `vault`"), "{error}");
 }
@@ -420,6 +443,7 @@ fn what_all_keys_hang_on_is_refused_or_remarked_and_private_keys_are_remarked() 
         mode(dir.path(), name, bits);
     }
     mode(dir.path(), "p-key.pem", 0o640);
+
     let check = |allowed: bool| {
         let source = format!(
             "keystores-path: stores, keystores-password-file: password, allow-loose-permissions: {allowed}"
@@ -430,6 +454,7 @@ fn what_all_keys_hang_on_is_refused_or_remarked_and_private_keys_are_remarked() 
         std::fs::write(&file, text(&sections)).unwrap();
         load(&file, [], &[]).unwrap().config.check_files(&file)
     };
+
     let error = check(false).unwrap_err();
     let keys: Vec<&str> = error.0.iter().map(|problem| problem.key.as_str()).collect();
     assert_eq!(
@@ -447,16 +472,17 @@ fn what_all_keys_hang_on_is_refused_or_remarked_and_private_keys_are_remarked() 
             .all(|problem| problem.what.contains("chmod 600")),
         "{error}"
     );
+
     let remarks = check(true).unwrap();
-    let said = [
+    let expected = [
         ("peer.tls.key", "mode 640"),
         ("raw-keys-file", "mode 644"),
         ("keystores-password-file", "mode 640"),
     ];
-    for ((key, bits), remark) in said.iter().zip(&remarks) {
+    for ((key, bits), remark) in expected.iter().zip(&remarks) {
         assert!(remark.contains(key) && remark.contains(bits), "{remarks:?}");
     }
-    assert_eq!(remarks.len(), said.len(), "{remarks:?}");
+    assert_eq!(remarks.len(), expected.len(), "{remarks:?}");
 }
 
 #[test]
@@ -474,11 +500,13 @@ fn a_secret_that_others_may_read_is_refused_with_the_cure() {
     for name in ["k", "old", "t"] {
         std::fs::write(dir.path().join(name), "x").unwrap();
     }
+
     certificates(dir.path());
     let mode = |name: &str, bits| mode(dir.path(), name, bits);
     mode("k", 0o600);
     mode("old", 0o640);
     mode("t", 0o604);
+
     let config = load(&file, [], &[]).unwrap().config;
     let error = config.check_files(&file).unwrap_err();
     let keys: Vec<&str> = error.0.iter().map(|problem| problem.key.as_str()).collect();
@@ -494,6 +522,7 @@ fn a_secret_that_others_may_read_is_refused_with_the_cure() {
         error.0[1].what.contains("mode 640") && error.0[1].what.contains("chmod 600"),
         "{error}"
     );
+
     mode("old", 0o600);
     mode("t", 0o600);
     let remarks = config.check_files(&file).unwrap();

@@ -31,6 +31,7 @@ fn expected(files: &[(&'static str, &str)]) -> Vec<(&'static str, String)> {
 #[test]
 fn by_default_clients_speak_1_2_and_nodes_1_3_and_nothing_is_narrowed() {
     let config = loaded(MINIMAL, &[], &[]).unwrap();
+
     let tls = &config.api.listener.tls;
     assert_eq!(
         (tls.versions.min, tls.client_auth, tls.stale_crl),
@@ -38,11 +39,13 @@ fn by_default_clients_speak_1_2_and_nodes_1_3_and_nothing_is_narrowed() {
     );
     assert_eq!((tls.admin_ca.as_ref(), tls.crls.len()), (None, 0));
     assert_eq!(config.peer.listener.tls.versions.min, TlsVersion::Tls13);
+
     let anybody: IpAddr = "192.0.2.1".parse().unwrap();
     assert!(
         config.api.listener.ip_allowlist.allows(anybody)
             && config.peer.listener.ip_allowlist.allows(anybody)
     );
+
     assert_eq!(
         (
             config.api.listener.balancers,
@@ -60,9 +63,11 @@ fn a_pkcs12_identity_and_known_clients_take_the_place_of_pem_files() {
         "{pkcs12: store.p12, pkcs12-password-file: pw, known-clients: known, admin-ca: admins.pem, crl: [one, two],
       stale-crl: refuse, min-version: \"1.3\", cipher-suites: [TLS_AES_256_GCM_SHA384]}";
     let listener = with_api_tls(tls, "").unwrap().api.listener;
+
     let tls = &listener.tls;
     assert!(matches!(tls.identity, ServerIdentity::Pkcs12 { .. }));
     assert!(matches!(tls.trust, ClientTrust::KnownClients(_)));
+
     let files = [
         ("pkcs12", "store.p12"),
         ("pkcs12-password-file", "pw"),
@@ -86,13 +91,16 @@ fn a_listener_says_what_it_has_of_its_own_and_the_api_says_the_rest() {
                 token-door: {listen: 127.0.0.1:9004, balancers: [10.0.0.5], ip-allowlist: [10.0.0.0/8], tls: {cert: t.pem, \
                 key: t-key.pem, client-ca: other.pem, crl: [], min-version: \"1.2\"}}";
     let config = with_api_tls(api, more).unwrap();
+
     let admin = config.admin.unwrap();
     let token = config.token_listener.unwrap();
+
     assert_eq!(names(&admin), names(&config.api.listener));
     assert_eq!(
         (admin.tls.client_auth, admin.tls.versions.min),
         (ClientAuth::Required, TlsVersion::Tls13)
     );
+
     let files = [
         ("cert", "t.pem"),
         ("key", "t-key.pem"),
@@ -265,15 +273,16 @@ const MISTAKES_BESIDE: &[(&str, &str, &str)] = &[
 
 #[test]
 fn every_mistake_names_its_key_and_the_cure() {
-    for (tls, more, key, said) in MISTAKES {
-        said_about(with_api_tls(tls, more), tls, key, said);
+    for (tls, more, key, expected) in MISTAKES {
+        said_about(with_api_tls(tls, more), tls, key, expected);
     }
-    for (more, key, said) in MISTAKES_BESIDE {
+
+    for (more, key, expected) in MISTAKES_BESIDE {
         said_about(
             loaded(&format!("{MINIMAL}{more}\n"), &[], &[]),
             more,
             key,
-            said,
+            expected,
         );
     }
 }
@@ -301,6 +310,7 @@ fn what_speaks_of_a_listener_that_does_not_listen_is_complained_about() {
             "tls.cipher-suites",
         ),
     ];
+
     for section in ["keymanager", "admin", "token-door"] {
         for (line, word) in OF_ALL {
             assert_eq!(
@@ -309,30 +319,34 @@ fn what_speaks_of_a_listener_that_does_not_listen_is_complained_about() {
                 "{line}"
             );
         }
+
         let pair = complaints(&format!("{section}: {{tls: {{cert: c, key: k}}}}"));
         assert_eq!(
             pair,
             [format!("{section}.tls.cert"), format!("{section}.tls.key")],
             "one complaint each"
         );
+
         let defaults = "host-allowlist: [localhost, 127.0.0.1], ip-allowlist: \"*\", balancers: []";
         loaded(&format!("{MINIMAL}{section}: {{{defaults}}}\n"), &[], &[])
             .expect("nothing that is not so anyway");
     }
+
     let by_variable = [("CONSIGNER_ADMIN_IP_ALLOWLIST", "10.0.0.1")];
     let error = loaded(MINIMAL, &by_variable, &[]).unwrap_err().to_string();
     assert!(
         error.contains("CONSIGNER_ADMIN_IP_ALLOWLIST") && error.contains("without admin.listen"),
         "{error}"
     );
+
     let on_the_api_port = "keymanager: {enabled: true, token-file: t, rate: {per-second: 3}}";
     loaded(&format!("{MINIMAL}{on_the_api_port}\n"), &[], &[])
         .expect("these count on the API port, too");
 }
 
-fn said_about(result: Result<Config, ConfigError>, input: &str, key: &str, said: &str) {
+fn said_about(result: Result<Config, ConfigError>, input: &str, key: &str, expected: &str) {
     let error = result.expect_err(input);
     let problem = &error.0[0];
     assert_eq!(problem.key, key, "{input}: {error}");
-    assert!(problem.what.contains(said), "{input}: {error}");
+    assert!(problem.what.contains(expected), "{input}: {error}");
 }

@@ -47,6 +47,7 @@ fn a_file_that_windows_saved_means_the_same() {
     let example = std::fs::read_to_string(EXAMPLE).unwrap();
     let (_dir, file) = written(&example);
     let plain = load(&file, [], &[]).unwrap().config;
+
     let saved = format!("\u{feff}{}", example.replace('\n', "\r\n"));
     for bytes in [
         saved.encode_utf16().flat_map(u16::to_le_bytes).collect(),
@@ -55,12 +56,14 @@ fn a_file_that_windows_saved_means_the_same() {
         std::fs::write(&file, bytes).unwrap();
         assert_eq!(load(&file, [], &[]).unwrap().config, plain);
     }
+
     std::fs::write(&file, b"node:\n  name: Z\xfcrich\n").unwrap();
     let refusal = load(&file, [], &[]).unwrap_err().to_string();
     assert!(
         refusal.contains("line 2 is not UTF-8 or UTF-16 text"),
         "{refusal}"
     );
+
     let refusal = loaded("node:\n  id:\u{a0}1\n  name: a\n", &[], &[])
         .unwrap_err()
         .to_string();
@@ -70,6 +73,7 @@ fn a_file_that_windows_saved_means_the_same() {
 #[test]
 fn the_example_file_is_a_configuration() {
     let config = load(Path::new(EXAMPLE), [], &[]).unwrap().config;
+
     assert_eq!(config.node.name, "node1");
     assert_eq!(config.api.follower_requests, FollowerRequests::Auto);
     assert_eq!(config.log.format, LogFormat::Json);
@@ -78,6 +82,7 @@ fn the_example_file_is_a_configuration() {
         consigner_raft::Timing::default(),
         "tests of raft run with the defaults of the table"
     );
+
     let beside = Path::new(EXAMPLE).parent().unwrap();
     assert_eq!(
         config.api.listener.tls_files()[0],
@@ -90,6 +95,7 @@ fn the_example_file_is_a_configuration() {
 #[test]
 fn defaults_fill_what_is_not_set() {
     let config = loaded(MINIMAL, &[], &[]).unwrap();
+
     assert_eq!(
         config.api.listener.listen,
         "127.0.0.1:9000".parse().unwrap()
@@ -111,7 +117,7 @@ fn defaults_fill_what_is_not_set() {
 
 #[test]
 fn whoever_names_interop_keys_has_a_development_cluster_but_for_copies_of_the_example() {
-    let with = |import: &str, listen: &str| {
+    let is_development = |import: &str, listen: &str| {
         let text = MINIMAL.replace(
             "key-file: sealing.key}}",
             &format!("key-file: sealing.key}}}}, import: {import}"),
@@ -121,12 +127,16 @@ fn whoever_names_interop_keys_has_a_development_cluster_but_for_copies_of_the_ex
             .is_development()
     };
     let (here, elsewhere) = ("127.0.0.1:9001", "10.0.0.1:9001");
+
     assert!(
-        !with("{}", here) && !with("{raw-keys-file: secrets}", here),
+        !is_development("{}", here) && !is_development("{raw-keys-file: secrets}", here),
         "nothing is named"
     );
-    assert!(with("{interop-count: 0}", here) && !with("{interop-count: 0}", elsewhere));
-    assert!(with("{interop-count: 1}", elsewhere));
+    assert!(
+        is_development("{interop-count: 0}", here)
+            && !is_development("{interop-count: 0}", elsewhere)
+    );
+    assert!(is_development("{interop-count: 1}", elsewhere));
     assert!(
         !load(Path::new(EXAMPLE), [], &[])
             .unwrap()
@@ -142,6 +152,7 @@ fn a_flag_wins_over_the_environment_and_that_over_the_file() {
         key: find("log.level").unwrap(),
         text: level.into(),
     };
+
     assert_eq!(loaded(&text, &[], &[]).unwrap().log.level, "warn");
     assert_eq!(
         loaded(&text, &[("CONSIGNER_LOG_LEVEL", "debug")], &[])
@@ -165,6 +176,7 @@ fn web3signer_flags_set_parts_of_an_address() {
             .config
             .api
     };
+
     let both = api("--http-listen-host=0.0.0.0 --http-listen-port=9999");
     assert_eq!(both.listener.listen, "0.0.0.0:9999".parse().unwrap());
     assert_eq!(
@@ -185,6 +197,7 @@ fn variables_and_flags_of_all_keys_are_different() {
         names.dedup();
         assert_eq!(names.len(), KEYS.len());
     }
+
     assert_eq!(
         find("api.tls.client-ca").unwrap().variable(),
         "CONSIGNER_API_TLS_CLIENT_CA"
@@ -201,6 +214,7 @@ fn every_number_time_and_switch_refuses_other_text() {
         Form::Duration,
         Form::Switch,
     ];
+
     for key in KEYS.iter().filter(|key| forms.contains(&key.form)) {
         let error = loaded(MINIMAL, &[(key.variable().as_str(), "x")], &[]).expect_err(key.path);
         assert!(
@@ -218,7 +232,9 @@ fn a_foreign_variable_is_a_remark_not_an_error() {
         ("CONSIGNER_API_LISTENN".to_owned(), "x".to_owned()),
         ("HOME".to_owned(), "/".to_owned()),
     ];
+
     let loaded = load(&file, variables, &[]).unwrap();
+
     assert_eq!(loaded.remarks.len(), 1);
     assert!(
         loaded.remarks[0].contains("did you mean CONSIGNER_API_LISTEN?"),
@@ -411,12 +427,14 @@ const MISTAKES: &[(&str, usize, &str, &str)] = &[
 #[test]
 fn every_mistake_is_named_with_file_line_key_and_what_is_allowed() {
     let above = MINIMAL.lines().count();
-    for (addition, line, key, said) in MISTAKES {
+    for (addition, line, key, expected) in MISTAKES {
         let (_dir, file) = written(&format!("{MINIMAL}{addition}\n"));
         let error = load(&file, [], &[]).expect_err(addition);
+
         let problem = &error.0[0];
         assert_eq!(problem.key, *key, "{addition}: {error}");
-        assert!(problem.what.contains(said), "{addition}: {error}");
+        assert!(problem.what.contains(expected), "{addition}: {error}");
+
         let Origin::File {
             file: named,
             line: at,
@@ -432,6 +450,7 @@ fn every_mistake_is_named_with_file_line_key_and_what_is_allowed() {
 #[test]
 fn what_is_missing_is_named_all_at_once() {
     let error = loaded("node: {id: 1}", &[], &[]).unwrap_err();
+
     let missing: Vec<&str> = error.0.iter().map(|problem| problem.key.as_str()).collect();
     let mut required: Vec<&str> = KEYS
         .iter()
@@ -445,6 +464,7 @@ fn what_is_missing_is_named_all_at_once() {
             .position(|known| known == path)
             .unwrap_or(usize::MAX)
     });
+
     // Which keys are needed here depends on others (a PKCS#12 file, another sealer): the table
     // calls none required.
     required.extend([
@@ -453,6 +473,7 @@ fn what_is_missing_is_named_all_at_once() {
         "api.tls.client-ca",
         "keys.sealer.local.key-file",
     ]);
+
     assert_eq!(sorted, required);
     assert!(
         error.to_string().contains("node.name: missing; a name of"),
@@ -468,6 +489,7 @@ fn a_wrong_variable_or_flag_is_named_as_such() {
         "environment variable CONSIGNER_NODE_ID: node.id: \"0\" is invalid; expected a whole \
          number from 1 up"
     );
+
     let flag = FlagValue {
         key: find("node.id").unwrap(),
         text: "x".into(),
@@ -485,6 +507,7 @@ fn an_address_nobody_can_connect_to_needs_an_advertised_one() {
     let text = MINIMAL.replace("127.0.0.1:9001", "0.0.0.0:9001");
     let error = loaded(&text, &[], &[]).unwrap_err();
     assert_eq!(error.0[0].key, "peer.advertise");
+
     let text = text.replace(
         "listen: 0.0.0.0:9001",
         "listen: 0.0.0.0:9001\n  advertise: node1:9001",
@@ -502,6 +525,7 @@ fn scalars_keep_their_text() {
         "00000000000000000000000000000010",
     );
     let config = loaded(&text, &[], &[]).unwrap();
+
     assert_eq!(
         hex::encode(config.cluster_id.0),
         "00000000000000000000000000000010"
@@ -517,6 +541,7 @@ fn a_file_that_is_missing_or_binary_is_said() {
             .starts_with("/nonexistent/consigner.yaml: cannot be read"),
         "{error}"
     );
+
     let (_dir, file) = written("");
     std::fs::write(&file, b"\x89PNG\r\n").unwrap();
     assert!(
@@ -531,7 +556,9 @@ fn a_file_that_is_missing_or_binary_is_said() {
 fn files_that_are_not_there_are_named_by_key() {
     let (_dir, file) = written(MINIMAL);
     let config = load(&file, [], &[]).unwrap().config;
+
     let error = config.check_files(&file).unwrap_err();
+
     let keys: Vec<&str> = error.0.iter().map(|problem| problem.key.as_str()).collect();
     assert!(
         keys.contains(&"api.tls.cert") && keys.contains(&"keys.sealer.local.key-file"),
@@ -544,9 +571,11 @@ fn a_tree_merges_and_survives_being_written() {
     let mut tree = Tree::map();
     tree.set("a.b", Tree::text("0x10"));
     tree.set("a.c", Tree::list(["x", "true"]));
+
     tree.merge(Tree::parse("a: {b: over, d: 1}\ne: null").unwrap());
     let text = serde_saphyr::to_string(&tree).unwrap();
     let mut again = Tree::parse(&text).unwrap();
+
     let mut expected = Tree::map();
     expected.set("a.b", Tree::text("over"));
     expected.set("a.c", Tree::list(["x", "true"]));
@@ -558,6 +587,7 @@ fn a_tree_merges_and_survives_being_written() {
             value: Value::Null,
         },
     );
+
     forget_lines(&mut again);
     assert_eq!(again, expected, "{text}");
 }

@@ -83,10 +83,11 @@ pub async fn what_a_single_member_still_has_comes_back(postgres: &Postgres) {
     site.attest(2, 1).await;
     let reason = site.troubled(1, "behind").await.reason;
     assert!(reason.contains("node 3 may have some"), "{reason}");
-    let refused = site.backfill(1, false).await.unwrap_err();
+
+    let error = site.backfill(1, false).await.unwrap_err();
     assert!(
-        refused.contains(&format!("(0, {}]", cursor.index)) && refused.contains("--accept-gap"),
-        "{refused}"
+        error.contains(&format!("(0, {}]", cursor.index)) && error.contains("--accept-gap"),
+        "{error}"
     );
     assert_eq!(site.sql("SELECT count(*) FROM consigner.batches"), "0");
 
@@ -98,9 +99,11 @@ pub async fn what_a_single_member_still_has_comes_back(postgres: &Postgres) {
             .reason
             .contains(&format!("; {rows} rows were written again"))
     );
+
     let report = site.verified(1).await;
     assert!(report.gaps.is_empty(), "{report:?}");
     assert_eq!(site.targets(), site.newest());
+
     a_gap_by_order_is_closed_by_order(&mut site).await;
 }
 
@@ -109,13 +112,15 @@ async fn a_gap_by_order_is_closed_by_order(site: &mut Site<'_>) {
     site.lab.stop(3).await;
     let cursor = site.cluster(1).archive_cursor().unwrap();
     site.lose();
-    let done = site.backfill(1, true).await.unwrap();
+
+    let report = site.backfill(1, true).await.unwrap();
     assert_eq!(
-        (done.gaps.as_slice(), done.baseline),
+        (report.gaps.as_slice(), report.baseline),
         (&[(0, cursor.index)][..], 1),
-        "{done:?}"
+        "{report:?}"
     );
-    assert!(done.unheard.contains_key(&3), "{done:?}");
+    assert!(report.unheard.contains_key(&3), "{report:?}");
+
     site.attest(1, 1).await;
     site.archived(1, &[1, 2]).await;
     assert_eq!(
@@ -133,13 +138,14 @@ async fn a_gap_by_order_is_closed_by_order(site: &mut Site<'_>) {
             .reason
             .contains("has the rows of an earlier gap")
     );
-    let done = site.backfill(1, true).await.unwrap();
+
+    let report = site.backfill(1, true).await.unwrap();
     let rows = changes(
         &site.cluster(3).recorded_after(0, 1_000).unwrap(),
         cursor.index,
     );
     assert_eq!(
-        done.given,
+        report.given,
         [RecoveredRange {
             nodes: vec![3],
             after: 0,
@@ -147,6 +153,7 @@ async fn a_gap_by_order_is_closed_by_order(site: &mut Site<'_>) {
             rows
         }]
     );
+
     site.archived(1, &[1, 2]).await;
     assert!(site.verified(1).await.gaps.is_empty());
     assert_eq!(site.targets(), site.newest());
@@ -169,11 +176,13 @@ pub async fn a_backup_from_before_a_gap_needs_no_command(postgres: &Postgres) {
         site.cluster(1).outbox_status().since > 0
     })
     .await;
+
     size.store(100 * GIB, Ordering::Relaxed);
     until("the others stay", async || {
         site.cluster(1).outbox_status().limit_bytes > GIB
     })
     .await;
+
     let tables: Vec<&str> = LOST
         .split("consigner.")
         .skip(1)
@@ -223,6 +232,7 @@ pub async fn rows_that_retention_removed_before_the_first_export_become_a_gap(po
         site.cluster(1).outbox_status().since > 0
     })
     .await;
+
     site.lab.stop(1).await;
     site.lab.outboxes = [(1, options(OutboxMode::Archived))].into();
     site.lab.start(1).await;
@@ -231,9 +241,11 @@ pub async fn rows_that_retention_removed_before_the_first_export_become_a_gap(po
     })
     .await;
     let since = site.cluster(1).recorded_since().unwrap();
+
     site.export(1);
     site.attest(1, 1).await;
     site.archived(1, &[1]).await;
+
     let gaps = site.verified(1).await.gaps;
     assert_eq!(
         gaps.iter()
@@ -265,6 +277,7 @@ pub async fn a_hole_in_the_leaders_outbox_waits_for_every_member(postgres: &Post
             .all(|id| site.cluster(id).outbox_status().since > 0)
     })
     .await;
+
     site.cluster(3).barrier(DEADLINE).await.unwrap();
     site.lab.stop(1).await;
     site.lab.outboxes.insert(1, options(OutboxMode::Archived));
@@ -289,6 +302,7 @@ pub async fn what_stands_in_the_database_is_compared(postgres: &Postgres) {
     for which in ["min", "max"] {
         site.attest(1, 12).await;
         site.archived(1, &[1]).await;
+
         let index = site.sql(&format!(
             "SELECT {which}(log_index) FROM consigner.signed_attestations"
         ));
@@ -298,9 +312,11 @@ pub async fn what_stands_in_the_database_is_compared(postgres: &Postgres) {
             )
         };
         let fall_back = "DELETE FROM consigner.batches WHERE last_index = (SELECT max(last_index) FROM consigner.batches)";
+
         site.sql(&format!("{}; {fall_back}", alter("peer || '!'")));
         site.failing(1, "conflict", &format!("log index {index}, place"))
             .await;
+
         site.sql(&alter("rtrim(peer, '!')"));
         site.archived(1, &[1]).await;
         assert!(site.verified(1).await.gaps.is_empty());
@@ -328,6 +344,7 @@ pub async fn deleted_rows_come_back_and_altered_ones_are_an_alarm(postgres: &Pos
     site.sql("UPDATE consigner.signed_attestations SET peer = 'altered' WHERE target_epoch = 3");
     postgres.end_sessions();
     site.failing(1, "conflict", "different content").await;
+
     site.attest(1, 1).await;
     site.archived(1, &[1]).await;
     site.failing(1, "conflict", "different content").await;
@@ -346,6 +363,7 @@ pub async fn missing_tables_are_created_if_the_role_may(postgres: &Postgres) {
     postgres.sql("postgres", "DROP DATABASE emptied WITH (FORCE)");
     postgres.archive("emptied");
     site.failing(1, "schema", "GRANT CREATE ON DATABASE").await;
+
     site.sql(&format!("GRANT CREATE ON DATABASE emptied TO {WRITER}"));
     is_refilled(&mut site).await;
 
@@ -362,6 +380,7 @@ async fn is_refilled(site: &mut Site<'_>) {
         site.exporters[&1].archive.status().state == ExporterState::Exporting
     })
     .await;
+
     site.attest(1, 1).await;
     site.archived(1, &[1]).await;
     assert!(site.verified(1).await.gaps.is_empty());
@@ -377,15 +396,18 @@ pub async fn a_backfill_that_was_cut_off_is_gone_on_with(postgres: &Postgres) {
     let mut site = Site::start(postgres, "cut_off", two_and_one(retention), &[1, 2], None).await;
     site.attest(1, 40).await;
     site.archived(1, &[1, 2]).await;
+
     until("retention", async || {
         site.cluster(3).outbox_status().since > 0
     })
     .await;
+
     // From now on it keeps what it has: some of what is archived, not all.
     site.lab.stop(3).await;
     site.lab.outboxes = two_and_one(Retention::default());
     site.lab.start(3).await;
     site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
+
     let begin = site.cluster(3).recorded_since().unwrap();
     let cursor = site.cluster(1).archive_cursor().unwrap();
     let kept = changes(
@@ -402,6 +424,7 @@ pub async fn a_backfill_that_was_cut_off_is_gone_on_with(postgres: &Postgres) {
         "CREATE FUNCTION hang() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN NEW; END';
          CREATE TRIGGER hang BEFORE INSERT ON consigner.signed_attestations FOR EACH ROW EXECUTE FUNCTION hang()",
     );
+
     site.exporters.remove(&2);
     site.lose();
     site.attest(1, 1).await;
@@ -412,6 +435,7 @@ pub async fn a_backfill_that_was_cut_off_is_gone_on_with(postgres: &Postgres) {
         site.sql("SELECT after_index, last_index FROM consigner.gaps"),
         format!("0,{begin}")
     );
+
     site.exporters.remove(&1);
     site.lab.stop(1).await;
     postgres.end_sessions();
@@ -421,6 +445,7 @@ pub async fn a_backfill_that_was_cut_off_is_gone_on_with(postgres: &Postgres) {
     site.export(2);
     site.attest(2, 2).await;
     site.archived(2, &[2]).await;
+
     let report = site.verified(2).await;
     assert_eq!(
         report
@@ -430,6 +455,7 @@ pub async fn a_backfill_that_was_cut_off_is_gone_on_with(postgres: &Postgres) {
             .collect::<Vec<_>>(),
         [(0, begin)]
     );
+
     // Nothing is duplicated, and nothing is missing after the gap.
     site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
     let recorded = site.cluster(3).recorded_after(0, 1_000).unwrap();

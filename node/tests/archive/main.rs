@@ -26,6 +26,7 @@ use consigner_testkit::postgres::Postgres;
 async fn the_exporter_beside_a_real_database() {
     let dir = tempfile::tempdir().unwrap();
     let postgres = Postgres::start(dir.path());
+
     backfill::what_a_single_member_still_has_comes_back(&postgres).await;
     backfill::a_backfill_that_was_cut_off_is_gone_on_with(&postgres).await;
     backfill::what_stands_in_the_database_is_compared(&postgres).await;

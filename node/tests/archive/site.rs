@@ -55,6 +55,7 @@ impl<'p> Site<'p> {
             .collect();
         lab.outboxes = outboxes;
         lab.found().await;
+
         // Moving the cursor needs newer rules than a cluster starts with.
         until("the rules", async || {
             lab.nodes
@@ -62,6 +63,7 @@ impl<'p> Site<'p> {
                 .all(|node| node.cluster.read(|state| state.rules_version()) >= 3)
         })
         .await;
+
         postgres.archive(database);
         let config = config(postgres, database);
         let mut site = Self {
@@ -72,6 +74,7 @@ impl<'p> Site<'p> {
             config,
             target: 0,
         };
+
         let roles = Roles {
             writer: Some(WRITER.to_owned()),
             reader: Some(READER.to_owned()),
@@ -79,10 +82,12 @@ impl<'p> Site<'p> {
         migrate::apply(&mut site.connect(OWNER).await, &roles)
             .await
             .unwrap();
+
         site.lead(1).await;
         for id in exporting {
             site.export(*id);
         }
+
         site
     }
 
@@ -108,6 +113,7 @@ impl<'p> Site<'p> {
         let began = Instant::now();
         while self.cluster(id).leadership() != Leadership::This {
             assert!(began.elapsed() < DEADLINE, "node {id} does not lead");
+
             let leader = self.lab.leader().await;
             let _moved_or_again = self
                 .cluster(leader)
@@ -180,6 +186,7 @@ impl<'p> Site<'p> {
         self.later("the newest row", || !self.sql(&newest).is_empty())
             .await;
         let index = self.sql(&newest).parse().unwrap();
+
         let exports = || self.exporters[&leader].archive.status().state == ExporterState::Exporting;
         self.later("the cursor", || {
             exports() && nodes.iter().all(|id| self.is_through_with(*id, index))
@@ -196,6 +203,7 @@ impl<'p> Site<'p> {
         else {
             return false;
         };
+
         let keeps = !self.lab.outboxes[&id].keep_confirmed.is_zero();
         let is_purged = cluster.recorded_since().unwrap() >= cursor.index;
         // A segment can be removed while it is read.
@@ -225,7 +233,7 @@ impl<'p> Site<'p> {
     pub async fn failing(&self, id: u64, class: &str, text: &str) {
         let trouble = || self.exporters[&id].archive.status().trouble;
         self.later(text, || {
-            trouble().is_some_and(|it| it.class == class && it.reason.contains(text))
+            trouble().is_some_and(|failure| failure.class == class && failure.reason.contains(text))
         })
         .await;
     }
@@ -235,9 +243,9 @@ impl<'p> Site<'p> {
         let began = Instant::now();
         loop {
             match self.exporters[&id].archive.backfill(accept_gap).await {
-                Ok(done) => return Ok(done),
+                Ok(report) => return Ok(report),
                 Err(ArchiveAccessError::Refused(reason)) => return Err(reason),
-                Err(again) => assert!(began.elapsed() < DEADLINE, "{again}"),
+                Err(error) => assert!(began.elapsed() < DEADLINE, "{error}"),
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -250,6 +258,7 @@ impl<'p> Site<'p> {
         let report = verify(&mut archive, &clusters[0], None, |_, _| ())
             .await
             .unwrap();
+
         assert!(report.is_complete(), "{report:#?}");
         assert_eq!(report.head, self.cluster(id).archive_cursor());
         report

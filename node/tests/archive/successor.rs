@@ -18,6 +18,7 @@ pub async fn a_cluster_that_was_replaced_stops_exporting_and_alarms(postgres: &P
     let mut site = Site::start(postgres, "successor", [(1, outbox)].into(), &[1], None).await;
     site.attest(1, 3).await;
     site.archived(1, &[1]).await;
+
     let known = site.exporters[&1]
         .archive
         .signed_at_most(&[KEY])
@@ -45,12 +46,14 @@ pub async fn a_cluster_that_was_replaced_stops_exporting_and_alarms(postgres: &P
         .write(&archived, &before, &rows, &after, 1)
         .await
         .unwrap();
+
     // Also while there is nothing to export.
     let reason = site.troubled(1, "superseded").await.reason;
     assert!(
         reason.contains(&newer.to_string()) && reason.contains("stop one of the two at once"),
         "{reason}"
     );
+
     let written = site.targets();
     site.attest(1, 2).await;
     site.later("another look", || {

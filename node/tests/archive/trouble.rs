@@ -59,6 +59,7 @@ pub async fn a_database_that_hangs_or_is_full_is_waited_for(postgres: &Postgres)
     .await;
     site.attest(1, 2).await;
     until("readiness", async || site.cluster(1).ready().is_ok()).await;
+
     // Space in the database is enough; nothing is restarted.
     site.sql("DROP TRIGGER full_disk ON consigner.batches");
     site.archived(1, &[1]).await;
@@ -86,6 +87,7 @@ pub async fn a_database_that_hangs_or_is_full_is_waited_for(postgres: &Postgres)
     site.export(1);
     site.troubled(1, "deadline").await;
     site.archived(1, &[1]).await;
+
     let report = site.verified(1).await;
     assert!(report.gaps.is_empty(), "{report:?}");
     assert_eq!(site.targets(), site.newest());
@@ -111,6 +113,7 @@ pub async fn a_failed_commit_leaves_the_cursor_and_a_lost_answer_doubles_nothing
     );
     site.attest(1, 3).await;
     site.troubled(1, "full").await;
+
     site.exporters.clear();
     let cursor = site.cluster(1).archive_cursor().unwrap();
     assert_eq!(
@@ -128,12 +131,14 @@ pub async fn a_failed_commit_leaves_the_cursor_and_a_lost_answer_doubles_nothing
     let rows: Vec<_> = archive_rows(entry.index, entry.proposed_at_ms, entry.changes).collect();
     let mut head = cursor;
     rows.iter().for_each(|row| head.add(row));
+
     let mut archive = site.connect(WRITER).await;
     let clusters = archive.clusters().await.unwrap();
     archive
         .write(&clusters[0], &cursor, &rows, &head, 1)
         .await
         .unwrap();
+
     site.export(1);
     site.archived(1, &[1]).await;
     assert!(site.verified(1).await.gaps.is_empty());
@@ -149,6 +154,7 @@ pub async fn cut_off_at_random(postgres: &Postgres, mut seed: u64) {
             .wrapping_add(1_442_695_040_888_963_407);
         (seed >> 33) % bound
     };
+
     let mut site = Site::start(postgres, "cuts", one_that_keeps(), &[], None).await;
     // A sequence counts on when a transaction is rolled back.
     site.sql(
@@ -163,6 +169,7 @@ pub async fn cut_off_at_random(postgres: &Postgres, mut seed: u64) {
          CREATE CONSTRAINT TRIGGER cut_commit AFTER INSERT ON consigner.batches INITIALLY DEFERRED
          FOR EACH ROW EXECUTE FUNCTION cut()",
     );
+
     site.export(1);
     for _ in 0..16 {
         let count = 1 + below(8);
@@ -182,6 +189,7 @@ pub async fn cut_off_at_random(postgres: &Postgres, mut seed: u64) {
     site.archived(1, &[1]).await;
 
     assert!(site.verified(1).await.gaps.is_empty());
+
     let recorded = site
         .cluster(1)
         .recorded_after(0, 1_000)
@@ -211,12 +219,14 @@ pub async fn two_exporters_at_once_write_each_row_once(postgres: &Postgres) {
     };
     let mut site = Site::start(postgres, "rivals", [(1, outbox)].into(), &[], None).await;
     site.attest(1, 30).await;
+
     site.export(1);
     let rival = site.exporters.remove(&1);
     site.export(1);
     site.attest(1, 30).await;
     site.archived(1, &[1]).await;
     drop(rival);
+
     assert!(site.verified(1).await.gaps.is_empty());
     assert_eq!(site.targets(), site.newest());
 }
@@ -231,6 +241,7 @@ pub async fn the_cursor_does_not_follow_a_forged_batch(postgres: &Postgres) {
     let mut site = Site::start(postgres, "forged", [(1, outbox)].into(), &[1], None).await;
     site.attest(1, 3).await;
     site.archived(1, &[1]).await;
+
     site.exporters.clear();
     let mut archive = site.connect(WRITER).await;
     let clusters = archive.clusters().await.unwrap();
@@ -249,6 +260,7 @@ pub async fn the_cursor_does_not_follow_a_forged_batch(postgres: &Postgres) {
         .write(&clusters[0], &cursor, &rows, &head, 1)
         .await
         .unwrap();
+
     site.export(1);
     site.troubled(1, "conflict").await;
     assert!(

@@ -24,6 +24,7 @@ fn row(key: &Key) -> String {
     } else {
         String::new()
     };
+
     format!("| `{}` | {default} | {}{choices} |\n", key.path, key.help)
 }
 
@@ -33,6 +34,7 @@ fn page() -> String {
             .split_once('.')
             .map_or("network", |(section, _)| section)
     };
+
     let mut page = HEAD.to_owned();
     for keys in KEYS.chunk_by(|one, next| section(one) == section(next)) {
         page += &format!(
@@ -41,6 +43,7 @@ fn page() -> String {
         );
         page.extend(keys.iter().map(row));
     }
+
     page
 }
 
@@ -49,6 +52,7 @@ fn the_reference_is_generated_from_the_table() {
     if std::env::var("CONSIGNER_UPDATE_DOCS").is_ok_and(|value| value == "1") {
         std::fs::write(PAGE, page()).unwrap();
     }
+
     let written = std::fs::read_to_string(PAGE).unwrap();
     assert!(
         written == page(),

@@ -8,6 +8,7 @@ fn home(profiles: &[(&str, &str)]) -> tempfile::TempDir {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join(".config/consigner");
     std::fs::create_dir_all(&dir).unwrap();
+
     for (name, text) in profiles {
         std::fs::write(dir.join(name), text).unwrap();
     }
@@ -27,6 +28,7 @@ fn completed(
             .map(|(_, value)| (*value).to_owned());
         value.or_else(|| (name == "HOME").then(|| home.display().to_string()))
     };
+
     flags
         .complete(named.map(Path::new), true, &env)
         .map_err(|problem| problem.to_string())
@@ -37,6 +39,7 @@ fn flags_beat_the_environment_which_beats_the_profile() {
     let saved_on_windows = format!("\u{feff}{}", WHOLE.replace('\n', "\r\n"));
     let home = home(&[("profile.yaml", &saved_on_windows)]);
     let home = home.path();
+
     let of_file = Profile {
         endpoints: vec!["https://a:1".to_owned(), "https://b:2".to_owned()],
         ca: Some(home.join(".config/consigner/ca.pem")),
@@ -48,6 +51,7 @@ fn flags_beat_the_environment_which_beats_the_profile() {
         completed(home, Profile::default(), None, &[(CA, "")]),
         Ok(of_file.clone())
     );
+
     let flags = Profile {
         cert: Some("flag.pem".into()),
         ..Profile::default()
@@ -70,6 +74,7 @@ fn flags_beat_the_environment_which_beats_the_profile() {
 fn a_complete_command_keeps_the_enclave_of_its_cluster() {
     let text = format!("{WHOLE}\npcr0: {}", "ab".repeat(48));
     let home = home(&[("profile.yaml", &text), ("main.yaml", &text)]);
+
     for (endpoint, profile, images) in [("b:2", "", 1), ("other:1", "main", 1), ("other:1", "", 0)]
     {
         let set = [
@@ -79,8 +84,9 @@ fn a_complete_command_keeps_the_enclave_of_its_cluster() {
             (KEY, "c"),
             (PROFILE, profile),
         ];
-        let found = completed(home.path(), Profile::default(), None, &set).unwrap();
-        assert_eq!(found.enclave.pcr0.len(), images, "{endpoint} {profile}");
+
+        let resolved = completed(home.path(), Profile::default(), None, &set).unwrap();
+        assert_eq!(resolved.enclave.pcr0.len(), images, "{endpoint} {profile}");
     }
 }
 
@@ -91,30 +97,35 @@ fn a_named_profile_takes_the_place_of_the_default() {
         ("hoodi.yaml", "endpoint: h:1"),
         ("main.yaml", "endpoint: m:1"),
     ]);
-    let found = |named, set: &[_]| completed(home.path(), Profile::default(), named, set);
-    let hoodi = found(None, &[(PROFILE, "hoodi")]).unwrap();
+    let resolve = |named, set: &[_]| completed(home.path(), Profile::default(), named, set);
+
+    let hoodi = resolve(None, &[(PROFILE, "hoodi")]).unwrap();
     assert_eq!(
         (hoodi.endpoints[0].as_str(), hoodi.missing()),
         ("https://h:1", vec!["ca", "cert", "key"])
     );
+
     assert_eq!(
-        found(Some("~/.config/consigner/main.yaml"), &[(PROFILE, "hoodi")])
+        resolve(Some("~/.config/consigner/main.yaml"), &[(PROFILE, "hoodi")])
             .unwrap()
             .endpoints,
         ["https://m:1"]
     );
+
     assert_eq!(
-        found(Some("hoodi"), &[(ENDPOINT, "m:1")])
+        resolve(Some("hoodi"), &[(ENDPOINT, "m:1")])
             .unwrap()
             .endpoints,
         ["https://h:1"],
         "the flag wins"
     );
+
     assert!(
-        found(Some("gone"), &[])
+        resolve(Some("gone"), &[])
             .unwrap_err()
             .contains("gone.yaml: the profile cannot be read")
     );
+
     let env = |name: &str| (name == "HOME").then(|| home.path().display().to_string());
     assert_eq!(
         Profile::default().complete(None, false, &env),
@@ -124,7 +135,7 @@ fn a_named_profile_takes_the_place_of_the_default() {
 
 #[test]
 fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
-    for (text, said) in [
+    for (text, expected) in [
         (
             "ca: a\nendpoints: a:1",
             "profile.yaml:2: endpoints: unknown key; a profile has endpoint, ca, cert, key, members, policy, pcr0, pcr8, root-ca; did you mean endpoint?",
@@ -151,8 +162,10 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
         ),
     ] {
         let home = home(&[("profile.yaml", text)]);
+
         let error = completed(home.path(), Profile::default(), None, &[]).unwrap_err();
-        assert!(error.ends_with(said), "{error}");
+        assert!(error.ends_with(expected), "{error}");
+
         let all = [(ENDPOINT, "a:1"), (CA, "a"), (CERT, "b"), (KEY, "c")];
         assert!(completed(home.path(), Profile::default(), None, &all).is_ok());
     }
@@ -161,6 +174,7 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
 #[test]
 fn what_is_no_endpoint_is_refused() {
     assert_eq!(endpoint("HTTPS://node_1/"), Ok("https://node_1".to_owned()));
+
     for text in [
         "http://a:1",
         "tcp://a:1",
@@ -174,6 +188,7 @@ fn what_is_no_endpoint_is_refused() {
     ] {
         assert!(endpoint(text).is_err(), "{text}");
     }
+
     assert!(
         !endpoint("http://user:secret@a:1")
             .unwrap_err()

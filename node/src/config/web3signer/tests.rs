@@ -73,6 +73,7 @@ fn every_option_has_names_of_its_own_and_every_key_exists() {
                 .all(|name| options::find(name) == Some(option)),
             "{option:?}"
         );
+
         if let Meaning::Key(path, _) = option.meaning {
             let key = keys::find(path).unwrap_or_else(|| panic!("no key {path}"));
             assert_eq!(
@@ -89,6 +90,7 @@ fn flags_variables_and_the_file_say_the_same() {
     let theirs = "http-listen-host: 0.0.0.0\nhttp-listen-port: 9500\nhttp-host-allowlist: [a, b]\nlogging: ALL\n\
                   metrics-enabled: true\neth2.network: HOODI\neth2.enable-key-manager-api: true\neth1.chain-id: 1\n";
     let site = Site::new("", theirs);
+
     let config = site.config("--config-file THEIRS", &[]);
     assert_eq!(config.api.listener.listen, "0.0.0.0:9500".parse().unwrap());
     assert_eq!(
@@ -103,6 +105,7 @@ fn flags_variables_and_the_file_say_the_same() {
         ("hoodi", "trace")
     );
     assert!(config.keymanager.is_some() && config.api.listener.host_allowlist.allows("b"));
+
     for line in [
         "--http-listen-host=0.0.0.0 --http-listen-port=9500 --http-host-allowlist=a,b --logging=all \
          --metrics-enabled=TRUE eth2 --network=hoodi --key-manager-api-enabled=true",
@@ -111,6 +114,7 @@ fn flags_variables_and_the_file_say_the_same() {
     ] {
         assert_eq!(site.config(line, &[]), config, "{line}");
     }
+
     let variables = [
         ("WEB3SIGNER_HTTP_LISTEN_HOST", "0.0.0.0"),
         ("WEB3SIGNER_HTTP_LISTEN_PORT", "9500"),
@@ -136,6 +140,7 @@ fn a_flag_wins_then_our_file_then_a_variable_then_their_file() {
         open.config("--config-file THEIRS eth2", &debug).log.level,
         "debug"
     );
+
     let set = Site::new("log: {level: warn}", "logging: FATAL");
     assert_eq!(
         set.config("--config-file THEIRS eth2", &debug).log.level,
@@ -157,6 +162,7 @@ fn variables_that_are_left_over_change_nothing() {
         ("WEB3SIGNER_DATA_PATH", "/tmp"),
         ("WEB3SIGNER_CONFIG_FILE", "/gone"),
     ];
+
     assert_eq!(
         site.config("--logging INFO", &left_over),
         site.config("", &[])
@@ -168,10 +174,12 @@ fn variables_that_are_left_over_change_nothing() {
 fn config_file_names_ours_or_theirs() {
     let site = Site::new("", "eth2.network: hoodi");
     let alone = |line: &str| resolve(&gather(None, false, &[], &[], &site.line(line)));
+
     assert_eq!(
         alone("--config-file OURS").unwrap().config,
         site.config("", &[])
     );
+
     let never_pauses = Config {
         pause_after_outage: Some(false),
         ..site.config("", &[])
@@ -180,16 +188,19 @@ fn config_file_names_ours_or_theirs() {
         alone("--config-file OURS eth2").unwrap().config,
         never_pauses
     );
+
     let missing = alone("--config-file THEIRS").unwrap_err().to_string();
     assert!(
         missing.contains("config from-web3signer") && missing.contains("node.id: missing"),
         "{missing}"
     );
+
     assert!(
         Site::new("", "")
             .refusal("--config-file THEIRS eth2", &[])
             .contains("is empty")
     );
+
     let mistaken = crate::config::load(&site.0.path().join("theirs.yaml"), [], &[])
         .unwrap_err()
         .to_string();
@@ -200,6 +211,7 @@ fn config_file_names_ours_or_theirs() {
 fn relative_paths_start_where_they_did() {
     let site = Site::new("", "");
     let keys = |line| site.config(line, &[]).keys.source.key_config.unwrap();
+
     assert_eq!(keys("--key-store-path keys"), site.0.path().join("keys"));
     assert_eq!(
         keys("--key-store-path keys eth2"),
@@ -219,7 +231,9 @@ fn every_problem_is_told_at_once_and_no_password_is() {
          --slashing-protection-db-password=two {PASSWORD} --network a --network b \
          --aws-endpoint-override=https://me:{PASSWORD}@host"
     );
-    let said = site.refusal(&line, &[("WEB3SIGNER_ETH2_XSIGNING_EXT_ENABLED", "true")]);
+
+    let message = site.refusal(&line, &[("WEB3SIGNER_ETH2_XSIGNING_EXT_ENABLED", "true")]);
+
     for part in [
         "flag --tls-allow-any-client: not done here: whoever reaches the port could sign",
         "flag --http-listen-port: api.listen: \"127.0.0.1:x\" is invalid",
@@ -235,11 +249,11 @@ fn every_problem_is_told_at_once_and_no_password_is() {
         "theirs.yaml:2: logging: takes one plain value",
         "theirs.yaml:3: eth2.slashing-protection-db-pasword: no key",
     ] {
-        assert!(said.contains(part), "{part} is not in\n{said}");
+        assert!(message.contains(part), "{part} is not in\n{message}");
     }
     assert!(
-        !said.contains(PASSWORD) && !said.contains("--tls-allow-ca-clients"),
-        "{said}"
+        !message.contains(PASSWORD) && !message.contains("--tls-allow-ca-clients"),
+        "{message}"
     );
 }
 
@@ -259,7 +273,9 @@ fn the_database_is_named_with_its_import_and_without_its_password() {
             "eth2 --slashing-protection-db-url {url} --slashing-protection-db-username me \
              --slashing-protection-db-password --{PASSWORD}"
         );
+
         let settings = site.settings(&line, &[]);
+
         assert_eq!(settings.problems, []);
         assert!(
             settings.warnings[0].contains(&format!(
@@ -282,10 +298,12 @@ fn an_access_key_reaches_the_source_unless_the_mode_is_environment() {
         "--config-file THEIRS eth2 --aws-secrets-enabled --aws-secrets-access-key-id=id \
          --aws-secrets-secret-access-key={PASSWORD}"
     );
+
     let source = site.config(&line, &[]).keys.source.aws_secrets.unwrap();
     assert_eq!(source.tags, pairs(&[("env", "prod"), ("team", "a")]));
     assert!(!format!("{source:?}").contains(PASSWORD));
     assert_eq!(source.access_key.unwrap().1, PASSWORD.to_owned().into());
+
     let chain = site.config(&format!("{line} --aws-secrets-auth-mode=ENVIRONMENT"), &[]);
     assert_eq!(chain.keys.source.aws_secrets.unwrap().access_key, None);
 }
@@ -299,8 +317,11 @@ fn azure_and_gcp_become_sources() {
          --azure-client-id=c --azure-client-secret={PASSWORD} --azure-tags a=1 --azure-tags b=2 \
          --azure-response-timeout=40 --gcp-secrets-enabled --gcp-project-id=p"
     );
+
     let source = Site::new("", "").config(&line, &[]).keys.source;
+
     assert!(!format!("{source:?}").contains(PASSWORD));
+
     let azure = source.azure_vault.unwrap();
     assert_eq!(
         azure.vault.client_secret,
@@ -310,6 +331,7 @@ fn azure_and_gcp_become_sources() {
         (azure.tags, azure.vault.timeout.as_secs()),
         (pairs(&[("a", "1"), ("b", "2")]), 40)
     );
+
     assert_eq!(source.gcp_secrets.unwrap().project.id, "p");
 }
 
@@ -317,11 +339,13 @@ fn azure_and_gcp_become_sources() {
 fn the_data_path_is_taken_only_where_a_node_has_its_state() {
     let site = Site::new("", "");
     let line = format!("--data-path {}", site.0.path().display());
-    let said = site.refusal(&line, &[]);
+
+    let message = site.refusal(&line, &[]);
     assert!(
-        said.contains("temporary files") && said.contains("--node-data-dir"),
-        "{said}"
+        message.contains("temporary files") && message.contains("--node-data-dir"),
+        "{message}"
     );
+
     std::fs::write(site.0.path().join("initialized"), "").unwrap();
     assert_eq!(site.config(&line, &[]).node.data_dir, site.0.path());
     assert!(site.settings(&line, &[]).warnings[0].contains("temporary files"));
@@ -396,6 +420,7 @@ fn options_that_ran_together_are_refused_without_their_text() {
         let settings = convert(&["eth2".to_owned(), word], None, None, &[])
             .unwrap()
             .settings;
+
         assert_eq!(!settings.problems.is_empty(), is_refused, "{settings:?}");
         assert!(!format!("{settings:?}").contains(PASSWORD), "{settings:?}");
     }
@@ -409,10 +434,12 @@ fn a_manifest_with_two_files_of_one_name_is_refused() {
         format!("{MANIFEST}---\nkind: Secret\nstringData: {{signer.yaml: 'logging: WARN'}}\n"),
     )
     .unwrap();
+
     let problems = convert(&[], Some(file.path()), None, &[])
         .unwrap()
         .settings
         .problems;
+
     assert!(
         problems[0].what.contains("several files of this name"),
         "{problems:?}"
@@ -424,6 +451,7 @@ fn the_command_line_is_found_in_what_starts_it() {
     let site = Site::new("", "http-listen-port: 9500");
     std::fs::write(site.0.path().join(".env"), "# The chain.\nCHAIN=hoodi\n").unwrap();
     let file = site.0.path().join("launcher");
+
     for (text, environment) in [
         (COMPOSE, &[][..]),
         (MANIFEST, &[]),
@@ -436,8 +464,9 @@ fn the_command_line_is_found_in_what_starts_it() {
         let settings = convert(&[], Some(&file), None, &pairs(environment))
             .unwrap()
             .settings;
+
         assert_eq!(settings.problems, [], "{text}");
-        let found = [
+        let values = [
             "api.listen",
             "log.level",
             "network",
@@ -445,11 +474,12 @@ fn the_command_line_is_found_in_what_starts_it() {
         ]
         .map(|key| settings.text(key));
         assert_eq!(
-            found.map(Option::unwrap),
+            values.map(Option::unwrap),
             ["0.0.0.0:9500", "DEBUG", "hoodi", "/keys"],
             "{text}"
         );
     }
+
     std::fs::write(&file, format!("services:\n  a: [{PASSWORD}\n")).unwrap();
     let broken = convert(&[], Some(&file), None, &[])
         .unwrap_err()
@@ -458,5 +488,6 @@ fn the_command_line_is_found_in_what_starts_it() {
         broken.contains("is not YAML") && !broken.contains(PASSWORD),
         "{broken}"
     );
+
     assert!(convert(&[], Some(Path::new("/dev/null")), None, &[]).is_err());
 }

@@ -21,6 +21,7 @@ async fn what_postgres_holds_leads_to_the_same_verdicts_elsewhere() {
     let dir = tempfile::tempdir().unwrap();
     let postgres = Postgres::start(dir.path());
     let database = postgres.archive("vectors");
+
     let played = play(&vectors).await;
     let rows = rows_of(played.cluster());
 
@@ -31,12 +32,14 @@ async fn what_postgres_holds_leads_to_the_same_verdicts_elsewhere() {
     migrate::apply(&mut connect(&postgres, OWNER, database).await, &roles)
         .await
         .unwrap();
+
     write(
         &mut connect(&postgres, WRITER, database).await,
         played.cluster(),
         &rows,
     )
     .await;
+
     let archived = read(
         &mut connect(&postgres, READER, database).await,
         played.cluster(),
@@ -52,6 +55,7 @@ async fn connect(postgres: &Postgres, role: &str, database: &str) -> Archive {
     let password = postgres.path("archive-password");
     std::fs::copy(postgres.path("password"), &password).unwrap();
     assert_eq!(std::fs::read_to_string(&password).unwrap(), PASSWORD);
+
     let identity = Some((
         postgres.path(&format!("{role}.pem")),
         postgres.path(&format!("{role}-key.pem")),
@@ -76,6 +80,7 @@ async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
     let identity = cluster.read(|state| state.identity().cloned()).unwrap();
     let archived = archive.enter(&identity).await.unwrap();
     assert_eq!(archive.head(&archived).await.unwrap(), None);
+
     let mut mark = ArchiveCursor::begin(&identity.cluster_id);
     let entries: Vec<&[ArchiveRow]> = rows
         .chunk_by(|left, right| left.index == right.index)
@@ -88,6 +93,7 @@ async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
             .await
             .unwrap();
         assert_eq!(written, batch.len() as u64);
+
         let advance = Command::AdvanceArchive {
             after: before.index,
             mark,
@@ -97,6 +103,7 @@ async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
             [Outcome::ArchiveAdvanced]
         );
     }
+
     assert_eq!(archive.head(&archived).await.unwrap(), Some(mark));
     assert_eq!(
         cluster.read(|state: &State| state.archive_cursor().copied()),
@@ -113,11 +120,13 @@ async fn read(archive: &mut Archive, cluster: &Cluster) -> Vec<ArchiveRow> {
             *state.archive_cursor().unwrap(),
         )
     });
+
     let clusters = archive.clusters().await.unwrap();
     let archived = clusters
         .into_iter()
         .find(|archived| archived.cluster_id == cluster_id)
         .unwrap();
+
     let (mut rows, mut after): (Vec<ArchiveRow>, u64) = (Vec::new(), 0);
     loop {
         let page = archive

@@ -15,12 +15,15 @@ async fn what_segments_hold_leads_to_the_same_verdicts_elsewhere() {
     let vectors = vectors::load();
     let mut played = play(&vectors).await;
     let (rows, applied) = (rows_of(played.cluster()), played.cluster().applied_index());
+
     played.lab.stop(1).await;
     let data_dir = played.lab.data_dir(1);
     spill(&data_dir, applied);
+
     let archived = read(&data_dir.join("archive"));
     assert_eq!(archived, rows);
     assert_chain(&data_dir.join("archive"), &rows);
+
     played.lab.start(1).await;
 
     assert_nothing_is_lost(&vectors, &played, &archived);
@@ -33,6 +36,7 @@ fn spill(data_dir: &Path, applied: u64) {
     assert!(matches!(opened, Opened::Clean(_)));
     let store = Arc::new(store);
     let outbox = Outbox::open(store.clone(), &data_dir.join("archive"), CLUSTER).unwrap();
+
     // The older rows first, then the others.
     assert!(
         outbox
@@ -52,6 +56,7 @@ fn spill(data_dir: &Path, applied: u64) {
         > 0
     {}
     assert!(outbox.segments() > 1);
+
     drop(outbox);
     Arc::try_unwrap(store).ok().unwrap().close().unwrap();
 }
@@ -71,6 +76,7 @@ fn read(segments: &Path) -> Vec<ArchiveRow> {
 fn assert_chain(segments: &Path, rows: &[ArchiveRow]) {
     let mut mark = ArchiveCursor::begin(&CLUSTER);
     rows.iter().for_each(|row| mark.add(row));
+
     let report = verify_segments(segments, &CLUSTER, &mut |_, _| {}).unwrap();
     assert!(report.is_complete(), "{report:?}");
     assert_eq!(

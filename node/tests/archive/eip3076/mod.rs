@@ -54,6 +54,7 @@ async fn what_the_outbox_holds_leads_to_the_same_verdicts_elsewhere() {
     let vectors = vectors::load();
     let played = play(&vectors).await;
     let rows = rows_of(played.cluster());
+
     assert_nothing_is_lost(&vectors, &played, &rows);
     assert_same_verdicts(&vectors, &played, &rows).await;
 }
@@ -63,9 +64,11 @@ async fn play(vectors: &[Vector]) -> Played {
     assert_eq!(vectors.len(), FILES);
     let lab = cluster_of(vectors).await;
     let cluster = lab.cluster(1);
+
     let allowed = join_all(vectors.iter().map(|vector| play_one(cluster, vector))).await;
     let count: usize = allowed.iter().map(Vec::len).sum();
     assert!(count > 20, "{count} messages were signed");
+
     Played { lab, allowed }
 }
 
@@ -73,17 +76,20 @@ async fn play(vectors: &[Vector]) -> Played {
 async fn cluster_of(vectors: &[Vector]) -> Lab {
     let lab = Lab::up(1, 100_000).await;
     let cluster = lab.cluster(1);
+
     // From then on a record says through which node its request came.
     until("the newest rules", async || {
         cluster.read(|state| state.rules_version()) == RULES_VERSION
     })
     .await;
+
     for vector in vectors {
         let outcomes = cluster
             .propose(vector.keys.iter().copied().map(import).collect(), DEADLINE)
             .await
             .unwrap();
-        let held = |outcome: &Outcome| {
+
+        let is_new_key = |outcome: &Outcome| {
             matches!(
                 outcome,
                 Outcome::KeyImported {
@@ -92,8 +98,9 @@ async fn cluster_of(vectors: &[Vector]) -> Lab {
                 }
             )
         };
-        assert!(outcomes.iter().all(held), "{outcomes:?}");
+        assert!(outcomes.iter().all(is_new_key), "{outcomes:?}");
     }
+
     lab
 }
 
@@ -103,6 +110,7 @@ async fn play_one(cluster: &Cluster, vector: &Vector) -> Vec<Message> {
         for history in &step.histories {
             merge(cluster, Command::ImportHistory(history.clone())).await;
         }
+
         for message in &step.messages {
             assert_eq!(
                 is_allowed(cluster, message).await,
@@ -110,12 +118,14 @@ async fn play_one(cluster: &Cluster, vector: &Vector) -> Vec<Message> {
                 "{}: {message:?}",
                 vector.name
             );
+
             // What is asked for again is recorded once.
             if message.allowed && !allowed.contains(message) {
                 allowed.push(*message);
             }
         }
     }
+
     allowed
 }
 
@@ -133,13 +143,15 @@ async fn is_allowed(cluster: &Cluster, message: &Message) -> bool {
         AgreedDuty::Attestation { .. } => SigningType::Attestation,
         AgreedDuty::VoluntaryExit { .. } => SigningType::VoluntaryExit,
     };
+
     let of_key = request(SignPath::Agreed(message.duty), signing_type, 0);
-    let asked = SignRequest {
+    let sign_request = SignRequest {
         public_key: message.public_key,
         signing_root: message.root,
         ..of_key
     };
-    match sign(cluster, &asked).await {
+
+    match sign(cluster, &sign_request).await {
         Ok(root) => {
             assert_eq!(root, message.root);
             true
@@ -152,13 +164,14 @@ async fn is_allowed(cluster: &Cluster, message: &Message) -> bool {
 /// Everything that the node recorded, as the archive gets it.
 fn rows_of(cluster: &Cluster) -> Vec<ArchiveRow> {
     assert_eq!(cluster.recorded_since().unwrap(), 0, "nothing is missing");
+
     let (mut rows, mut after) = (Vec::new(), 0);
     loop {
-        let read = cluster.recorded_after(after, ROWS_AT_ONCE).unwrap();
-        let Some(last) = read.last() else { return rows };
+        let page = cluster.recorded_after(after, ROWS_AT_ONCE).unwrap();
+        let Some(last) = page.last() else { return rows };
         after = last.index;
         rows.extend(
-            read.into_iter()
+            page.into_iter()
                 .flat_map(|row| archive_rows(row.index, row.proposed_at_ms, row.changes)),
         );
     }
@@ -171,6 +184,7 @@ fn assert_nothing_is_lost(vectors: &[Vector], played: &Played, rows: &[ArchiveRo
         let signed: Vec<_> = signed
             .filter(|record| vector.keys.contains(&record.public_key))
             .collect();
+
         let recorded: Vec<_> = signed
             .iter()
             .map(|record| (record.public_key, record.duty, record.signing_root))
@@ -180,12 +194,14 @@ fn assert_nothing_is_lost(vectors: &[Vector], played: &Played, rows: &[ArchiveRo
             .map(|message| (message.public_key, message.duty, message.root))
             .collect();
         assert_eq!(recorded, expected, "{}", vector.name);
+
         assert!(
             signed
                 .iter()
                 .all(|record| (record.peer, record.node) == ("client", Some(1))),
             "{signed:?}"
         );
+
         let file = export(vector, rows);
         assert!(
             allowed.iter().all(|message| stands_in(&file, message)),
@@ -200,6 +216,7 @@ fn stands_in(file: &Interchange, message: &Message) -> bool {
     let Some(records) = file.validators().get(&message.public_key) else {
         return false;
     };
+
     let root = Some(message.root);
     match message.duty {
         AgreedDuty::Block { slot } => records
@@ -223,6 +240,7 @@ fn export(vector: &Vector, rows: &[ArchiveRow]) -> Interchange {
     for row in rows {
         complete.add(&row.change);
     }
+
     let text = complete.finish(Some(&vector.keys)).to_json();
     let file = Interchange::parse(&text).unwrap();
     file.check_genesis(&GENESIS).unwrap();
@@ -241,7 +259,8 @@ async fn assert_same_verdicts(vectors: &[Vector], played: &Played, rows: &[Archi
             for history in export(vector, rows).reduce() {
                 merge(there, Command::ImportHistory(history)).await;
             }
-            let asked = vector
+
+            let messages = vector
                 .steps
                 .iter()
                 .flat_map(|step| step.messages.iter().copied());
@@ -249,14 +268,16 @@ async fn assert_same_verdicts(vectors: &[Vector], played: &Played, rows: &[Archi
                 .keys
                 .iter()
                 .flat_map(|public_key| around_newest(here, *public_key));
-            let asked: Vec<Message> = asked.chain(around).collect();
+            let messages: Vec<Message> = messages.chain(around).collect();
+
             let raised: BTreeSet<PublicKey> = vector
                 .keys
                 .iter()
                 .copied()
                 .filter(|key| is_raised(here, *key))
                 .collect();
-            for message in &asked {
+
+            for message in &messages {
                 let verdicts = (
                     is_allowed(here, message).await,
                     is_allowed(there, message).await,
@@ -269,8 +290,9 @@ async fn assert_same_verdicts(vectors: &[Vector], played: &Played, rows: &[Archi
                     &vector.name,
                 );
             }
-            asked.len()
+            messages.len()
         });
+
     let compared: usize = join_all(plays).await.into_iter().sum();
     println!(
         "EIP-3076: {} files, {compared} verdicts compared",
@@ -324,6 +346,7 @@ fn around_newest(cluster: &Cluster, public_key: PublicKey) -> Vec<Message> {
     let (source, target) = history
         .attestation
         .map_or((0, 0), |mark| (mark.max_source, mark.max_target));
+
     let blocks = [slot.saturating_sub(1), slot, slot + 1].map(|slot| AgreedDuty::Block { slot });
     let votes = [
         (source, target),
@@ -339,6 +362,7 @@ fn around_newest(cluster: &Cluster, public_key: PublicKey) -> Vec<Message> {
         source_epoch,
         target_epoch,
     });
+
     let message = |duty| Message {
         public_key,
         duty,

@@ -47,6 +47,7 @@ pub fn load() -> Vec<Vector> {
             .is_some_and(|extension| extension == "json")
     });
     paths.sort();
+
     paths
         .iter()
         .zip(1..)
@@ -61,6 +62,7 @@ fn vector(path: &std::path::Path, number: u64) -> Vector {
         .iter()
         .map_while(|value| step(value, &genesis, number))
         .collect();
+
     let of_histories = steps
         .iter()
         .flat_map(|step| step.histories.iter().map(|history| history.public_key));
@@ -68,6 +70,7 @@ fn vector(path: &std::path::Path, number: u64) -> Vector {
         .iter()
         .flat_map(|step| step.messages.iter().map(|message| message.public_key));
     let keys = of_histories.chain(of_messages).collect();
+
     Vector {
         name: text(&file, "name").to_owned(),
         keys,
@@ -86,17 +89,20 @@ fn step(value: &Value, genesis: &Root, number: u64) -> Option<Step> {
     if !is_ours {
         return None;
     }
+
     let mut own = Interchange::new(GENESIS);
     for (public_key, records) in file.validators() {
         own.records_mut(of_file(*public_key, number))
             .clone_from(records);
     }
+
     let message = |value: &Value, duty| Message {
         public_key: of_file(text(value, "pubkey").parse().unwrap(), number),
         duty,
         root: text(value, "signing_root").parse().unwrap(),
         allowed: value["should_succeed"].as_bool().unwrap(),
     };
+
     let blocks = list(value, "blocks").iter();
     let blocks = blocks.map(|block| {
         message(
@@ -106,6 +112,7 @@ fn step(value: &Value, genesis: &Root, number: u64) -> Option<Step> {
             },
         )
     });
+
     let votes = list(value, "attestations").iter().map(|vote| {
         let (source_epoch, target_epoch) =
             (decimal(vote, "source_epoch"), decimal(vote, "target_epoch"));
@@ -117,6 +124,7 @@ fn step(value: &Value, genesis: &Root, number: u64) -> Option<Step> {
             },
         )
     });
+
     Some(Step {
         histories: own.reduce(),
         messages: blocks.chain(votes).collect(),
