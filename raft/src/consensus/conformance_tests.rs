@@ -19,6 +19,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for SnapshotBuild
         for name in ["log", "snapshots", "state"] {
             std::fs::create_dir(dir.path().join(name)).unwrap();
         }
+
         // The suite writes logs with holes, which our log refuses elsewhere.
         let options = WalOptions {
             indexes: IndexRule::Rising,
@@ -29,6 +30,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for SnapshotBuild
         let snapshots =
             SnapshotStore::open(Arc::new(RealDisk), &dir.path().join("snapshots")).unwrap();
         let (store, _) = StateStore::open(&dir.path().join("state")).unwrap();
+
         let (durable, _) = watch::channel(None);
         let parts = MachineParts {
             store: Arc::new(store),
@@ -40,6 +42,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for SnapshotBuild
             on_fatal: Arc::new(|reason| tracing::error!(reason, "fatal")),
         };
         let shared = Arc::new(SharedState::new(State::default(), AppliedMeta::default()));
+
         // The suite purges without snapshots.
         Ok((
             dir,

@@ -42,10 +42,12 @@ impl Bench {
             SnapshotStore::open(Arc::new(RealDisk), &dir.path().join("snapshots")).unwrap();
         let (store, _) = StateStore::open(&dir.path().join("state")).unwrap();
         let store = Arc::new(store);
+
         let fatal: Arc<Mutex<Vec<String>>> = Arc::default();
-        let said = Arc::clone(&fatal);
+        let reasons = Arc::clone(&fatal);
         let on_fatal: OnFatal =
-            Arc::new(move |reason| said.lock().unwrap().push(reason.to_owned()));
+            Arc::new(move |reason| reasons.lock().unwrap().push(reason.to_owned()));
+
         let parts = MachineParts {
             store: Arc::clone(&store),
             snapshots: Arc::new(snapshots),
@@ -64,6 +66,7 @@ impl Bench {
             machine,
             fatal,
         };
+
         let identity = ClusterIdentity {
             cluster_id: CLUSTER,
             network: "test".to_owned(),
@@ -124,11 +127,13 @@ fn at(index: u64) -> LogId {
 async fn a_node_whose_digest_differs_from_the_proposers_stops() {
     let mut bench = Bench::initialised().await;
     let before = bench.applied();
+
     let same = Some(Checkpoint {
         index: 1,
         digest: before.3,
     });
     assert!(bench.apply(2, same, vec![Command::RenewPolicy]).await);
+
     // A checkpoint for an index that is no longer known cannot be checked.
     assert!(
         bench
@@ -153,15 +158,16 @@ async fn a_node_whose_digest_differs_from_the_proposers_stops() {
         !bench.apply(4, other, vec![Command::RenewPolicy]).await,
         "built upon a state that the proposer has not"
     );
-    let words = bench.last_words();
-    assert_eq!(words.len(), 1);
+
+    let reasons = bench.last_words();
+    assert_eq!(reasons.len(), 1);
     for part in [
         "is not applied",
         "differs from the proposer's",
         "after index 2",
         &Root([9; 32]).to_string(),
     ] {
-        assert!(words[0].contains(part), "{part} in {words:?}");
+        assert!(reasons[0].contains(part), "{part} in {reasons:?}");
     }
     assert_eq!(bench.applied(), before, "nothing of it was applied");
 
@@ -170,6 +176,7 @@ async fn a_node_whose_digest_differs_from_the_proposers_stops() {
         !bench.apply(4, other, vec![Command::RenewPolicy]).await,
         "the operator's word is for another index"
     );
+
     bench.shared.accept_digest(Some(2));
     assert!(bench.apply(4, other, vec![Command::RenewPolicy]).await);
 }
@@ -190,6 +197,7 @@ async fn a_node_stops_before_it_applies_rules_that_it_does_not_know() {
     );
     let before = bench.applied();
     assert_eq!(before.1, RULES_VERSION);
+
     let newer = Command::RaiseRules {
         version: RULES_VERSION + 1,
     };
@@ -198,21 +206,24 @@ async fn a_node_stops_before_it_applies_rules_that_it_does_not_know() {
             .apply(3, None, vec![Command::RenewPolicy, newer])
             .await
     );
-    let words = bench.last_words();
+
+    let reasons = bench.last_words();
     assert!(
-        words.len() == 1 && words[0].contains("run a newer binary"),
-        "{words:?}"
+        reasons.len() == 1 && reasons[0].contains("run a newer binary"),
+        "{reasons:?}"
     );
     assert_eq!(
         bench.applied(),
         before,
         "not even what stood before it in the entry"
     );
+
     // Nor is it on the disk: a newer binary starts where this one stopped.
     let path = bench.dir.path().join("state");
     drop(bench.machine);
     bench.shared.save(&bench.store).unwrap();
     Arc::try_unwrap(bench.store).ok().unwrap().close().unwrap();
+
     let (_, opened) = StateStore::open(&path).unwrap();
     let loaded = match opened {
         consigner_storage::Opened::Clean(loaded) => loaded,
@@ -254,13 +265,15 @@ async fn a_log_with_an_unknown_command_says_to_run_a_newer_binary_and_stays_as_i
     );
     wal.append(vec![(position, unknown_entry().into())], done);
     assert!(durable.await.unwrap());
+
     let mut log = LogStore::new(Arc::clone(&wal), None);
     let error = log.try_get_log_entries(0..1).await.unwrap_err();
-    let said = one_line(&error);
+    let message = one_line(&error);
     assert!(
-        said.contains("run a newer binary") && said.contains("Levitate"),
-        "{said}"
+        message.contains("run a newer binary") && message.contains("Levitate"),
+        "{message}"
     );
+
     assert_eq!(
         wal.read(0..1, usize::MAX).unwrap(),
         [(position, unknown_entry().into())]
@@ -273,6 +286,7 @@ fn a_state_of_newer_rules_is_refused_at_the_start_and_left_alone() {
     let path = dir.path().join("node");
     let open = || recover(&path, 1, CLUSTER, WalOptions::default());
     let recovered = open().unwrap();
+
     let mut state = State::default();
     let identity = ClusterIdentity {
         cluster_id: CLUSTER,
@@ -290,6 +304,7 @@ fn a_state_of_newer_rules_is_refused_at_the_start_and_left_alone() {
         checkpoint: None,
         commands,
     });
+
     SharedState::new(state, AppliedMeta::default())
         .save(&recovered.store)
         .unwrap();
@@ -297,6 +312,7 @@ fn a_state_of_newer_rules_is_refused_at_the_start_and_left_alone() {
     let store = Arc::try_unwrap(recovered.store).ok().unwrap();
     store.close().unwrap();
     drop((recovered.wal, recovered.dir));
+
     let names = || -> BTreeSet<_> {
         std::fs::read_dir(&path)
             .unwrap()
@@ -304,6 +320,7 @@ fn a_state_of_newer_rules_is_refused_at_the_start_and_left_alone() {
             .collect()
     };
     let before = names();
+
     for _ in 0..2 {
         let Err(error) = open() else {
             panic!("a state of unknown rules was used")
@@ -317,6 +334,7 @@ fn a_state_of_newer_rules_is_refused_at_the_start_and_left_alone() {
         );
         assert!(error.to_string().contains("run a newer binary"), "{error}");
     }
+
     assert_eq!(names(), before, "nothing was set aside or rebuilt");
 }
 
@@ -338,6 +356,7 @@ fn entries_of_format_1_are_pinned() {
         checkpoint: None,
         commands: vec![Command::RenewPolicy],
     };
+
     let cases: [(EntryPayload<TypeConfig>, String); 3] = [
         (EntryPayload::Blank, text("Blank")),
         (
@@ -356,6 +375,7 @@ fn entries_of_format_1_are_pinned() {
             ),
         ),
     ];
+
     for (payload, expected) in cases {
         let entry = Entry {
             log_id: at(7),
@@ -363,13 +383,14 @@ fn entries_of_format_1_are_pinned() {
         };
         let expected = format!("01{expected}");
         assert_eq!(hex::encode(raft_types::encode_entry(&entry)), expected);
-        let read = raft_types::decode_entry(
+        let decoded = raft_types::decode_entry(
             &raft_types::position(&at(7)),
             &hex::decode(expected).unwrap(),
         )
         .unwrap();
-        assert_eq!(read, entry);
+        assert_eq!(decoded, entry);
     }
+
     let applied_meta = AppliedMeta {
         applied: Some(at(7)),
         ..AppliedMeta::default()

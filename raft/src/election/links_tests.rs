@@ -71,6 +71,7 @@ fn permutations(items: &[u64]) -> Vec<Vec<u64>> {
     if items.is_empty() {
         return vec![Vec::new()];
     }
+
     let with_first = |first: &u64| {
         let rest: Vec<u64> = items.iter().copied().filter(|item| item != first).collect();
         permutations(&rest)
@@ -97,6 +98,7 @@ fn networks(nodes: u64) -> Vec<Network> {
     let name = |renaming: &[u64], id: u64| renaming[usize::try_from(id - 1).unwrap()];
     let mut renamings = permutations(&(1..=nodes).collect::<Vec<_>>());
     renamings.retain(|renaming| name(renaming, leader) == leader);
+
     let mut seen = vec![false; 1 << (nodes * (nodes - 1))];
     let mut found = Vec::new();
     for links in 0..seen.len() {
@@ -110,6 +112,7 @@ fn networks(nodes: u64) -> Vec<Network> {
             found.push(network);
         }
     }
+
     found
 }
 
@@ -122,6 +125,7 @@ fn play(network: Network) -> Option<u64> {
         .filter(|(from, to)| !network.has(*from, *to))
         .collect();
     sim.run(ms(4_000));
+
     let leads = |sim: &Sim, id: u64| sim.nodes[&id].leads && !sim.nodes[&id].driver.lacks_quorum();
     let leaders: Vec<u64> = network.ids().filter(|id| leads(&sim, *id)).collect();
     let has_quorum = network
@@ -134,6 +138,7 @@ fn play(network: Network) -> Option<u64> {
         sim.cut,
         sim.stood
     );
+
     let leader = *leaders.first()?;
     let elections = sim.stood.len();
     sim.run(ms(3_000));
@@ -144,6 +149,7 @@ fn play(network: Network) -> Option<u64> {
         "without {:?}: nobody stands against it",
         sim.cut
     );
+
     Some(leader)
 }
 
@@ -162,6 +168,7 @@ fn whoever_reaches_a_quorum_directly_or_through_one_member_can_call_a_leader() {
             leader.is_some(),
             "no election waits for tunnels"
         );
+
         let near = direct.through_one_member();
         for id in direct.ids().filter(|id| near.reaches_quorum(*id)) {
             assert!(
@@ -170,8 +177,10 @@ fn whoever_reaches_a_quorum_directly_or_through_one_member_can_call_a_leader() {
                 direct.links
             );
         }
+
         leader.is_some()
     };
+
     // The table in docs/concepts/safety.md.
     for (nodes, expected) in [(3, (36, 21, 35)), (5, (45_960, 30_381, 45_945))] {
         let all = networks(nodes);
@@ -183,6 +192,7 @@ fn whoever_reaches_a_quorum_directly_or_through_one_member_can_call_a_leader() {
             .iter()
             .filter(|network| is_led(network.either_way()))
             .count();
+
         assert_eq!(
             (all.len(), led_without_packets, led_with_closed_ports),
             expected
@@ -199,6 +209,7 @@ fn messages_that_pass_one_way_only_change_nothing() {
     } else {
         STRIDE
     };
+
     for network in networks(3)
         .into_iter()
         .chain(networks(5).into_iter().step_by(stride))

@@ -182,8 +182,8 @@ fn a_distant_voter_counts_although_the_nearest_quorum_was_near() {
         let mut follower = Follower::new();
         follower.until_it_asks();
 
-        let asked = follower.now;
-        while follower.now < asked + round_trip {
+        let asked_at = follower.now;
+        while follower.now < asked_at + round_trip {
             follower.look();
         }
 
@@ -195,7 +195,7 @@ fn a_distant_voter_counts_although_the_nearest_quorum_was_near() {
         };
         let actions = follower.step(Input::Answered {
             node: LEADER,
-            asked,
+            asked: asked_at,
             answer,
         });
         assert_eq!(actions == [Action::Elect], counts, "{round_trip:?}");
@@ -221,18 +221,19 @@ fn appends_of_a_suspected_leader_wait_for_one_election_at_most() {
 fn a_follower_is_at_ease_only_while_no_timeout_is_near() {
     let mut follower = Follower::new();
     follower.hear();
-    let heard = follower.now;
+    let heard_at = follower.now;
 
-    assert!(follower.driver.is_idle(heard + X - POLL_IDLE));
-    assert!(!follower.driver.is_idle(heard + X - POLL_IDLE + ms(1)));
+    assert!(follower.driver.is_idle(heard_at + X - POLL_IDLE));
+    assert!(!follower.driver.is_idle(heard_at + X - POLL_IDLE + ms(1)));
 
     follower.step(Input::Dropped(LEADER));
-    assert!(!follower.driver.is_idle(heard));
+    assert!(!follower.driver.is_idle(heard_at));
 
     // A leader that has just come back is on probation.
     follower.step(Input::Reconnected);
     follower.step(Input::Gone(LEADER));
-    assert!(!follower.driver.is_idle(heard));
+    assert!(!follower.driver.is_idle(heard_at));
+
     follower.look();
     follower.hear();
     assert!(follower.driver.is_idle(follower.now));
@@ -245,7 +246,7 @@ fn in_a_stable_cluster_rare_looks_are_not_taken_for_a_frozen_process() {
     follower.view.is_stable = true;
     follower.look();
     follower.hear();
-    let heard = follower.now;
+    let heard_at = follower.now;
     assert_eq!(follower.driver.poll_interval(), ms(150));
 
     let mut actions = Vec::new();
@@ -260,7 +261,7 @@ fn in_a_stable_cluster_rare_looks_are_not_taken_for_a_frozen_process() {
 
     assert_eq!(
         follower.now,
-        heard + X + POLL_URGENT,
+        heard_at + X + POLL_URGENT,
         "the leader is suspected as early as with frequent looks"
     );
 }
@@ -272,7 +273,7 @@ fn a_dropped_connection_deposes_a_nearby_leader_only_once_a_renewal_is_overdue()
         follower.view.pace = pace;
         follower.look();
         follower.hear();
-        let heard = follower.now;
+        let heard_at = follower.now;
         follower.step(Input::Dropped(LEADER));
 
         // The other follower has lost its connection too. Its lower term makes this node the better
@@ -291,6 +292,10 @@ fn a_dropped_connection_deposes_a_nearby_leader_only_once_a_renewal_is_overdue()
             });
         }
 
-        assert_eq!(follower.now, heard + time_limit + POLL_URGENT, "{pace:?}");
+        assert_eq!(
+            follower.now,
+            heard_at + time_limit + POLL_URGENT,
+            "{pace:?}"
+        );
     }
 }

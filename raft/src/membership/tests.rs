@@ -38,15 +38,16 @@ fn those_that_remain_must_have_a_quorum_among_those_that_live() {
             "{count} voters without {dead:?}"
         );
     }
+
     let refusal = check_quorum(&voters(2), &down(&[2])).unwrap_err();
     assert!(matches!(
         refusal,
         MembershipRefusal::QuorumLost { needed: 2, .. }
     ));
-    let said = refusal.to_string();
+    let message = refusal.to_string();
     assert!(
-        said.contains("node 2 is down (refused)") && said.contains("1, 2"),
-        "{said}"
+        message.contains("node 2 is down (refused)") && message.contains("1, 2"),
+        "{message}"
     );
 }
 
@@ -56,6 +57,7 @@ fn only_even_numbers_are_warned_of() {
         assert_eq!(warning(count).is_some(), count % 2 == 0, "{count}");
         assert!(majority(count) * 2 > count);
     }
+
     assert!(
         warning(4)
             .unwrap()
@@ -72,6 +74,7 @@ fn a_proof_is_for_one_token_one_question_and_one_disk() {
     };
     let disk = "00112233445566778899aabbccddeeff";
     let [token, other] = ["cjt_a", "cjt_b"].map(join_token_hash);
+
     let proof = join_proof(&token, &[1; 32], 4, &member("node4", disk));
     let others = [
         join_proof(&other, &[1; 32], 4, &member("node4", disk)),
@@ -85,6 +88,7 @@ fn a_proof_is_for_one_token_one_question_and_one_disk() {
             &member("node4", "ff112233445566778899aabbccddeeff"),
         ),
     ];
+
     assert!(others.iter().all(|other| *other != proof));
     assert_eq!(
         join_token_hash(" cjt_a\n"),
@@ -111,6 +115,7 @@ fn a_learner_shares_a_machine_only_with_the_member_that_it_replaces() {
         nodes,
         joint: false,
     };
+
     for heir in [
         machine("b", "c:1", ""),
         machine("c", "b:1", ""),

@@ -43,8 +43,10 @@ fn lets_in(rejoin_quorum: &RejoinQuorum, welcomed: &[u64]) -> bool {
 fn one_of_three_and_two_of_five_must_vouch_and_learners_do_not_count() {
     let three = rejoin_quorum(1, &[&[1, 2, 3]], &[4, 5]);
     assert!(!lets_in(&three, &[]) && !lets_in(&three, &[4, 5]) && lets_in(&three, &[3]));
+
     let five = rejoin_quorum(1, &[&[1, 2, 3, 4, 5]], &[6]);
     assert!(!lets_in(&five, &[2]) && !lets_in(&five, &[2, 6]) && lets_in(&five, &[2, 5]));
+
     let even = rejoin_quorum(1, &[&[1, 2, 3, 4]], &[]);
     assert!(!lets_in(&even, &[2]) && lets_in(&even, &[2, 3]));
 }
@@ -61,6 +63,7 @@ fn a_learner_needs_a_quorum_of_voters_without_itself() {
 fn while_the_membership_changes_both_sets_must_vouch() {
     let joint = rejoin_quorum(1, &[&[1, 2, 3], &[1, 4, 5]], &[]);
     assert!(!lets_in(&joint, &[2, 3]) && !lets_in(&joint, &[4]) && lets_in(&joint, &[2, 5]));
+
     let leaves = rejoin_quorum(1, &[&[1, 2, 3], &[3, 4, 5]], &[]);
     assert!(!lets_in(&leaves, &[3]) && lets_in(&leaves, &[3, 4]));
 }
@@ -78,6 +81,7 @@ fn a_membership_and_positions_that_are_not_applied_yet_count() {
     disk.create_dir(Path::new("/log")).unwrap();
     let wal = Wal::open(disk, Path::new("/log"), WalOptions::default()).unwrap();
     let (done, written) = std::sync::mpsc::channel();
+
     let entry = |index, payload| Entry {
         log_id: LogId::new(CommittedLeaderId::new(1, 1), index),
         payload,
@@ -96,6 +100,7 @@ fn a_membership_and_positions_that_are_not_applied_yet_count() {
         entry(1, grown),
         entry(2, note),
     ];
+
     let bytes = entries
         .iter()
         .map(|entry| {
@@ -110,10 +115,13 @@ fn a_membership_and_positions_that_are_not_applied_yet_count() {
         Box::new(move |result| done.send(result.is_ok()).unwrap()),
     );
     assert!(written.recv().unwrap());
+
     let applied = StoredMembership::new(Some(entries[0].log_id), membership(&[&[1]], &[]));
     let rejoin_quorum = RejoinQuorum::of(1, &applied, &wal).unwrap();
+
     assert!(!lets_in(&rejoin_quorum, &[]) && lets_in(&rejoin_quorum, &[2]));
     assert_eq!(rejoin_quorum.noted(), &positions);
+
     let acked = AckedPositions::new(rejoin_quorum.noted().clone());
     assert!(
         acked.behind(2, None, 1).holds(at(1, 0), 1) && !acked.behind(2, None, 1).holds(at(1, 1), 1)
@@ -124,11 +132,13 @@ fn a_membership_and_positions_that_are_not_applied_yet_count() {
 fn the_operator_overrides_silence_but_no_refusal() {
     let guard = RejoinGuard::new(false);
     assert!(!guard.is_open() && guard.waits_for().is_some());
+
     guard.wait("node 3 objects".to_owned(), BTreeSet::from([2]), true);
     assert_eq!(
         guard.accept(),
         Err(AcceptRestartError::Refused("node 3 objects".to_owned()))
     );
+
     guard.wait("nobody answers".to_owned(), BTreeSet::from([2, 3]), false);
     assert_eq!(guard.accept(), Ok((BTreeSet::from([2, 3]), None)));
     assert!(guard.is_open() && guard.waits_for().is_none());
@@ -138,8 +148,10 @@ fn the_operator_overrides_silence_but_no_refusal() {
 #[test]
 fn a_guard_that_was_shut_for_good_never_opens() {
     let guard = RejoinGuard::new(true);
+
     guard.expel("the disk went back");
     guard.open(None);
+
     assert!(!guard.is_open() && guard.is_expelled());
     assert_eq!(guard.waits_for().as_deref(), Some("the disk went back"));
     assert_eq!(

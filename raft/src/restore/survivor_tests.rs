@@ -62,9 +62,9 @@ const fn at(index: u64) -> LogPosition {
 }
 
 fn written(request: impl FnOnce(Done)) {
-    let (done, heard) = mpsc::channel();
+    let (done, completion) = mpsc::channel();
     request(Box::new(move |result| done.send(result).unwrap()));
-    heard.recv().unwrap().unwrap();
+    completion.recv().unwrap().unwrap();
 }
 
 /// A node's disk with these entries, agreed up to `committed`, with a snapshot after `snapshot`.
@@ -76,6 +76,7 @@ fn disk(dir: &Path, batches: &[CommandBatch], committed: u64, snapshot: Option<u
     let data = DataDir::open(Arc::new(RealDisk), dir, identity).unwrap();
     let wal = data.open_wal(WalOptions::default()).unwrap();
     wal.save_committed(Some(at(committed)));
+
     let mut state = State::default();
     for (index, batch) in (0..).zip(batches) {
         let payload = EntryPayload::Normal(Proposal(Arc::new(batch.clone())));
@@ -84,6 +85,7 @@ fn disk(dir: &Path, batches: &[CommandBatch], committed: u64, snapshot: Option<u
             payload,
         };
         written(|done| wal.append(vec![(at(index), raft_types::encode_entry(&entry))], done));
+
         state.apply(batch);
         if snapshot == Some(index) {
             let body = snapshot_body::encode(state.records());
@@ -97,6 +99,7 @@ fn disk(dir: &Path, batches: &[CommandBatch], committed: u64, snapshot: Option<u
                 .unwrap();
         }
     }
+
     data
 }
 
@@ -114,7 +117,9 @@ fn the_whole_log_counts_agreed_or_not() {
     let mut batches = life(10);
     batches[8].proposed_at_ms = 1 << 50;
     drop(disk(dir.path(), &batches, 6, None));
+
     let source = Source::from_survivor(dir.path()).unwrap();
+
     assert_eq!(
         (slot(&source), source.uncommitted, source.position),
         (Some(90), 3, Some(at(9)))
@@ -179,11 +184,13 @@ fn a_snapshot_is_where_the_log_goes_on() {
     let wal = data.open_wal(WalOptions::default()).unwrap();
     written(|done| wal.purge(at(3), done));
     drop((wal, data));
+
     let source = Source::from_survivor(dir.path()).unwrap();
     assert_eq!(
         (slot(&source), source.uncommitted, source.position),
         (Some(90), 0, Some(at(9)))
     );
+
     let age =
         std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64 - source.restored.newest_ms;
     assert!(
@@ -196,6 +203,7 @@ fn a_snapshot_is_where_the_log_goes_on() {
 fn entries_that_lost_against_an_installed_snapshot_do_not_count() {
     let dir = tempfile::tempdir().unwrap();
     let data = disk(dir.path(), &life(10), 3, None);
+
     let mut state = State::default();
     for batch in life(6) {
         state.apply(&batch);
@@ -211,6 +219,7 @@ fn entries_that_lost_against_an_installed_snapshot_do_not_count() {
         )
         .unwrap();
     drop(data);
+
     let source = Source::from_survivor(dir.path()).unwrap();
     assert_eq!((slot(&source), source.position), (Some(50), Some(position)));
 }
@@ -223,6 +232,7 @@ fn a_log_that_no_snapshot_leads_to_is_refused() {
         let wal = data.open_wal(WalOptions::default()).unwrap();
         written(|done| wal.purge(at(purged), done));
         drop((wal, data));
+
         let refused = refusal(dir.path());
         assert!(
             refused.contains("no valid snapshot reaches that index"),
@@ -243,9 +253,11 @@ fn a_state_that_is_not_the_proposers_is_refused() {
         index: 5,
         digest: state.digest(),
     });
+
     let dir = tempfile::tempdir().unwrap();
     drop(disk(dir.path(), &batches, 6, None));
     assert!(Source::from_survivor(dir.path()).is_ok());
+
     batches[6].checkpoint = Some(Checkpoint {
         index: 5,
         digest: Root([1; 32]),
@@ -258,6 +270,7 @@ fn a_state_that_is_not_the_proposers_is_refused() {
         "{refused:?}"
     );
     assert!(refused.contains("--accept-digest-of"));
+
     // If the operator accepts it, its histories count, up to the last entry.
     let source = Source::from_diverged_survivor(dir.path()).unwrap();
     assert_eq!(
@@ -275,9 +288,11 @@ fn a_disk_without_a_cluster_of_another_or_of_the_future_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     drop(disk(dir.path(), &[], 0, None));
     assert!(refusal(dir.path()).starts_with("it holds no cluster"));
+
     let dir = tempfile::tempdir().unwrap();
     drop(disk(dir.path(), &[born(ClusterId([2; 16]))], 0, None));
     assert!(refusal(dir.path()).starts_with("its marker names cluster"));
+
     let dir = tempfile::tempdir().unwrap();
     let future = batch(vec![Command::RaiseRules { version: u32::MAX }]);
     drop(disk(dir.path(), &[born(CLUSTER), future], 1, None));

@@ -86,6 +86,7 @@ fn sign(state: &mut State, number: u8, duty: AgreedDuty, root: u8) -> Ruling {
         peer: "vc".to_owned(),
         policy_version: state.cluster().policy_version,
     };
+
     let outcome = apply(state, vec![Command::Sign(intent)]).remove(0);
     let Outcome::Judged(verdict) = outcome else {
         panic!("{outcome:?}")
@@ -159,8 +160,13 @@ fn a_backup_that_is_not_what_it_says_is_refused() {
         Ruling::Safe
     );
     let good = summary(&state);
-    let (read, found) = read_backup(&content(&good, &state)).unwrap();
-    assert_eq!((read, found.digest()), (good.clone(), state.digest()));
+
+    let (read_summary, read_state) = read_backup(&content(&good, &state)).unwrap();
+    assert_eq!(
+        (read_summary, read_state.digest()),
+        (good.clone(), state.digest())
+    );
+
     let refused = |summary: BackupSummary, state: &State| {
         let error = read_backup(&content(&summary, state))
             .unwrap_err()
@@ -170,6 +176,7 @@ fn a_backup_that_is_not_what_it_says_is_refused() {
             .unwrap()
             .to_owned()
     };
+
     // The newest records are missing: the count and the checksum of the file fit, the state does
     // not.
     let older = born();
@@ -185,11 +192,13 @@ fn a_backup_that_is_not_what_it_says_is_refused() {
         )
         .contains("digest")
     );
+
     let other = BackupSummary {
         identity: identity(NEW),
         ..good.clone()
     };
     assert!(refused(other, &state).contains("another cluster"));
+
     let maxima = Maxima {
         slot: Some(9),
         ..good.maxima
@@ -207,13 +216,16 @@ fn the_most_advanced_source_is_the_base_and_a_deleted_key_stays_deleted() {
             deletions_seen: 0,
         }],
     );
+
     let mut older = born();
     assert_eq!(
         sign(&mut older, 2, AgreedDuty::Block { slot: 77 }, 1),
         Ruling::Safe
     );
+
     let sources = vec![source("old", 2, 900, older), source("new", 3, 5, newer)];
     let combined = combine(sources, Vec::new()).unwrap();
+
     assert_eq!(
         (combined.reports[0].name.as_str(), combined.reports[0].base),
         ("new", true)
@@ -228,6 +240,7 @@ fn the_most_advanced_source_is_the_base_and_a_deleted_key_stays_deleted() {
         77,
         "and the older one what it signed"
     );
+
     assert_eq!(
         (
             combined.reports[1].name.as_str(),
@@ -248,12 +261,14 @@ fn a_key_that_another_source_saw_deleted_is_not_held_any_more() {
             deletions_seen: 0,
         }],
     );
+
     // Its records were lost in an election, so it is not the base.
     let combined = combine(
         vec![source("lost", 2, 900, lost), source("base", 3, 5, born())],
         Vec::new(),
     )
     .unwrap();
+
     assert_eq!(
         (combined.removed.as_slice(), combined.state.holds(&key(2))),
         ([key(2)].as_slice(), false)
@@ -277,13 +292,16 @@ fn a_key_that_was_deleted_after_the_base_is_not_held_any_more() {
         ],
         ..records("db", RecordsKind::Archive, Vec::new())
     };
+
     let combined = combine(vec![source("backup", 2, 900, born())], vec![archive]).unwrap();
+
     assert_eq!(combined.removed, [key(1), key(2)]);
     assert_eq!(
         combined.state.deletions(&key(9)),
         1,
         "a source that still offers it must not bring it back"
     );
+
     let held: Vec<PublicKey> = combined
         .state
         .keys()
@@ -306,8 +324,10 @@ fn the_order_is_that_of_the_log() {
     );
     loser.position = loser.position.map(|at| LogPosition { node: 1, ..at });
     winner.position = winner.position.map(|at| LogPosition { node: 3, ..at });
+
     let base = |sources| combine(sources, Vec::new()).unwrap().reports.remove(0).name;
     assert_eq!(base(vec![loser.clone(), winner.clone()]), "winner");
+
     // One that carries another digest is the base only if it is alone.
     winner.diverged = Some(Divergence {
         index: 4,
@@ -330,6 +350,7 @@ fn without_keys_there_are_histories() {
         attestation: None,
     };
     let interchange = records("since.json", RecordsKind::Interchange, vec![history]);
+
     let combined = combine(Vec::new(), vec![interchange.clone()]).unwrap();
     assert_eq!(
         (
@@ -339,6 +360,7 @@ fn without_keys_there_are_histories() {
         ),
         (None, Some(50), 0)
     );
+
     let archive = Records {
         identity: Some(identity(OLD)),
         newest_ms: 9,
@@ -350,6 +372,7 @@ fn without_keys_there_are_histories() {
         (Some(identity(OLD)), "db")
     );
     assert!(combined.reports.iter().all(|report| !report.base));
+
     // A key that comes later finds its history, and the floor.
     let mut state = combined.state.into_restored(RestoreInput {
         identity: identity(NEW),
@@ -357,6 +380,7 @@ fn without_keys_there_are_histories() {
         keys: vec![],
     });
     assert!(state.awaiting_floor());
+
     let import = Command::ImportKey {
         sealed: sealed(2),
         history: None,
@@ -375,6 +399,7 @@ fn without_keys_there_are_histories() {
             Command::Resume(floor),
         ],
     );
+
     assert!(matches!(
         sign(&mut state, 2, AgreedDuty::Block { slot: 99 }, 1),
         Ruling::Refused(_)
@@ -405,22 +430,24 @@ fn a_clock_behind_the_newest_source_is_refused_with_both_times() {
         dated("/mnt/node3", now),
     ];
     let restored = combine(sources, Vec::new()).unwrap().restored;
+
     assert_eq!(check_clock(&restored, now), Ok(()));
     assert_eq!(
         check_clock(&restored, now - 12_000),
         Ok(()),
         "two machines differ a little"
     );
+
     let refused = check_clock(&restored, now - HOUR_MS)
         .unwrap_err()
         .to_string();
-    for said in [
+    for expected in [
         "2025-12-10T10:30:00Z",
         "2025-12-10T09:30:00Z",
         "/mnt/node3",
         "set the clock",
     ] {
-        assert!(refused.contains(said), "{said}: {refused}");
+        assert!(refused.contains(expected), "{expected}: {refused}");
     }
 }
 
@@ -431,6 +458,7 @@ fn the_archive_raises_and_is_named_as_what_it_is() {
         sign(&mut state, 1, AgreedDuty::Block { slot: 10 }, 1),
         Ruling::Safe
     );
+
     let block = |number, slot| HistoryImport {
         public_key: key(number),
         block: Some(ImportedBlock {
@@ -441,7 +469,9 @@ fn the_archive_raises_and_is_named_as_what_it_is() {
     };
     let histories = vec![block(1, 9), block(2, 50), block(3, 60)];
     let archive = records("db/consigner", RecordsKind::Archive, histories);
+
     let combined = combine(vec![source("backup", 1, 1, state)], vec![archive]).unwrap();
+
     let report = &combined.reports[1];
     assert_eq!(
         (report.kind, report.base, report.raised, report.maxima.slot),
@@ -469,12 +499,14 @@ fn what_two_sources_know_differently_cannot_be_repeated() {
     };
     assert_eq!(sign(&mut one, 1, duty, 1), Ruling::Safe);
     assert_eq!(sign(&mut two, 1, duty, 2), Ruling::Safe);
+
     let mut combined = combine(
         vec![source("a", 1, 1, one), source("b", 2, 1, two)],
         Vec::new(),
     )
     .unwrap()
     .state;
+
     for root in [1, 2] {
         assert!(
             matches!(sign(&mut combined, 1, duty, root), Ruling::Refused(_)),
@@ -492,6 +524,7 @@ fn sources_of_another_cluster_or_chain_are_refused() {
         Vec::new(),
     );
     assert_refused(refused, "restore one cluster at a time");
+
     let mut other = State::default();
     let identity = ClusterIdentity {
         genesis_validators_root: Root([8; 32]),
@@ -503,6 +536,7 @@ fn sources_of_another_cluster_or_chain_are_refused() {
         Vec::new(),
     );
     assert_refused(refused, "signs for the chain");
+
     assert_refused(
         combine(Vec::new(), Vec::new()),
         "no backup, survivor, archive or interchange file was given",
@@ -547,7 +581,9 @@ fn records_in_the_future_are_named_and_move_no_floor() {
         &mut state,
         vec![Command::ImportHistory(block.as_import(PublicKey([6; 48])))],
     );
+
     let resumed = resume_floor(Some(&clock()), ResumeAt::Now, NOW_MS, &state, false).unwrap();
+
     assert_eq!((resumed.epoch, resumed.floor.target), (502, 501));
     let named: Vec<_> = resumed
         .ahead
@@ -559,6 +595,7 @@ fn records_in_the_future_are_named_and_move_no_floor() {
         [(2, 502), (3, 42_000_001), (4, u64::MAX), (6, 42_187_500)]
     );
     assert_eq!(resumed.ahead[0].date, "1970-01-03T05:49:28Z");
+
     let above = resume_floor(
         Some(&clock()),
         ResumeAt::Epoch(42_187_501),
@@ -584,6 +621,7 @@ fn a_clock_that_most_validators_contradict_gives_no_floor() {
         )
         .map(|resumed| resumed.epoch)
     };
+
     for at in [ResumeAt::Now, ResumeAt::Epoch(509)] {
         assert!(matches!(
             floor(at, false),
@@ -595,6 +633,7 @@ fn a_clock_that_most_validators_contradict_gives_no_floor() {
             })
         ));
     }
+
     assert_eq!(
         (
             floor(ResumeAt::Epoch(511), false),
@@ -607,6 +646,7 @@ fn a_clock_that_most_validators_contradict_gives_no_floor() {
         Ok(510),
         "half are not most"
     );
+
     let far = |targets| {
         resume_floor(
             Some(&clock()),
@@ -637,6 +677,7 @@ fn a_clock_that_most_validators_contradict_gives_no_floor() {
 fn a_floor_lies_a_little_above_the_clock() {
     assert_eq!(clock().epoch_at_time(NOW_MS), Some(500));
     assert_eq!(clock().epoch_at_time(5), Some(0), "before genesis");
+
     let floor = |at| resume_floor(Some(&clock()), at, NOW_MS, &born(), false);
     let Resumption {
         epoch,
@@ -659,6 +700,7 @@ fn a_floor_lies_a_little_above_the_clock() {
             .to_string()
             .ends_with("in 24 h 13 min")
     );
+
     assert_eq!(
         floor(ResumeAt::Epoch(501)).unwrap_err(),
         FloorError::TooEarly {
@@ -676,12 +718,14 @@ fn a_floor_lies_a_little_above_the_clock() {
             "{slip}"
         );
     }
+
     for unknown in [None, Network::by_name("minimal").as_ref()] {
         assert_eq!(
             resume_floor(unknown, ResumeAt::Now, NOW_MS, &born(), false),
             Err(FloorError::NoGenesisTime)
         );
     }
+
     assert_eq!("now".parse::<ResumeAt>().unwrap(), ResumeAt::Now);
     assert!("later".parse::<ResumeAt>().is_err());
 }
@@ -690,18 +734,19 @@ fn a_floor_lies_a_little_above_the_clock() {
 fn only_an_empty_place_is_written_to() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().join("data");
-    let rebirth = RestoreInput {
+    let input = RestoreInput {
         identity: identity(NEW),
         data_keys: vec![data_key()],
         keys: vec![sealed(1)],
     };
-    let state = born().into_restored(rebirth);
+    let state = born().into_restored(input);
     let node = NewNode {
         node_id: 1,
         cluster_id: NEW,
         member: Member::default(),
         data_dir: data_dir.clone(),
     };
+
     std::fs::create_dir(&data_dir).unwrap();
     std::fs::write(data_dir.join("notes"), "mine").unwrap();
     assert_refused(write(&node, &state, &Restored::default()), "is not empty");
@@ -710,23 +755,26 @@ fn only_an_empty_place_is_written_to() {
         1,
         "nothing was written"
     );
+
     std::fs::remove_file(data_dir.join("notes")).unwrap();
     std::fs::create_dir(data_dir.join("lost+found")).unwrap();
     write(&node, &state, &Restored::default()).unwrap();
     let again = write(&node, &state, &Restored::default());
     assert_refused(again, "is not empty");
+
     let lock = consigner_storage::Disk::lock(&consigner_storage::RealDisk, &data_dir.join("lock"))
         .unwrap();
     assert!(lock.is_some());
     assert_refused(check_vacant(&data_dir), "is in use by a running node");
     drop(lock);
+
     // What was written is what a later restore would read from this node's disk.
-    let read = Source::from_survivor(&data_dir).unwrap();
+    let survivor = Source::from_survivor(&data_dir).unwrap();
     assert_eq!(
-        (read.identity.cluster_id, read.state.digest()),
+        (survivor.identity.cluster_id, survivor.state.digest()),
         (NEW, state.digest())
     );
-    assert!(read.state.awaiting_floor());
+    assert!(survivor.state.awaiting_floor());
 }
 
 #[test]
@@ -744,6 +792,7 @@ fn a_restore_that_was_killed_starts_nowhere() {
         member: Member::default(),
         data_dir: place("whole"),
     };
+
     let member = OldMember {
         cluster: OLD,
         node: 3,
@@ -755,6 +804,7 @@ fn a_restore_that_was_killed_starts_nowhere() {
         old_members: [member].into(),
     };
     write(&node, &state, &restored).unwrap();
+
     let list = || {
         std::fs::read_dir(place("whole"))
             .unwrap()
@@ -763,6 +813,7 @@ fn a_restore_that_was_killed_starts_nowhere() {
     let (marker, mut names): (Vec<_>, Vec<_>) = list().partition(|name| name == "initialized");
     names.extend(marker);
     assert!(names.len() > 5, "{names:?}");
+
     let open = |data_dir: &std::path::Path| {
         let identity = consigner_storage::NodeIdentity {
             node_id: 1,
@@ -774,6 +825,7 @@ fn a_restore_that_was_killed_starts_nowhere() {
             identity,
         )
     };
+
     // Killed while the directory below `restoring` was filled (`made` of its files), or while they
     // were moved up.
     let steps = (0..names.len())
@@ -790,6 +842,7 @@ fn a_restore_that_was_killed_starts_nowhere() {
             };
             copy(&place("whole").join(name), &to);
         }
+
         let opened = open(&killed);
         if moved == names.len() {
             assert!(
@@ -802,6 +855,7 @@ fn a_restore_that_was_killed_starts_nowhere() {
             assert_refused(open(&killed), "holds data but no `initialized` marker");
             continue;
         }
+
         let refused = opened.unwrap_err().to_string();
         assert!(
             refused.contains("interrupted, and nothing else: empty this directory"),
@@ -861,6 +915,7 @@ fn knowing(marks: &[Mark], term: u64) -> Source {
             );
         }
     }
+
     source(&format!("source {term}"), term, 1, state)
 }
 
@@ -896,9 +951,11 @@ proptest! {
             let kind = if turn == 0 { RecordsKind::Interchange } else { RecordsKind::Archive };
             records("elsewhere", kind, histories)
         });
+
         let combined = combine(sources, interchange.collect()).unwrap();
         let rebirth = RestoreInput { identity: identity(NEW), data_keys: vec![data_key()], keys: (0..4).map(sealed).collect() };
         let state = combined.state.into_restored(rebirth);
+
         for number in 0..4_u8 {
             let all = || known.iter().chain(&foreign).map(|marks| marks[usize::from(number)]);
             let history = state.validator(&key(number)).unwrap().history;
@@ -908,6 +965,7 @@ proptest! {
             prop_assert_eq!(source, all().filter_map(|(_, vote)| Some(vote?.0)).max());
             prop_assert_eq!(target, all().filter_map(|(_, vote)| Some(vote?.1)).max());
         }
+
         prop_assert!(state.awaiting_floor());
         prop_assert_eq!(combined.maxima, Maxima::of(&state));
         let digest = state.recomputed_digest();

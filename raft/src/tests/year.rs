@@ -50,6 +50,7 @@ impl Plan {
     fn from_environment() -> Self {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+
         match std::env::var("CONSIGNER_YEAR_VALIDATORS") {
             Ok(validators) => Self {
                 validators: validators
@@ -160,6 +161,7 @@ async fn write(node: &Cluster, epoch: u64, commands: Vec<Command>) -> Vec<Outcom
                 .0,
         );
     }
+
     outcomes
 }
 
@@ -180,6 +182,7 @@ async fn found(plan: &Plan, node: &Cluster) {
         node.read(State::rules_version) == RULES_VERSION
     })
     .await;
+
     let data_key = Command::AddDataKey(DataKey {
         id: DATA_KEY,
         sealer: "local".to_owned(),
@@ -201,6 +204,7 @@ async fn found(plan: &Plan, node: &Cluster) {
             deletions_seen: 0,
         }
     };
+
     write(
         node,
         FIRST_EPOCH,
@@ -227,6 +231,7 @@ async fn attest(node: &Cluster, validators: u64, epoch: u64) {
             policy_version,
         })
     };
+
     for outcome in write(node, epoch, (0..validators).map(sign).collect()).await {
         assert!(
             matches!(&outcome, Outcome::Judged(verdict) if verdict.ruling == Ruling::Safe),
@@ -257,9 +262,11 @@ impl Peak {
             write(node, epoch, vec![Command::RemoveDataKey([0; 16])]).await;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
+
         let outbox = node.outbox().unwrap();
         while outbox.spill(plan.spill, node.durable_index()).unwrap() > 0 {}
         outbox.retain(plan.retention(), time_ms(epoch)).unwrap();
+
         let DataUse {
             log,
             state,
@@ -267,6 +274,7 @@ impl Peak {
             ..
         } = data_use(&dir.join("data")).unwrap();
         let snapshots = node.recovered(|open| open.snapshots.list()).unwrap();
+
         self.log_entries = self.log_entries.max(node.consensus.wal.bytes_after(None));
         self.log_files = self.log_files.max(log);
         self.state = self.state.max(state);
@@ -287,10 +295,12 @@ async fn crash(plan: &Plan, node: Cluster, dir: &Path) -> (Cluster, u64, Duratio
     node.shutdown(Duration::from_secs(60)).await;
     drop(node);
     std::fs::remove_file(dir.join("data/state/clean")).unwrap();
+
     let begun = Instant::now();
     let node = plan.open(dir).await;
-    let took = begun.elapsed();
+    let elapsed = begun.elapsed();
     let replayed = node.recovered(Recovered::entries_to_replay).unwrap();
+
     until("a leader", async || {
         node.leadership() == Leadership::This && node.ready().is_ok()
     })
@@ -300,7 +310,8 @@ async fn crash(plan: &Plan, node: Cluster, dir: &Path) -> (Cluster, u64, Duratio
         histories
     );
     assert_eq!(node.outbox().unwrap().holes().unwrap(), []);
-    (node, replayed, took)
+
+    (node, replayed, elapsed)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -311,6 +322,7 @@ async fn a_year_of_duties_leaves_disk_snapshot_and_restart_flat() {
     let dir = home.path();
     let mut node = plan.open(dir).await;
     found(&plan, &node).await;
+
     let mut peaks = Vec::new();
     for quarter in 0..4 {
         let mut peak = Peak::default();
@@ -322,10 +334,12 @@ async fn a_year_of_duties_leaves_disk_snapshot_and_restart_flat() {
             peak.end_day(&plan, &node, dir, first + EPOCHS_PER_DAY)
                 .await;
         }
-        let (restarted, replayed, took) = crash(&plan, node, dir).await;
+
+        let (restarted, replayed, elapsed) = crash(&plan, node, dir).await;
         node = restarted;
-        let restart = format!("a restart replays {replayed} entries and takes {took:.0?}");
+        let restart = format!("a restart replays {replayed} entries and takes {elapsed:.0?}");
         output::line(&format!("quarter {}: {peak:?}; {restart}", quarter + 1));
+
         // The node writes a few entries of its own.
         assert!(
             replayed <= plan.snapshot_every + 10,
@@ -335,8 +349,10 @@ async fn a_year_of_duties_leaves_disk_snapshot_and_restart_flat() {
             peak.rows_in_state <= plan.spill.rows.max(plan.snapshot_every) + 10,
             "{peak:?}"
         );
+
         peaks.push(peak);
     }
+
     node.shutdown(Duration::from_secs(60)).await;
 
     // What grows with time doubles from the second quarter to the fourth.

@@ -29,6 +29,7 @@ fn refused(result: &Result<Root, AuthorizeError>) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_signs_repeats_and_refuses_alike() {
     let lab = Lab::up(3, 1_000).await;
+
     let mut target = 10;
     for first in 1..=3 {
         target += 1;
@@ -36,6 +37,7 @@ async fn every_node_signs_repeats_and_refuses_alike() {
             sign(lab.cluster(first), &attestation(5, target, 1)).await,
             Ok(Root([1; 32]))
         );
+
         for other in 1..=3 {
             assert_eq!(
                 sign(lab.cluster(other), &attestation(5, target, 1)).await,
@@ -52,6 +54,7 @@ async fn every_node_signs_repeats_and_refuses_alike() {
             );
         }
     }
+
     assert_eq!(
         sign(lab.cluster(2), &block(100, 7)).await,
         Ok(Root([7; 32]))
@@ -65,6 +68,7 @@ async fn every_node_signs_repeats_and_refuses_alike() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_conflicting_requests_at_once_to_all_nodes_one_wins() {
     let lab = Lab::up(3, 1_000).await;
+
     for target in 1..=20 {
         let mut tries = tokio::task::JoinSet::new();
         for root in 1..=9_u8 {
@@ -72,6 +76,7 @@ async fn of_conflicting_requests_at_once_to_all_nodes_one_wins() {
             tries.spawn(async move { sign(&cluster, &attestation(0, target, root)).await });
         }
         let results = tries.join_all().await;
+
         assert_eq!(
             results.iter().filter(|result| result.is_ok()).count(),
             1,
@@ -96,6 +101,7 @@ async fn a_dead_leader_is_replaced_and_forgets_nothing() {
                 .await
                 .is_ok()
         );
+
         lab.stop(leader).await;
         let began = Instant::now();
         let survivor = *lab.nodes.keys().next().unwrap();
@@ -112,6 +118,7 @@ async fn a_dead_leader_is_replaced_and_forgets_nothing() {
             .is_ok()
         );
         println!("round {round}: signing again after {:?}", began.elapsed());
+
         lab.start(leader).await;
         assert!(
             refused(&sign(lab.cluster(leader), &attestation(round, round * 10 + 1, 3)).await),
@@ -129,14 +136,17 @@ async fn without_a_quorum_nothing_slashable_is_signed() {
             .await
             .is_ok()
     );
+
     for id in [1, 2, 3].into_iter().filter(|id| *id != leader) {
         lab.stop(id).await;
     }
+
     let result = try_sign(lab.cluster(leader), &attestation(2, 3, 1)).await;
     assert!(
         matches!(result, Err(AuthorizeError::Unavailable { .. })),
         "{result:?}"
     );
+
     until("the lease to run out", async || {
         lab.cluster(leader).ready().is_err()
     })
@@ -158,12 +168,14 @@ async fn after_a_restart_of_all_the_newest_root_repeats_and_others_are_refused()
     let mut lab = Lab::up(3, 1_000).await;
     assert!(sign(lab.cluster(1), &attestation(1, 50, 1)).await.is_ok());
     assert!(sign(lab.cluster(2), &block(1_600, 2)).await.is_ok());
+
     for id in 1..=3 {
         lab.stop(id).await;
     }
     for id in 1..=3 {
         lab.start(id).await;
     }
+
     assert!(refused(&sign(lab.cluster(3), &attestation(1, 50, 9)).await));
     assert_eq!(
         sign(lab.cluster(1), &attestation(1, 50, 1)).await,
@@ -179,9 +191,11 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
     let leader = lab.leader().await;
     let behind = [1, 2, 3].into_iter().find(|id| *id != leader).unwrap();
     lab.stop(behind).await;
+
     // A disk warning does not prevent fetching the rows.
     lab.disks
         .insert(behind, support::disk_at(Arc::new(AtomicU64::new(90))));
+
     // Far enough that the log behind the snapshot (100 entries are kept) is purged.
     for target in 1..=240 {
         assert!(
@@ -190,6 +204,7 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
                 .is_ok()
         );
     }
+
     let covered = async || {
         lab.cluster(leader)
             .status()
@@ -197,6 +212,7 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
             .is_some_and(|index| index > 200)
     };
     until("a snapshot of most of it", covered).await;
+
     lab.start(behind).await;
     lab.cluster(behind).barrier(DEADLINE).await.unwrap();
     // The leader may apply one thing more between two looks: positions are noted, rules raised.
@@ -208,9 +224,11 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
         standing(behind) == standing(leader)
     })
     .await;
+
     assert!(refused(
         &sign(lab.cluster(behind), &attestation(0, 240, 2)).await
     ));
+
     // The refusal is a row too, and is answered before a follower has applied it.
     lab.cluster(behind).barrier(DEADLINE).await.unwrap();
     // The entries that the snapshot replaced left no rows there; the members supply them.
@@ -222,6 +240,7 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
     let rows = |id: u64| lab.cluster(id).recorded_after(0, 10_000).unwrap();
     assert!(rows(leader).len() >= 240);
     assert_eq!(rows(behind), rows(leader), "each once, in order");
+
     assert!(
         lab.nodes
             .values()
@@ -233,9 +252,11 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
 async fn a_follower_redirects_only_to_a_leader_that_lives() {
     let mut lab = Lab::up(3, 1_000).await;
     let (leader, follower) = until_redirected(&lab).await;
+
     lab.stop(leader).await;
     // From here on nobody vouches for it: half a lease has passed since it answered last.
     tokio::time::sleep(Timing::default().lease / 2 + Duration::from_millis(25)).await;
+
     // The election is on: never a redirect to the dead, but an answer by the new leader.
     let began = Instant::now();
     loop {
@@ -301,6 +322,7 @@ async fn until_redirected(lab: &Lab) -> (u64, u64) {
     loop {
         target += 1;
         assert!(began.elapsed() < DEADLINE, "never redirected");
+
         let leader = lab.leader().await;
         let follower = [1, 2, 3].into_iter().find(|id| *id != leader).unwrap();
         match ask_for_the_leader(lab.cluster(follower), target).await {
@@ -319,6 +341,7 @@ async fn until_redirected(lab: &Lab) -> (u64, u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unknown_keys_and_other_chains_are_told_apart() {
     let lab = Lab::up(3, 1_000).await;
+
     for id in 1..=3 {
         let mut unknown = attestation(1, 2, 1);
         unknown.public_key = PublicKey([2; 48]);
@@ -326,6 +349,7 @@ async fn unknown_keys_and_other_chains_are_told_apart() {
             sign(lab.cluster(id), &unknown).await,
             Err(AuthorizeError::UnknownKey(PublicKey([2; 48])))
         );
+
         let mut foreign = attestation(1, 2, 1);
         foreign.genesis_validators_root = Some(Root([8; 32]));
         let expected = AuthorizeError::OtherChain {
@@ -334,6 +358,7 @@ async fn unknown_keys_and_other_chains_are_told_apart() {
         };
         assert_eq!(sign(lab.cluster(id), &foreign).await, Err(expected));
     }
+
     assert_eq!(
         lab.cluster(1)
             .read(|state| state.validator(&KEY).unwrap().history.attestation),
@@ -344,6 +369,7 @@ async fn unknown_keys_and_other_chains_are_told_apart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_data_directory_is_refused_twice_and_under_another_id() {
     let mut lab = Lab::up(3, 1_000).await;
+
     let Err(error) = lab.try_start(1).await else {
         panic!("a second process on one directory")
     };
@@ -351,6 +377,7 @@ async fn one_data_directory_is_refused_twice_and_under_another_id() {
         error.to_string().contains("is in use by another process"),
         "{error}"
     );
+
     lab.stop(1).await;
     lab.stop(2).await;
     std::fs::rename(lab.data_dir(1), lab.data_dir(2).with_extension("kept")).unwrap();
@@ -376,6 +403,7 @@ async fn a_graceful_stop_of_the_leader_hands_over_and_closes_cleanly() {
             .await
             .is_ok()
     );
+
     let stopping = lab.nodes.remove(&leader).unwrap();
     let survivor = lab.cluster(others[0]).clone();
     let signing = tokio::spawn(async move {
@@ -387,6 +415,7 @@ async fn a_graceful_stop_of_the_leader_hands_over_and_closes_cleanly() {
         }
         failed
     });
+
     let began = Instant::now();
     stopping.cluster.shutdown(DEADLINE).await;
     assert!(began.elapsed() < DEADLINE, "took {:?}", began.elapsed());
@@ -403,15 +432,18 @@ async fn a_restarted_leader_leads_only_after_an_election() {
     let mut lab = Lab::up(3, 1_000).await;
     let leader = lab.leader().await;
     let term = lab.cluster(leader).status().term;
+
     for id in 1..=3 {
         lab.stop(id).await;
     }
     lab.start(leader).await;
+
     // Before its first report, Raft says term 0.
     until("raft's first report", async || {
         lab.cluster(leader).status().term > 0
     })
     .await;
+
     let began = Instant::now();
     while began.elapsed() < Duration::from_millis(1_500) {
         let status = lab.cluster(leader).status();
@@ -438,6 +470,7 @@ async fn a_leader_on_a_rolled_back_disk_signs_nothing_twice() {
     );
     let (data, older) = (lab.data_dir(leader), lab.dir.path().join("older"));
     copy_dir(&data, &older);
+
     for target in 11..=30 {
         assert!(
             sign(lab.cluster(leader), &attestation(0, target, 1))
@@ -445,10 +478,12 @@ async fn a_leader_on_a_rolled_back_disk_signs_nothing_twice() {
                 .is_ok()
         );
     }
+
     lab.stop(leader).await;
     std::fs::remove_dir_all(&data).unwrap();
     std::fs::rename(&older, &data).unwrap();
     lab.start(leader).await;
+
     for target in 11..=30 {
         for id in 1..=3 {
             let rival = attestation(0, target, 2);
@@ -470,6 +505,7 @@ async fn a_leader_on_a_rolled_back_disk_signs_nothing_twice() {
 async fn a_node_whose_log_was_emptied_beside_its_state_does_not_start() {
     let mut lab = Lab::up(3, 1_000).await;
     assert!(sign(lab.cluster(1), &attestation(0, 10, 1)).await.is_ok());
+
     lab.stop(3).await;
     let (log, fresh) = (lab.data_dir(3).join("log"), lab.dir.path().join("fresh"));
     let disk = std::sync::Arc::new(consigner_storage::RealDisk);
@@ -480,6 +516,7 @@ async fn a_node_whose_log_was_emptied_beside_its_state_does_not_start() {
     );
     std::fs::remove_dir_all(&log).unwrap();
     std::fs::rename(&fresh, &log).unwrap();
+
     let Err(error) = lab.try_start(3).await else {
         panic!("started without its log")
     };
@@ -510,8 +547,10 @@ async fn nothing_is_applied_twice_after_a_restart() {
                 "{outcomes:?}"
             );
         }
+
         let before = policy_version(&lab, 1).await;
         assert!(before >= least + 5, "round {round}: {before} after {least}");
+
         for id in 1..=3 {
             lab.stop(id).await;
             if round == 2 {
@@ -521,6 +560,7 @@ async fn nothing_is_applied_twice_after_a_restart() {
             }
             lab.start(id).await;
         }
+
         for id in 1..=3 {
             assert_eq!(
                 policy_version(&lab, id).await,
@@ -550,10 +590,12 @@ async fn a_policy_change_on_the_way_makes_an_intent_stale_not_lost() {
                 .unwrap();
         }
     });
+
     for target in 1..=30 {
         let signed = sign(lab.cluster(target % 3 + 1), &attestation(0, target, 1)).await;
         assert!(signed.is_ok(), "{signed:?}");
     }
+
     renew.await.unwrap();
     assert!(sign(lab.cluster(2), &attestation(0, 31, 1)).await.is_ok());
 }

@@ -44,16 +44,19 @@ async fn a_restarted_follower_that_cannot_catch_up_costs_the_others_nothing() {
     let mut lab = Lab::new(3, 10_000);
     lab.epoch = 100;
     lab.found().await;
+
     let slow = lab.follower().await;
     lab.stop(slow).await;
     let leader = lab.cluster(lab.leader().await).clone();
     attest(&leader, 1).await.unwrap();
+
     lab.disks.insert(slow, disk_at(Arc::clone(&percent)));
     lab.start(slow).await;
     // After 30 s without a leader it would take the missing records for lost, and have all
     // histories raised.
     tokio::time::sleep(Duration::from_secs(35)).await;
     attest(&leader, 2).await.unwrap();
+
     percent.store(50, Ordering::Relaxed);
     until("it to be ready", async || lab.cluster(slow).ready().is_ok()).await;
     attest(lab.cluster(slow), 3).await.unwrap();
@@ -91,25 +94,28 @@ async fn a_leader_whose_disk_is_full_hands_over_and_comes_back() {
             .find(|id| lab.cluster(**id).leadership() == Leadership::This)
     };
     until("another leader", async || led().is_some()).await;
-    let refused = try_sign(lab.cluster(full), &attestation(2, 3, 1))
+
+    let error = try_sign(lab.cluster(full), &attestation(2, 3, 1))
         .await
         .unwrap_err();
-    let AuthorizeError::Unavailable { reason } = &refused else {
-        panic!("{refused:?}")
+    let AuthorizeError::Unavailable { reason } = &error else {
+        panic!("{error:?}")
     };
     assert!(
         reason.contains("the disk of this node is 95 % full"),
         "{reason}"
     );
-    let ready = lab.cluster(full).ready().unwrap_err();
+
+    let not_ready = lab.cluster(full).ready().unwrap_err();
     assert!(
-        ready
+        not_ready
             .reason
             .contains("takes no proposals and does not lead"),
-        "{ready}"
+        "{not_ready}"
     );
     let status = lab.cluster(full).status();
     assert!(!status.ready && status.not_ready.unwrap().contains("95 % full"));
+
     let proposed = lab
         .cluster(full)
         .propose(vec![Command::RenewPolicy], DEADLINE)
@@ -118,6 +124,7 @@ async fn a_leader_whose_disk_is_full_hands_over_and_comes_back() {
         proposed.unwrap_err().to_string().contains("95 % full"),
         "commands, too"
     );
+
     for other in &others {
         attest(lab.cluster(*other), 3 + *other).await.unwrap();
     }
@@ -136,6 +143,7 @@ async fn a_leader_whose_disk_is_full_hands_over_and_comes_back() {
         lab.cluster(full).ready().is_err(),
         "not before there is some room to spare"
     );
+
     disk.store(92, Ordering::Relaxed);
     until("it is ready again", async || {
         lab.cluster(full).ready().is_ok()
@@ -148,8 +156,10 @@ async fn a_leader_whose_disk_is_full_hands_over_and_comes_back() {
 async fn a_stop_saves_no_state_to_a_full_disk_and_loses_none() {
     let percent = Arc::new(AtomicU64::new(50));
     let mut lab = lab_with(|_| disk_at(Arc::clone(&percent)), 1).await;
+
     for (target, used, level) in [(1, 50, DiskLevel::Fine), (2, 96, DiskLevel::Stopped)] {
         attest(lab.cluster(1), target).await.unwrap();
+
         percent.store(used, Ordering::Relaxed);
         until("the level", async || lab.cluster(1).disk().level == level).await;
         lab.stop(1).await;
@@ -158,6 +168,7 @@ async fn a_stop_saves_no_state_to_a_full_disk_and_loses_none() {
             level == DiskLevel::Fine,
             "{used} %"
         );
+
         percent.store(50, Ordering::Relaxed);
         lab.start(1).await;
         let double = sign(lab.cluster(1), &attestation(target - 1, target, 2)).await;
@@ -178,6 +189,7 @@ async fn the_log_stays_within_its_bytes_and_nothing_unarchived_is_lost() {
     };
     let mut lab = lab_with(|_| disk.clone(), 1).await;
     let mut signed = 0;
+
     // Five segments of commands that are refused, which leave nothing but their entries.
     for round in 0..40 {
         let outcomes = lab
@@ -196,6 +208,7 @@ async fn the_log_stays_within_its_bytes_and_nothing_unarchived_is_lost() {
         attest(lab.cluster(1), 100 + round).await.unwrap();
         signed += 1;
     }
+
     let dir = lab.data_dir(1);
     let segments = || files(&dir.join("log"), "wal");
     until("old segments are gone", async || segments() <= 3).await;
@@ -207,6 +220,7 @@ async fn the_log_stays_within_its_bytes_and_nothing_unarchived_is_lost() {
         (1..=2).contains(&files(&dir.join("snapshots"), "snapshot"))
     })
     .await;
+
     // What is purged from the log still waits for the archive.
     let waiting = || lab.cluster(1).disk().outbox_rows;
     until("the outbox is counted", async || waiting() >= signed).await;
@@ -215,6 +229,7 @@ async fn the_log_stays_within_its_bytes_and_nothing_unarchived_is_lost() {
         (1..=3 * SEGMENT + SEGMENT / 2).contains(&lab.cluster(1).disk().log_bytes)
     })
     .await;
+
     lab.stop(1).await;
     lab.start(1).await;
     until("the outbox is counted again", async || {
@@ -243,6 +258,7 @@ async fn a_small_disk_fills_up_and_the_node_lives() {
         (1..=2).any(|id| lab.cluster(id).leadership() == Leadership::This)
     })
     .await;
+
     attest(lab.cluster(1), 1).await.unwrap();
     let reached = lab.cluster(1).status().applied_index;
     until("it still follows", async || {
@@ -260,6 +276,7 @@ async fn a_small_disk_fills_up_and_the_node_lives() {
         lab.cluster(3).disk().free_bytes < 12 << 20
     })
     .await;
+
     let begun = lab.cluster(3).status().last_log_index;
     // More than a segment: it would have to make another one.
     for round in 0..10 {
@@ -269,6 +286,7 @@ async fn a_small_disk_fills_up_and_the_node_lives() {
             .unwrap();
         attest(lab.cluster(2), 10 + round).await.unwrap();
     }
+
     assert_eq!(
         *lab.nodes[&3].fatal.lock().unwrap(),
         Vec::<String>::new(),
@@ -286,6 +304,7 @@ async fn a_small_disk_fills_up_and_the_node_lives() {
         lab.cluster(3).status().applied_index >= reached
     })
     .await;
+
     attest(lab.cluster(3), 30).await.unwrap();
     assert_eq!(*lab.nodes[&3].fatal.lock().unwrap(), Vec::<String>::new());
     lab.stop(3).await;
@@ -323,11 +342,14 @@ impl SmallDisk {
         if !rustix::process::geteuid().is_root() {
             return Err("loop mounts need root".to_owned());
         }
-        let said = |error: std::io::Error| error.to_string();
-        let image = tempfile::NamedTempFile::new_in(env!("CARGO_TARGET_TMPDIR")).map_err(said)?;
-        image.as_file().set_len(SMALL_BYTES).map_err(said)?;
-        std::fs::create_dir_all(at).map_err(said)?;
+
+        let to_message = |error: std::io::Error| error.to_string();
+        let image =
+            tempfile::NamedTempFile::new_in(env!("CARGO_TARGET_TMPDIR")).map_err(to_message)?;
+        image.as_file().set_len(SMALL_BYTES).map_err(to_message)?;
+        std::fs::create_dir_all(at).map_err(to_message)?;
         let file = image.path().as_os_str();
+
         run(
             "mkfs.ext4",
             &[
@@ -342,12 +364,13 @@ impl SmallDisk {
             "mount",
             &["-o".as_ref(), "loop".as_ref(), file, at.as_os_str()],
         )?;
+
         // A data directory must be empty before its first use.
         let disk = Self {
             at: at.to_owned(),
             _image: image,
         };
-        std::fs::remove_dir(at.join("lost+found")).map_err(said)?;
+        std::fs::remove_dir(at.join("lost+found")).map_err(to_message)?;
         Ok(disk)
     }
 
@@ -358,6 +381,7 @@ impl SmallDisk {
             .append(true)
             .open(self.at.join("ballast"))
             .unwrap();
+
         let free = consigner_storage::disk_space(&self.at).unwrap().free;
         let len = file.metadata().unwrap().len() + free.saturating_sub(bytes);
         rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, len).unwrap();
@@ -383,10 +407,11 @@ fn run(program: &str, arguments: &[&OsStr]) -> Result<(), String> {
         .stdin(Stdio::null())
         .output();
     let output = output.map_err(|error| format!("{program}: {error}"))?;
-    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+
+    let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
     if output.status.success() {
         Ok(())
     } else {
-        Err(format!("{program}: {said}"))
+        Err(format!("{program}: {stderr}"))
     }
 }

@@ -14,6 +14,7 @@ async fn moved(lab: &Lab, to: u64) -> bool {
         if from == to {
             return true;
         }
+
         match lab.cluster(from).hand_over(Some(to), DEADLINE).await {
             Ok(_) | Err(TransferError::NotLeader | TransferError::InProgress) => {}
             // The connection between the two has just dropped.
@@ -27,6 +28,7 @@ async fn moved(lab: &Lab, to: u64) -> bool {
             }
         }
     }
+
     false
 }
 
@@ -74,6 +76,7 @@ async fn moves_without_a_failed_request(lab: &Lab) {
                 .unwrap(),
         )
         .clone();
+
     let signing = tokio::spawn(async move {
         let mut failed = Vec::new();
         for target in 3..=150 {
@@ -83,6 +86,7 @@ async fn moves_without_a_failed_request(lab: &Lab) {
         }
         failed
     });
+
     assert!(moved(lab, to).await, "node {to} leads after a few tries");
     assert_eq!(
         signing.await.unwrap(),
@@ -90,6 +94,7 @@ async fn moves_without_a_failed_request(lab: &Lab) {
         "no request fails while the leadership moves"
     );
     assert!(lab.cluster(to).status().term > term);
+
     // The former leader takes part as before, and may lead again.
     assert_eq!(
         sign(lab.cluster(from), &attestation(1, 151, 1)).await,
@@ -109,12 +114,15 @@ async fn moves_without_a_failed_request(lab: &Lab) {
 async fn leadership_moves_to_the_wanted_node_and_back() {
     let lab = patient_lab(3, Election::Driver).await;
     moves_without_a_failed_request(&lab).await;
+
     assert_eq!(
         refused(&lab, |_| Some(9)).await.1,
         TransferError::NotAVoter(9)
     );
+
     let (leader, refusal) = refused(&lab, Some).await;
     assert_eq!(refusal, TransferError::NotAVoter(leader));
+
     // Whoever can hand over was elected meanwhile.
     let mut answers = Vec::new();
     while !answers.contains(&Err(TransferError::NotLeader)) {
@@ -134,6 +142,7 @@ async fn with_five_nodes_a_third_voter_agrees_in_time() {
 async fn openrafts_own_timers_do_it_too() {
     let mut lab = patient_lab(3, Election::Builtin).await;
     moves_without_a_failed_request(&lab).await;
+
     let leader = lab.leader().await;
     lab.stop(leader).await;
     let survivor = *lab.nodes.keys().next().unwrap();
@@ -166,10 +175,12 @@ async fn cut_off_the_leader(lab: &mut Lab) -> (u64, Vec<u64>) {
                 .await
                 .is_ok()
         );
+
         let others: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
         for id in &others {
             lab.stop(*id).await;
         }
+
         if lab.cluster(leader).status().role == Role::Leader {
             return (leader, others);
         }
@@ -177,6 +188,7 @@ async fn cut_off_the_leader(lab: &mut Lab) -> (u64, Vec<u64>) {
             lab.start(*id).await;
         }
     }
+
     panic!("no leader stays one until the others are stopped");
 }
 
@@ -184,6 +196,7 @@ async fn cut_off_the_leader(lab: &mut Lab) -> (u64, Vec<u64>) {
 async fn a_leader_without_a_quorum_is_not_ready_and_leads_on_when_it_is_back() {
     let mut lab = Lab::up(3, 1_000).await;
     let (leader, others) = cut_off_the_leader(&mut lab).await;
+
     let alone = lab.cluster(leader).clone();
     until("the leader to notice that it is alone", async || {
         alone.leadership() == Leadership::Unknown
@@ -196,6 +209,7 @@ async fn a_leader_without_a_quorum_is_not_ready_and_leads_on_when_it_is_back() {
         try_sign(&alone, &attestation(1, 3, 1)).await,
         Err(AuthorizeError::Unavailable { .. })
     ));
+
     lab.start(others[0]).await;
     assert_eq!(sign(&alone, &attestation(1, 4, 1)).await, Ok(Root([1; 32])));
     until("the leader, whoever it is, to have a quorum", async || {

@@ -101,6 +101,7 @@ async fn nodes_that_erased_their_whole_log_start_again_and_remember_what_they_si
                 .await
                 .unwrap();
         }
+
         for id in 1..=nodes {
             lab.stop(id).await;
             // As after a crash.
@@ -117,6 +118,7 @@ async fn nodes_that_erased_their_whole_log_start_again_and_remember_what_they_si
                 "node {id}: {rival:?}"
             );
         }
+
         assert_eq!(
             sign(lab.cluster(1), &block(101, 1)).await,
             Ok(Root([1; 32]))
@@ -138,6 +140,7 @@ async fn a_full_disk_refuses_to_erase_until_it_has_room() {
         lab.cluster(1).disk().level == DiskLevel::Stopped
     })
     .await;
+
     let refusal = lab
         .cluster(1)
         .erase_earlier_states(DEADLINE)

@@ -27,6 +27,7 @@ async fn three_nodes() -> Lab {
     };
     lab.build_roads().await;
     lab.found().await;
+
     until("the rules to be on", async || {
         (1..=3).all(|id| timeline(&lab, id).rules().is_some())
     })
@@ -113,6 +114,7 @@ async fn disks_that_all_go_back_sign_no_rival_and_then_sign_again() {
     for id in 1..=3 {
         lab.start(id).await;
     }
+
     let lost = attests(&lab, 1, None).await;
     sign(lab.cluster(1), &block(lost, 1)).await.unwrap();
 
@@ -133,6 +135,7 @@ async fn disks_that_all_go_back_sign_no_rival_and_then_sign_again() {
         sign(lab.cluster(2), &block(lost, 2)).await,
         Err(AuthorizeError::Refused { .. })
     ));
+
     until_floor_has_passed(&lab, 1).await;
     assert!(matches!(
         refusal(&lab, 3, lost - 2, epoch()).await,
@@ -147,6 +150,7 @@ async fn on_a_stalled_chain_the_bound_on_the_source_ends_with_the_last_voter() {
     let mut lab = three_nodes().await;
     let justified = epoch() - 50;
     attests(&lab, 1, Some(justified)).await;
+
     for id in [3, 2, 1] {
         lab.stop(id).await;
     }
@@ -158,6 +162,7 @@ async fn on_a_stalled_chain_the_bound_on_the_source_ends_with_the_last_voter() {
         refusal(&lab, 1, justified, epoch()).await,
         Violation::SourceBelowFloor { .. }
     ));
+
     let alert = |lab: &Lab| {
         lab.cluster(1)
             .status()
@@ -205,6 +210,7 @@ async fn a_node_from_a_forked_past_neither_wins_nor_stops_the_others() {
         lab.stop(id).await;
         lab.start(id).await;
     }
+
     attests(&lab, late, None).await;
     lab.stop(late).await;
     lab.stop(restored).await;
@@ -213,6 +219,7 @@ async fn a_node_from_a_forked_past_neither_wins_nor_stops_the_others() {
 
     start_without_the_third(&mut lab, [away, restored]).await;
     let signed = attests(&lab, away, None).await;
+
     lab.start(late).await;
     until("the late node to hear a peer", async || {
         lab.cluster(late)
@@ -226,6 +233,7 @@ async fn a_node_from_a_forked_past_neither_wins_nor_stops_the_others() {
         attests(&lab, restored, None).await > signed + 3
     })
     .await;
+
     assert!(matches!(
         refusal(&lab, away, signed - 1, signed).await,
         Violation::SourceBelow { .. }

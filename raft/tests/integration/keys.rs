@@ -46,6 +46,7 @@ async fn delete(lab: &Lab, id: u64, public_key: PublicKey) {
         },
     )
     .await;
+
     // An answer may be lost and the command agreed twice.
     let again = Outcome::KeyDeleted {
         public_key,
@@ -82,6 +83,7 @@ async fn a_key_deleted_through_a_follower_is_unknown_to_every_node() {
             "node {id}"
         );
     }
+
     let follower = lab.follower().await;
     delete(&lab, follower, KEY).await;
     for id in 1..=3 {
@@ -92,6 +94,7 @@ async fn a_key_deleted_through_a_follower_is_unknown_to_every_node() {
             "node {id}"
         );
     }
+
     let settlement = lab
         .cluster(follower)
         .settle_strictly(DEADLINE)
@@ -101,6 +104,7 @@ async fn a_key_deleted_through_a_follower_is_unknown_to_every_node() {
         (settlement.settled, settlement.unreached),
         (vec![1, 2, 3], vec![])
     );
+
     for id in 1..=3 {
         assert!(!lab.mirror(id).holds(&KEY), "node {id}");
         assert_eq!(
@@ -127,6 +131,7 @@ async fn a_key_deleted_through_a_follower_is_unknown_to_every_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_left_before_a_deletion_is_exported_and_nothing_leaves_after_it() {
     let lab = Lab::up(3, 1_000).await;
+
     let gone = Arc::new(AtomicBool::new(false));
     let mut clients = tokio::task::JoinSet::new();
     for client in 0..12_u64 {
@@ -148,6 +153,7 @@ async fn what_left_before_a_deletion_is_exported_and_nothing_leaves_after_it() {
             newest
         });
     }
+
     let signed = || {
         lab.cluster(1).read(|state| {
             state
@@ -159,6 +165,7 @@ async fn what_left_before_a_deletion_is_exported_and_nothing_leaves_after_it() {
         signed().is_some_and(|mark| mark.max_target > 100)
     })
     .await;
+
     delete(&lab, 1, KEY).await;
     lab.cluster(1).settle_strictly(DEADLINE).await.unwrap();
     let exported = lab
@@ -166,6 +173,7 @@ async fn what_left_before_a_deletion_is_exported_and_nothing_leaves_after_it() {
         .read(|state| state.histories_of(&[KEY].into()).next())
         .unwrap();
     gone.store(true, Ordering::SeqCst);
+
     let newest = clients.join_all().await.into_iter().max().unwrap();
     assert!(
         newest > 0 && newest <= exported.attestation.unwrap().max_target_epoch,
@@ -179,6 +187,7 @@ async fn a_member_that_is_down_is_named_and_waited_for_until_its_lease_has_run_o
     let down = lab.follower().await;
     lab.stop(down).await;
     let up: Vec<u64> = lab.nodes.keys().copied().collect();
+
     let imported = propose(&lab, up[0], import(OTHER)).await;
     assert!(
         matches!(
@@ -190,6 +199,7 @@ async fn a_member_that_is_down_is_named_and_waited_for_until_its_lease_has_run_o
         ),
         "{imported:?}"
     );
+
     let began = Instant::now();
     // On a loaded machine a late member counts as unreached too; then the call is repeated.
     loop {
@@ -200,15 +210,16 @@ async fn a_member_that_is_down_is_named_and_waited_for_until_its_lease_has_run_o
         }
         assert!(began.elapsed() < DEADLINE, "{settlement:?}");
     }
+
     delete(&lab, up[1], KEY).await;
     let began = Instant::now();
     loop {
-        let asked = Instant::now();
+        let called_at = Instant::now();
         let settlement = lab.cluster(up[1]).settle_strictly(DEADLINE).await.unwrap();
         assert!(
-            asked.elapsed() >= Timing::default().lease * 2,
+            called_at.elapsed() >= Timing::default().lease * 2,
             "took {:?}",
-            asked.elapsed()
+            called_at.elapsed()
         );
         assert!(settlement.unreached.contains(&down), "{settlement:?}");
         if settlement.settled == up {
@@ -216,6 +227,7 @@ async fn a_member_that_is_down_is_named_and_waited_for_until_its_lease_has_run_o
         }
         assert!(began.elapsed() < DEADLINE, "{settlement:?}");
     }
+
     lab.start(down).await;
     // It may take a while until it is let in.
     lab.all_settled(up[0], &[1, 2, 3]).await;
@@ -228,19 +240,21 @@ async fn a_member_that_is_down_is_named_and_waited_for_until_its_lease_has_run_o
 async fn a_member_with_a_longer_lease_is_waited_for_as_long() {
     let mut lab = Lab::up(2, 1_000).await;
     lab.timing.lease = Duration::from_secs(2);
+
     let new = lab.newcomer(3, false).await;
     lab.cluster(1).change(Change::Add(new)).await.unwrap();
     // A node learns the length of a lease from the calls of its holder.
     lab.all_settled(3, &[1, 2, 3]).await;
     lab.stop(3).await;
+
     for id in [1, 2] {
-        let asked = Instant::now();
+        let called_at = Instant::now();
         let settlement = lab.cluster(id).settle_strictly(DEADLINE).await.unwrap();
         assert!(settlement.unreached.contains(&3), "{settlement:?}");
         assert!(
-            asked.elapsed() >= lab.timing.lease * 2,
+            called_at.elapsed() >= lab.timing.lease * 2,
             "took {:?}",
-            asked.elapsed()
+            called_at.elapsed()
         );
     }
 }
@@ -250,15 +264,19 @@ async fn a_member_with_a_longer_lease_is_waited_for_as_long() {
 async fn a_member_that_answers_but_does_not_settle_is_named() {
     let lab = Lab::up(3, 1_000).await;
     lab.all_settled(1, &[1, 2, 3]).await;
+
     lab.mirror(2).hold();
     delete(&lab, 1, KEY).await;
+
     for strictly in [false, true] {
         // Long against two leases, after which a member that gives no answer would be left out.
         let reason = unsettled(&lab, 1, strictly, 2, Duration::from_secs(4)).await;
         assert!(!reason.contains("node1"), "{reason}");
     }
+
     lab.mirror(2).release();
     lab.all_settled(3, &[1, 2, 3]).await;
+
     // The node that asks must settle, too.
     lab.mirror(3).hold();
     unsettled(&lab, 3, false, 3, Duration::from_secs(2)).await;
@@ -267,30 +285,38 @@ async fn a_member_that_answers_but_does_not_settle_is_named() {
 /// Why the cluster does not settle: one node does not, and no other is named. On a loaded machine
 /// an answer may be so late that a member counts as unreached, or none be asked in time: then it is
 /// asked again. It is never said to have settled.
-async fn unsettled(lab: &Lab, asked: u64, strictly: bool, who: u64, deadline: Duration) -> String {
+async fn unsettled(
+    lab: &Lab,
+    via: u64,
+    strictly: bool,
+    lagging: u64,
+    deadline: Duration,
+) -> String {
     let began = Instant::now();
     loop {
-        let cluster = lab.cluster(asked);
+        let cluster = lab.cluster(via);
         let settled = if strictly {
             cluster.settle_strictly(deadline).await
         } else {
             cluster.settle(deadline).await
         };
-        let said = format!("{settled:?}");
+
+        let report = format!("{settled:?}");
         match settled {
-            Ok(settlement) => assert!(!settlement.settled.contains(&who), "{said}"),
+            Ok(settlement) => assert!(!settlement.settled.contains(&lagging), "{report}"),
             Err(unavailable) => {
                 let names = |id: u64| {
                     unavailable
                         .reason
                         .contains(&format!("node {id} (node{id})"))
                 };
-                if names(who) && (1..=3).all(|id| id == who || !names(id)) {
+                if names(lagging) && (1..=3).all(|id| id == lagging || !names(id)) {
                     return unavailable.reason;
                 }
             }
         }
-        assert!(began.elapsed() < DEADLINE, "{said}");
+
+        assert!(began.elapsed() < DEADLINE, "{report}");
     }
 }
 
@@ -298,13 +324,16 @@ async fn unsettled(lab: &Lab, asked: u64, strictly: bool, who: u64, deadline: Du
 async fn more_callers_than_a_member_lets_wait_all_settle_in_the_end() {
     let lab = Lab::steady(3, 1_000).await;
     lab.mirror(2).hold();
+
     let mut callers = tokio::task::JoinSet::new();
     for _ in 0..100 {
         let cluster = lab.cluster(1).clone();
         callers.spawn(async move { cluster.settle(DEADLINE).await });
     }
+
     tokio::task::yield_now().await;
     assert!(callers.try_join_next().is_none());
+
     lab.mirror(2).release();
     for settlement in callers.join_all().await {
         assert_eq!(settlement.unwrap().settled, [1, 2, 3]);
@@ -319,9 +348,11 @@ async fn a_snapshot_installed_over_a_deletion_takes_the_key_away() {
     lab.all_settled(1, &[1, 2, 3]).await;
     let behind = lab.follower().await;
     assert!(lab.mirror(behind).holds(&OTHER));
+
     lab.stop(behind).await;
     let leader = lab.leader().await;
     delete(&lab, leader, OTHER).await;
+
     // Far enough that the log behind the snapshot (100 entries are kept) is purged.
     for target in 1..=240 {
         assert!(
@@ -330,6 +361,7 @@ async fn a_snapshot_installed_over_a_deletion_takes_the_key_away() {
                 .is_ok()
         );
     }
+
     let covered = async || {
         lab.cluster(leader)
             .status()
@@ -337,8 +369,10 @@ async fn a_snapshot_installed_over_a_deletion_takes_the_key_away() {
             .is_some_and(|index| index > 200)
     };
     until("a snapshot of most of it", covered).await;
+
     lab.start(behind).await;
     lab.cluster(behind).barrier(DEADLINE).await.unwrap();
+
     let held = lab.mirror(behind).held();
     assert_eq!(held.keys.keys().collect::<Vec<_>>(), [&KEY]);
     assert!(
@@ -357,6 +391,7 @@ async fn a_snapshot_installed_over_a_deletion_takes_the_key_away() {
 async fn keys_sealed_anew_on_a_live_cluster_stay_so_after_a_restart_of_all() {
     let mut lab = Lab::steady(3, 1_000).await;
     propose(&lab, 1, import(OTHER)).await;
+
     let data_key = DataKey {
         id: [4; 16],
         sealer: "other".to_owned(),
@@ -366,12 +401,14 @@ async fn keys_sealed_anew_on_a_live_cluster_stay_so_after_a_restart_of_all() {
         propose(&lab, 2, Command::AddDataKey(data_key)).await,
         Outcome::DataKeyHeld
     );
+
     let resealed = |key| ResealedKey {
         from: [3; 16],
         sealed: sealed(key, 4),
     };
     let in_use = propose(&lab, 2, Command::RemoveDataKey([3; 16])).await;
     assert!(matches!(in_use, Outcome::Rejected(_)), "{in_use:?}");
+
     propose(
         &lab,
         3,
@@ -382,6 +419,7 @@ async fn keys_sealed_anew_on_a_live_cluster_stay_so_after_a_restart_of_all() {
     delete(&lab, 1, OTHER).await;
     assert!(sign(lab.cluster(3), &block(100, 1)).await.is_ok());
     lab.all_settled(1, &[1, 2, 3]).await;
+
     let expected = |replaced| Held {
         keys: [(KEY, [4; 16])].into(),
         data_keys: [[4; 16]].into(),
@@ -390,6 +428,7 @@ async fn keys_sealed_anew_on_a_live_cluster_stay_so_after_a_restart_of_all() {
     for id in 1..=3 {
         assert_eq!(lab.mirror(id).held(), expected(1), "node {id}");
     }
+
     for id in 1..=3 {
         lab.stop(id).await;
     }
@@ -400,6 +439,7 @@ async fn keys_sealed_anew_on_a_live_cluster_stay_so_after_a_restart_of_all() {
         lab.start(id).await;
     }
     lab.all_settled(1, &[1, 2, 3]).await;
+
     for id in 1..=3 {
         assert_eq!(lab.mirror(id).held(), expected(1), "node {id}");
         assert_eq!(
@@ -407,6 +447,7 @@ async fn keys_sealed_anew_on_a_live_cluster_stay_so_after_a_restart_of_all() {
             Ok(Root([1; 32]))
         );
     }
+
     // Each pair from one look: something may be applied between two.
     let standings: BTreeSet<_> = (1..=3)
         .map(|id| lab.cluster(id).status())
@@ -420,7 +461,9 @@ async fn keys_sealed_anew_on_a_live_cluster_stay_so_after_a_restart_of_all() {
 async fn a_deleted_key_that_comes_back_with_an_older_history_signs_nothing_below_its_watermark() {
     let lab = Lab::up(3, 1_000).await;
     assert!(sign(lab.cluster(1), &block(100, 1)).await.is_ok());
+
     delete(&lab, 2, KEY).await;
+
     let again = Outcome::KeyDeleted {
         public_key: KEY,
         status: KeyDeletion::NotActive,
@@ -437,6 +480,7 @@ async fn a_deleted_key_that_comes_back_with_an_older_history_signs_nothing_below
         .await,
         again
     );
+
     let history = |slot, root| HistoryImport {
         public_key: KEY,
         block: Some(ImportedBlock {
@@ -452,12 +496,13 @@ async fn a_deleted_key_that_comes_back_with_an_older_history_signs_nothing_below
             .read(|state| state.histories_of(&[KEY].into()).collect());
         assert_eq!(exported, [history(100, 1)], "node {id}");
     }
-    let back = Command::ImportKey {
+
+    let reimport = Command::ImportKey {
         sealed: sealed(KEY, 3),
         history: Some(history(50, 9)),
         deletions_seen: u64::MAX,
     };
-    let imported = propose(&lab, 1, back).await;
+    let imported = propose(&lab, 1, reimport).await;
     assert!(
         matches!(
             imported,
@@ -468,12 +513,13 @@ async fn a_deleted_key_that_comes_back_with_an_older_history_signs_nothing_below
         ),
         "{imported:?}"
     );
+
     for id in 1..=3 {
         for (slot, root) in [(50, 9), (99, 1), (100, 2)] {
-            let asked = sign(lab.cluster(id), &block(slot, root)).await;
+            let result = sign(lab.cluster(id), &block(slot, root)).await;
             assert!(
-                matches!(asked, Err(AuthorizeError::Refused { .. })),
-                "node {id}, slot {slot}: {asked:?}"
+                matches!(result, Err(AuthorizeError::Refused { .. })),
+                "node {id}, slot {slot}: {result:?}"
             );
         }
         assert!(sign(lab.cluster(id), &block(100 + id, 1)).await.is_ok());
@@ -489,10 +535,12 @@ async fn an_unknown_key_does_not_use_up_the_time_of_its_batch() {
     let alone = lab.follower().await;
     let cluster = lab.cluster(alone).clone();
     cluster.barrier(DEADLINE).await.unwrap();
+
     let others = (1..=3).filter(|id| *id != alone);
     for id in others.clone() {
         lab.stop(id).await;
     }
+
     let requests = [
         SignRequest {
             public_key: OTHER,
@@ -505,6 +553,7 @@ async fn an_unknown_key_does_not_use_up_the_time_of_its_batch() {
         admissions.fetch_add(1, Ordering::Relaxed);
         Ok(())
     };
+
     let quorum_returns = async {
         until("the barrier to be given up", async || {
             admissions.load(Ordering::Relaxed) > requests.len()
@@ -514,10 +563,12 @@ async fn an_unknown_key_does_not_use_up_the_time_of_its_batch() {
             lab.start(id).await;
         }
     };
+
     let (answers, ()) = tokio::join!(
         cluster.authorize(&requests, "client", Routing::Forward, &admit),
         quorum_returns
     );
+
     assert!(
         matches!(
             answers[..],
@@ -540,6 +591,7 @@ async fn nothing_leaves_a_node_that_is_cut_off_once_its_lease_has_run_out() {
             .unwrap(),
         [Release::Yes]
     );
+
     for id in (1..=3).filter(|id| *id != alone) {
         lab.stop(id).await;
     }
@@ -547,16 +599,18 @@ async fn nothing_leaves_a_node_that_is_cut_off_once_its_lease_has_run_out() {
         lab.cluster(alone).ready().is_err()
     })
     .await;
+
     assert!(
         lab.cluster(alone)
             .read(|state| state.validator(&KEY).is_some()),
         "it still holds the key"
     );
-    let asked = lab
+
+    let result = lab
         .cluster(alone)
         .may_release(&[&randao()], Duration::from_millis(50), &|_, _| Ok(()))
         .await;
-    assert!(asked.is_err(), "{asked:?}");
+    assert!(result.is_err(), "{result:?}");
     assert!(
         lab.cluster(alone)
             .settle_strictly(Duration::from_millis(50))

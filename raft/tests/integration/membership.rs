@@ -41,29 +41,31 @@ async fn equal_digests(lab: &Lab, nodes: &[u64]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
     let mut lab = Lab::steady(1, 20).await;
-    let made = {
+    let change = {
         let new = lab.newcomer(2, true).await;
         lab.cluster(1).change(Change::Add(new)).await.unwrap()
     };
-    assert_eq!((made.voters, made.leader), (vec![1, 2], 1));
+    assert_eq!((change.voters, change.leader), (vec![1, 2], 1));
     assert!(
-        made.warnings
+        change
+            .warnings
             .iter()
             .any(|warning| warning.starts_with("2 voters")),
         "{:?}",
-        made.warnings
+        change.warnings
     );
+
     let new = lab.newcomer(3, true).await;
     // A follower passes it on.
-    let made = lab.cluster(2).change(Change::Add(new)).await.unwrap();
-    assert_eq!(made.voters, [1, 2, 3]);
+    let change = lab.cluster(2).change(Change::Add(new)).await.unwrap();
+    assert_eq!(change.voters, [1, 2, 3]);
     assert!(
-        !made
+        !change
             .warnings
             .iter()
             .any(|warning| warning.contains("voters")),
         "{:?}",
-        made.warnings
+        change.warnings
     );
 
     let (stop, signer) = (Arc::new(AtomicBool::new(false)), lab.cluster(3).clone());
@@ -76,22 +78,25 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
         }
         target
     });
+
     for id in [4, 5] {
         let new = lab.newcomer(id, true).await;
         lab.cluster(1).change(Change::Add(new)).await.unwrap();
     }
+
     let first = lab.leader().await;
     // Remove the leader, through itself unless it is the node that signs.
-    let asked = if first == 3 { 4 } else { first };
+    let via = if first == 3 { 4 } else { first };
     let gone = if first == 3 { 1 } else { first };
     assert!(
-        !lab.cluster(asked)
+        !lab.cluster(via)
             .change(Change::Remove { node: gone })
             .await
             .unwrap()
             .voters
             .contains(&gone)
     );
+
     lab.stop(gone).await;
     let next = *lab.nodes.keys().find(|id| **id != 3).unwrap();
     assert_eq!(
@@ -104,6 +109,7 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
         3
     );
     lab.stop(next).await;
+
     stop.store(true, Ordering::Relaxed);
     let target = signing.await.unwrap();
     assert!(target > 0);
@@ -113,6 +119,7 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
         members(&lab, 3) == (left.clone(), vec![])
     })
     .await;
+
     for id in &left {
         assert_eq!(lab.nodes[id].fatal(), "", "node {id}");
         let double = sign(lab.cluster(*id), &attestation(0, target, 2)).await;
@@ -128,6 +135,7 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
 async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
     let mut lab = Lab::steady(1, 10_000).await;
     let one = lab.cluster(1).clone();
+
     let duplicate = AddMember {
         node: 1,
         ..lab.stranger(2, None).await
@@ -136,6 +144,7 @@ async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
         refusal(one.change(Change::Add(duplicate.clone())).await),
         MembershipRefusal::IsMember { node: 1, .. }
     ));
+
     let zero = AddMember {
         node: 0,
         ..duplicate.clone()
@@ -144,6 +153,7 @@ async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
         refusal(one.change(Change::Add(zero)).await),
         MembershipRefusal::IdZero
     );
+
     let other = AddMember {
         node: 7,
         ..duplicate.clone()
@@ -157,6 +167,7 @@ async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
         refused.to_string().contains("node 2"),
         "who it is, is told: {refused}"
     );
+
     let nobody = AddMember {
         node: 7,
         peer_addr: "127.0.0.1:9".to_owned(),
@@ -166,6 +177,7 @@ async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
         one.change(Change::Add(nobody)).await,
         Err(MembershipError::Silent { node: 7, .. })
     ));
+
     let elsewhere = AddMember {
         node: 2,
         api_url: "https://127.0.0.1:99".to_owned(),
@@ -185,11 +197,13 @@ async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
         refusal(one.change(Change::Add(new)).await),
         MembershipRefusal::NoToken { node: 2 }
     );
+
     let new = lab.stranger(2, Some(join_token_hash("cjt_made_up"))).await;
     assert_eq!(
         refusal(one.change(Change::Add(new)).await),
         MembershipRefusal::TokenUnknown { node: 2 }
     );
+
     let of_three = one
         .join_token_create(3, Duration::from_secs(600))
         .await
@@ -199,6 +213,7 @@ async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
         refusal(one.change(Change::Add(new)).await),
         MembershipRefusal::TokenOfOther { node: 2, owner: 3 }
     );
+
     let hash = join_token_hash("cjt_old");
     let old = JoinToken {
         id: [9; 8],
@@ -215,6 +230,7 @@ async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
         refusal(one.change(Change::Add(new)).await),
         MembershipRefusal::TokenExpired { node: 2 }
     );
+
     let taken_back = one
         .join_token_create(2, Duration::from_secs(600))
         .await
@@ -231,16 +247,18 @@ async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
         refusal(one.change(Change::Add(new)).await),
         MembershipRefusal::TokenUnknown { node: 2 }
     );
+
     for lifetime in [1, 8 * 24 * 3600] {
-        let made = one
+        let created = one
             .join_token_create(2, Duration::from_secs(lifetime))
             .await
             .map(|_| ());
         assert!(matches!(
-            refusal(made),
+            refusal(created),
             MembershipRefusal::TokenLifetime { .. }
         ));
     }
+
     assert_eq!(
         members(&lab, 1),
         (vec![1], vec![]),
@@ -248,19 +266,21 @@ async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
     );
     assert!(one.read(|state| state.node_record(2).is_none()));
 
-    let made = one
+    let created = one
         .join_token_create(2, Duration::from_secs(600))
         .await
         .unwrap();
-    let used = join_token_hash(&made.text);
+    let used = join_token_hash(&created.text);
     let new = lab.stranger(2, Some(used)).await;
     assert_eq!(one.change(Change::Add(new)).await.unwrap().voters, [1, 2]);
+
     let new = lab.stranger(4, Some(used)).await;
     assert_eq!(
         refusal(one.change(Change::Add(new)).await),
         MembershipRefusal::TokenUnknown { node: 4 },
         "used"
     );
+
     one.change(Change::Remove { node: 2 }).await.unwrap();
     let again = one
         .join_token_create(2, Duration::from_secs(600))
@@ -284,9 +304,11 @@ async fn a_node_whose_certificate_bears_another_name_is_not_taken_in() {
             .unwrap()
             .text,
     );
+
     lab.issue_as(2, "somebody");
     let new = lab.stranger(2, Some(token)).await;
     let refused = refusal(one.change(Change::Add(new)).await);
+
     assert!(
         matches!(refused, MembershipRefusal::OtherIdentity { node: 2, .. }),
         "{refused}"
@@ -328,10 +350,12 @@ async fn a_learner_that_never_catches_up_goes_again_and_meanwhile_nothing_else_c
         ..lab.newcomer(2, true).await
     };
     let one = lab.cluster(1).clone();
+
     let adding = tokio::spawn({
         let one = one.clone();
         async move { one.change(Change::Add(new)).await }
     });
+
     // As soon as it is identified, before two checks a second apart can find it caught up.
     until("its admission", async || {
         one.read(|state| state.node_record(2).is_some())
@@ -339,10 +363,12 @@ async fn a_learner_that_never_catches_up_goes_again_and_meanwhile_nothing_else_c
     .await;
     lab.deafen(2).await;
     until("the learner", async || members(&lab, 1).1 == [2]).await;
+
     assert_eq!(
         one.change(Change::Remove { node: 2 }).await,
         Err(MembershipError::Busy)
     );
+
     let ended = adding.await.unwrap();
     let Err(MembershipError::NotLevel {
         node: 2,
@@ -368,10 +394,12 @@ async fn a_change_that_was_cut_off_goes_on_from_its_learner() {
         ..learner.clone()
     };
     let one = lab.cluster(1).clone();
+
     assert_eq!(
         one.change(Change::Add(learner)).await.unwrap().learners,
         [4]
     );
+
     let elsewhere = refusal(
         one.change(Change::Replace {
             old: 3,
@@ -397,8 +425,8 @@ async fn a_change_that_was_cut_off_goes_on_from_its_learner() {
     );
 
     lab.start(4).await;
-    let made = one.change(Change::Replace { old: 3, new }).await.unwrap();
-    assert_eq!((made.voters, made.learners), (vec![1, 2, 4], vec![]));
+    let change = one.change(Change::Replace { old: 3, new }).await.unwrap();
+    assert_eq!((change.voters, change.learners), (vec![1, 2, 4], vec![]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -415,6 +443,7 @@ async fn what_would_lose_the_quorum_is_refused() {
         .unwrap();
     lab.stop(dead).await;
     let at_leader = lab.cluster(leader).clone();
+
     let refused = refusal(
         lab.cluster(alive)
             .change(Change::Remove { node: alive })
@@ -430,29 +459,33 @@ async fn what_would_lose_the_quorum_is_refused() {
             .contains(&format!("node {dead} is down")),
         "{refused}"
     );
+
     let refused = refusal(at_leader.change(Change::Remove { node: leader }).await);
     assert!(
         matches!(refused, MembershipRefusal::QuorumLost { .. }),
         "the leader asks before it hands over: {refused}"
     );
     assert_eq!(lab.leader().await, leader);
+
     assert_eq!(
         refusal(at_leader.change(Change::Remove { node: 9 }).await).to_string(),
         "node 9 is not a member; members are 1, 2, 3"
     );
 
-    let made: MembershipChange = at_leader
+    let change: MembershipChange = at_leader
         .change(Change::Remove { node: dead })
         .await
         .unwrap();
-    assert_eq!(made.voters.len(), 2);
+    assert_eq!(change.voters.len(), 2);
     assert!(
-        made.warnings
+        change
+            .warnings
             .iter()
             .any(|warning| warning.starts_with("2 voters")),
         "{:?}",
-        made.warnings
+        change.warnings
     );
+
     assert_eq!(
         at_leader
             .change(Change::Remove { node: alive })
@@ -461,6 +494,7 @@ async fn what_would_lose_the_quorum_is_refused() {
             .voters,
         [leader]
     );
+
     assert_eq!(
         refusal(at_leader.change(Change::Remove { node: leader }).await),
         MembershipRefusal::LastVoter { node: leader }
@@ -470,15 +504,16 @@ async fn what_would_lose_the_quorum_is_refused() {
 
 /// Moves the leadership. A loaded machine may need longer than an operator is made to wait: then it
 /// is asked again.
-async fn transferred(asked: &Cluster, to: Option<u64>, is_right: impl Fn(u64) -> bool) {
+async fn transferred(cluster: &Cluster, to: Option<u64>, is_right: impl Fn(u64) -> bool) {
     let mut answers = Vec::new();
     while answers.len() < 10 {
-        match asked.change(Change::Transfer { to }).await {
-            Ok(made) if is_right(made.leader) => return,
+        match cluster.change(Change::Transfer { to }).await {
+            Ok(change) if is_right(change.leader) => return,
             answer @ (Ok(_) | Err(MembershipError::HandOver(_))) => answers.push(answer),
             Err(error) => panic!("{error:?}"),
         }
     }
+
     panic!("{answers:?}");
 }
 
@@ -487,13 +522,15 @@ async fn transferred(asked: &Cluster, to: Option<u64>, is_right: impl Fn(u64) ->
 async fn the_only_node_is_replaced_to_the_end() {
     let mut lab = Lab::up(1, 1_000).await;
     assert!(sign(lab.cluster(1), &attestation(0, 1, 1)).await.is_ok());
+
     let new = lab.newcomer(2, true).await;
-    let made = lab
+    let change = lab
         .cluster(1)
         .change(Change::Replace { old: 1, new })
         .await
         .unwrap();
-    assert_eq!((made.voters, made.leader), (vec![2], 2));
+    assert_eq!((change.voters, change.leader), (vec![2], 2));
+
     lab.stop(1).await;
     assert!(sign(lab.cluster(2), &attestation(1, 2, 1)).await.is_ok());
 }
@@ -501,6 +538,7 @@ async fn the_only_node_is_replaced_to_the_end() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_joins_when_no_founder_is_left() {
     let mut lab = Lab::up(1, 10_000).await;
+
     // The newcomer applies the founder's membership long before the one that names its leader.
     for epoch in 0..700 {
         assert!(
@@ -509,12 +547,14 @@ async fn a_node_joins_when_no_founder_is_left() {
                 .is_ok()
         );
     }
+
     let heir = lab.newcomer(2, true).await;
     lab.cluster(1)
         .change(Change::Replace { old: 1, new: heir })
         .await
         .unwrap();
     lab.stop(1).await;
+
     let new = lab.newcomer(3, true).await;
     assert_eq!(
         lab.cluster(2)
@@ -533,6 +573,7 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
     lab.stop(dead).await;
     let new = lab.newcomer(4, true).await;
     let follower = lab.nodes.keys().copied().find(|id| *id != 4).unwrap();
+
     let unknown = refusal(
         lab.cluster(follower)
             .change(Change::Replace {
@@ -545,16 +586,18 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
         unknown,
         MembershipRefusal::NotMember { node: 9, .. }
     ));
-    let made = lab
+
+    let change = lab
         .cluster(follower)
         .change(Change::Replace { old: dead, new })
         .await
         .unwrap();
     assert!(
-        made.voters.contains(&4) && !made.voters.contains(&dead),
-        "{made:?}"
+        change.voters.contains(&4) && !change.voters.contains(&dead),
+        "{change:?}"
     );
-    assert_eq!(made.voters.len(), 3, "never an even number: {made:?}");
+    assert_eq!(change.voters.len(), 3, "never an even number: {change:?}");
+
     let retired = async || {
         lab.cluster(4)
             .read(|state| state.node_record(dead).is_some_and(|record| record.retired))
@@ -562,8 +605,9 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
     until("the id is used up on every node", retired).await;
 
     let learner = lab.newcomer(5, false).await;
-    let made = lab.cluster(4).change(Change::Add(learner)).await.unwrap();
-    assert_eq!(made.learners, [5]);
+    let change = lab.cluster(4).change(Change::Add(learner)).await.unwrap();
+    assert_eq!(change.learners, [5]);
+
     assert_eq!(
         refusal(
             lab.cluster(4)
@@ -572,6 +616,7 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
         ),
         MembershipRefusal::NotVoter { node: 5 }
     );
+
     let from = lab.leader().await;
     let to = *lab
         .nodes
@@ -583,6 +628,7 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
         lab.cluster(4).status().leader == Some(to)
     })
     .await;
+
     assert_eq!(
         lab.cluster(to)
             .change(Change::Transfer { to: Some(to) })
@@ -592,8 +638,10 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
         to,
         "it leads already"
     );
+
     transferred(lab.cluster(to), None, |leader| leader != to).await;
-    let made = lab
+
+    let change = lab
         .cluster(4)
         .change(Change::Promote {
             node: 5,
@@ -601,7 +649,8 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
         })
         .await
         .unwrap();
-    assert_eq!((made.voters.len(), made.learners.len()), (4, 0));
+    assert_eq!((change.voters.len(), change.learners.len()), (4, 0));
+
     assert!(matches!(
         refusal(
             lab.cluster(4)
@@ -613,6 +662,7 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
         ),
         MembershipRefusal::IsMember { node: 5, .. }
     ));
+
     assert!(sign(lab.cluster(4), &attestation(0, 1, 1)).await.is_ok());
 }
 
@@ -622,17 +672,18 @@ async fn the_same_machine_with_a_new_disk_takes_its_own_place_and_no_other() {
     let lost = lab.follower().await;
     lab.stop(lost).await;
     let other = lab.follower().await;
-    let asked = lab.cluster(other).clone();
-    assert!(sign(&asked, &attestation(0, 1, 1)).await.is_ok());
+    let cluster = lab.cluster(other).clone();
+    assert!(sign(&cluster, &attestation(0, 1, 1)).await.is_ok());
+
     lab.hand_down(lost, 4);
     let new = lab.newcomer(4, true).await;
-    let refused = refusal(asked.change(Change::Add(new.clone())).await).to_string();
+    let refused = refusal(cluster.change(Change::Add(new.clone())).await).to_string();
     assert!(
         refused.contains(&format!("consigner cluster replace --id {lost}")),
         "{refused}"
     );
 
-    let made = asked
+    let change = cluster
         .change(Change::Replace {
             old: lost,
             new: AddMember {
@@ -643,9 +694,10 @@ async fn the_same_machine_with_a_new_disk_takes_its_own_place_and_no_other() {
         .await
         .unwrap();
     assert!(
-        made.voters.len() == 3 && made.voters.contains(&4) && !made.voters.contains(&lost),
-        "{made:?}"
+        change.voters.len() == 3 && change.voters.contains(&4) && !change.voters.contains(&lost),
+        "{change:?}"
     );
+
     let double = sign(lab.cluster(4), &attestation(0, 1, 2)).await;
     assert!(
         matches!(double, Err(AuthorizeError::Refused { .. })),
@@ -658,7 +710,7 @@ async fn the_same_machine_with_a_new_disk_takes_its_own_place_and_no_other() {
     lab.move_to(5, &format!("node{other}"));
     let twin = lab.newcomer(5, true).await;
     let refused = refusal(
-        asked
+        cluster
             .change(Change::Replace {
                 old: other,
                 new: twin,
@@ -676,6 +728,7 @@ async fn a_node_that_was_away_follows_a_leader_that_joined_meanwhile() {
     let mut lab = Lab::steady(3, 10_000).await;
     let away = lab.follower().await;
     lab.stop(away).await;
+
     let new = lab.newcomer(4, true).await;
     let leader = lab.leader().await;
     assert_eq!(
@@ -688,6 +741,7 @@ async fn a_node_that_was_away_follows_a_leader_that_joined_meanwhile() {
     );
     transferred(lab.cluster(leader), Some(4), |leader| leader == 4).await;
     assert!(sign(lab.cluster(4), &attestation(0, 1, 1)).await.is_ok());
+
     // It knows of node 4 only what the others tell.
     lab.start(away).await;
     until("it follows", async || {
@@ -706,8 +760,10 @@ async fn a_node_of_a_lost_cluster_does_not_stop_the_leader_that_would_add_it() {
     std::fs::remove_dir_all(lab.data_dir(1)).unwrap();
     lab.start(1).await;
     lab.initialise(&[1]).await;
+
     let old = lab.stranger(2, None).await;
     let answer = lab.cluster(1).change(Change::Add(old)).await;
+
     assert!(answer.is_err(), "{answer:?}");
     assert_eq!(lab.nodes[&1].fatal(), "");
     assert!(sign(lab.cluster(1), &attestation(0, 1, 1)).await.is_ok());
@@ -718,6 +774,7 @@ async fn a_node_of_a_lost_cluster_does_not_stop_the_leader_that_would_add_it() {
 #[ignore = "slow"]
 async fn a_node_that_was_away_finds_those_who_joined_meanwhile() {
     let mut lab = Lab::up(3, 1_000).await;
+
     lab.stop(2).await;
     let new = lab.newcomer(4, true).await;
     lab.cluster(1)
@@ -729,24 +786,27 @@ async fn a_node_that_was_away_finds_those_who_joined_meanwhile() {
         lab.cluster(4).ready().is_ok()
     })
     .await;
+
     lab.stop(1).await;
     lab.start(2).await;
-    let why = || lab.cluster(2).rejoin_waits_for().unwrap_or_default();
+
+    let wait_reason = || lab.cluster(2).rejoin_waits_for().unwrap_or_default();
     until("the stranger to be named", async || {
-        why().contains("certificate node4")
+        wait_reason().contains("certificate node4")
     })
     .await;
     assert!(
-        why().contains("the members are node1, node2, node4")
-            && why().contains("accept-restart --id 2"),
+        wait_reason().contains("the members are node1, node2, node4")
+            && wait_reason().contains("accept-restart --id 2"),
         "{}",
-        why()
+        wait_reason()
     );
     assert_eq!(
         members(&lab, 2),
         (vec![1, 2, 3], vec![]),
         "nobody is believed without an operator"
     );
+
     let (_, followed) = lab.cluster(2).accept_restart().unwrap();
     assert_eq!(followed.map(|claim| claim.by), Some(4));
     sign(lab.cluster(2), &attestation(0, 1, 1)).await.unwrap();
@@ -764,6 +824,7 @@ fn addresses(lab: &Lab, node: u64) -> Vec<(String, String)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_get_other_addresses_and_names_one_by_one() {
     let mut lab = Lab::up(3, 1_000).await;
+
     for id in [1, 2, 3] {
         lab.stop(id).await;
         let moved = (format!("node{id}"), lab.move_to(id, &format!("node{id}")));
@@ -774,6 +835,7 @@ async fn members_get_other_addresses_and_names_one_by_one() {
         })
         .await;
     }
+
     lab.stop(3).await;
     let address = lab.move_to(3, "renamed");
     lab.start(3).await;
@@ -782,17 +844,20 @@ async fn members_get_other_addresses_and_names_one_by_one() {
         node: 3,
         peer_addr: address.clone(),
     };
+
     let told_by_a_member = refusal(lab.cluster(3 - leader).change(renamed.clone()).await);
     assert!(
         told_by_a_member.to_string().contains("has been renamed to"),
         "{told_by_a_member}"
     );
+
     lab.cluster(leader).change(renamed).await.unwrap();
     sign(lab.cluster(3), &attestation(0, 10, 1)).await.unwrap();
     until("the new name in the log", async || {
         addresses(&lab, 2)[2] == ("renamed".to_owned(), address.clone())
     })
     .await;
+
     let taken = lab
         .cluster(1)
         .change(Change::Move {
@@ -810,6 +875,7 @@ async fn members_get_other_addresses_and_names_one_by_one() {
 async fn members_that_have_all_moved_find_each_other_once_one_is_told() {
     let mut lab = Lab::up(3, 1_000).await;
     sign(lab.cluster(1), &attestation(0, 1, 1)).await.unwrap();
+
     for id in [1, 2, 3] {
         lab.stop(id).await;
     }
@@ -819,12 +885,14 @@ async fn members_that_have_all_moved_find_each_other_once_one_is_told() {
     for id in [1, 2, 3] {
         lab.start(id).await;
     }
+
     for (node, peer_addr) in moved.iter().skip(1).cloned() {
         lab.cluster(1)
             .change(Change::Move { node, peer_addr })
             .await
             .unwrap();
     }
+
     for id in [1, 2, 3] {
         sign(lab.cluster(id), &attestation(0, 1 + id, 1))
             .await
@@ -853,12 +921,14 @@ async fn from_one_voter_to_three_in_one_step() {
             [1]
         );
     }
+
     let both = Change::PromoteTogether {
         nodes: [2, 3].into(),
         catch_up: DEADLINE,
     };
-    let made = lab.cluster(1).change(both).await.unwrap();
-    assert_eq!((made.voters, made.warnings), (vec![1, 2, 3], vec![]));
+    let change = lab.cluster(1).change(both).await.unwrap();
+    assert_eq!((change.voters, change.warnings), (vec![1, 2, 3], vec![]));
+
     lab.stop(1).await;
     sign(lab.cluster(2), &attestation(0, 1, 1)).await.unwrap();
 }

@@ -67,10 +67,10 @@ fn rows(cluster: &Cluster, after: u64) -> Vec<Recorded> {
     let mut all = Vec::new();
     let mut reached = after;
     loop {
-        let some = cluster.recorded_after(reached, ROWS).unwrap();
-        let Some(last) = some.last() else { return all };
+        let page = cluster.recorded_after(reached, ROWS).unwrap();
+        let Some(last) = page.last() else { return all };
         reached = last.index;
-        all.extend(some);
+        all.extend(page);
     }
 }
 
@@ -101,10 +101,12 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
         ..archived()
     };
     let lab = lab_with(3, 10_000, options).await;
+
     attest(lab.cluster(1), 1..=12).await;
     all_level(&lab).await;
     let all = rows(lab.cluster(1), 0);
     assert!(all.len() >= 12);
+
     // Each keeper has had its turn with all of them before it.
     let kept = |id: u64| lab.cluster(id).outbox_status().rows >= all.len() as u64;
     until("a turn of every keeper", async || (1..=3).all(kept)).await;
@@ -122,6 +124,7 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
         (1..=2).all(purged)
     })
     .await;
+
     for id in 1..=2 {
         assert_eq!(rows(lab.cluster(id), 0), rest, "and no others, node {id}");
         assert_eq!(
@@ -136,6 +139,7 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
         })
         .await;
     }
+
     lab.cluster(3).barrier(DEADLINE).await.unwrap();
     assert_eq!(lab.cluster(3).archive_cursor(), Some(mark));
     assert_eq!(
@@ -146,12 +150,14 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
 
     // Repeating it changes nothing; another start, or an index that is not applied, is refused.
     lab.cluster(1).advance_archive(0, mark).await.unwrap();
+
     let later = mark_over(lab.cluster(3), &all);
     let moved = lab.cluster(1).advance_archive(0, later).await.unwrap_err();
     assert!(
         matches!(moved, AdvanceError::Moved { index } if index == mark.index),
         "{moved}"
     );
+
     let beyond = ArchiveCursor {
         index: lab.cluster(1).applied_index() + 1_000,
         ..later
@@ -162,6 +168,7 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
         .await
         .unwrap_err();
     assert!(matches!(ahead, AdvanceError::NotApplied { .. }), "{ahead}");
+
     lab.cluster(1)
         .advance_archive(mark.index, later)
         .await
@@ -186,11 +193,13 @@ async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
     lab.outboxes = (1..=3).map(|id| (id, archived())).collect();
     lab.found().await;
     lab.until_rules_are_raised().await;
+
     attest(lab.cluster(1), 1..=5).await;
     let archived = rows(lab.cluster(1), 0);
     let mark = mark_over(lab.cluster(1), &archived);
     lab.cluster(1).advance_archive(0, mark).await.unwrap();
     attest(lab.cluster(1), 6..=10).await;
+
     let behind = lab.follower().await;
     lab.cluster(behind).barrier(DEADLINE).await.unwrap();
     let left = lab.cluster(behind).applied_index();
@@ -206,6 +215,7 @@ async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
         let now = others.iter().map(|id| log_files(&lab.data_dir(*id)));
         old.iter().zip(now).all(|(old, now)| old.is_disjoint(&now))
     };
+
     let (began, mut target) = (Instant::now(), 10);
     while !is_gone(&lab) {
         assert!(began.elapsed() < 2 * DEADLINE, "the log is not purged");
@@ -218,6 +228,7 @@ async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
         // Purging follows once a second; more than enough need not be written.
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+
     lab.start(behind).await;
     lab.cluster(behind).barrier(DEADLINE).await.unwrap();
     // Raft's metrics follow a moment after the state.
@@ -232,13 +243,15 @@ async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
         lab.cluster(behind).recorded_since().unwrap() <= mark.index
     })
     .await;
-    let there = rows(lab.cluster(others[0]), mark.index);
-    assert!(there.len() >= 11);
+
+    let expected = rows(lab.cluster(others[0]), mark.index);
+    assert!(expected.len() >= 11);
     assert_eq!(
         rows(lab.cluster(behind), mark.index),
-        there,
+        expected,
         "nothing is missing, and nothing is there twice"
     );
+
     let healed = || lab.cluster(behind).outbox_status();
     until("it says so", async || {
         healed().holes.iter().all(|(_, upto)| *upto <= mark.index) && healed().healing.is_none()
@@ -259,6 +272,7 @@ async fn a_full_outbox_stops_no_signature_and_the_moved_mark_empties_it() {
     lab.outboxes = (1..=3).map(|id| (id, archived())).collect();
     lab.found().await;
     lab.until_rules_are_raised().await;
+
     attest(lab.cluster(1), 1..=2).await;
     let first = mark_over(lab.cluster(1), &rows(lab.cluster(1), 0));
     lab.cluster(1).advance_archive(0, first).await.unwrap();
@@ -275,12 +289,14 @@ async fn a_full_outbox_stops_no_signature_and_the_moved_mark_empties_it() {
             .all(|node| node.cluster.outbox_status().level == level)
     };
     until("all are full", async || all_are(OutboxLevel::Full)).await;
+
     for (id, target) in lab.nodes.keys().zip(11..) {
         attest(lab.cluster(*id), target..=target).await;
         until("it is ready", async || lab.cluster(*id).ready().is_ok()).await;
     }
     all_level(&lab).await;
     assert!(all_are(OutboxLevel::Full));
+
     let mut mark = first;
     for entry in rows(lab.cluster(1), first.index) {
         for row in archive_rows(entry.index, entry.proposed_at_ms, entry.changes) {
@@ -297,12 +313,14 @@ async fn a_full_outbox_stops_no_signature_and_the_moved_mark_empties_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_node_keeps_its_rows_and_segments() {
     let mut lab = lab_with(1, 10, |_| spilling(OutboxMode::Archived)).await;
+
     attest(lab.cluster(1), 1..=40).await;
     let spilled = async || lab.cluster(1).outbox_status().segments > 0;
     until("a segment", spilled).await;
     attest(lab.cluster(1), 41..=45).await;
     let before = rows(lab.cluster(1), 0);
     assert!(before.len() >= 45);
+
     lab.stop(1).await;
     lab.start(1).await;
     until("it leads", async || {
@@ -310,6 +328,7 @@ async fn a_restarted_node_keeps_its_rows_and_segments() {
     })
     .await;
     attest(lab.cluster(1), 46..=46).await;
+
     let after = rows(lab.cluster(1), 0);
     assert_eq!(
         after[..before.len()],
@@ -324,6 +343,7 @@ async fn a_restarted_node_keeps_its_rows_and_segments() {
         lab.cluster(1).status().outbox_rows == after.len() as u64
     })
     .await;
+
     let mark = mark_over(lab.cluster(1), &after);
     lab.cluster(1).advance_archive(0, mark).await.unwrap();
     until("rows and segments leave", async || {
@@ -344,30 +364,33 @@ async fn where_the_rows_are_the_archive_retention_alone_removes_them() {
         _ => spilling(OutboxMode::Embedded(retention)),
     })
     .await;
+
     attest(lab.cluster(1), 1..=40).await;
     until("old rows leave", async || {
         lab.cluster(2).outbox_status().since > 0
     })
     .await;
+
     let kept = |id: u64, after| rows(lab.cluster(id), after);
     lab.cluster(2).barrier(DEADLINE).await.unwrap();
     attest(lab.cluster(1), 41..=45).await;
     all_level(&lab).await;
+
     let since = lab.cluster(2).recorded_since().unwrap();
     assert_eq!(lab.cluster(1).recorded_since().unwrap(), 0);
-    let (here, there) = (kept(1, 0), kept(2, 0));
+    let (all_rows, retained) = (kept(1, 0), kept(2, 0));
     assert!(
-        here.len() >= 45 && there.len() < here.len(),
+        all_rows.len() >= 45 && retained.len() < all_rows.len(),
         "{} {}",
-        here.len(),
-        there.len()
+        all_rows.len(),
+        retained.len()
     );
     assert_eq!(
-        there[..],
-        here[here.len() - there.len()..],
+        retained[..],
+        all_rows[all_rows.len() - retained.len()..],
         "what stays is whole"
     );
-    assert!(there.first().is_none_or(|oldest| since < oldest.index));
+    assert!(retained.first().is_none_or(|oldest| since < oldest.index));
     assert_eq!(
         lab.cluster(2).outbox_status().healing,
         None,

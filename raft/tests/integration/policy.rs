@@ -41,6 +41,7 @@ fn admits(state: &State, name: &str, request: &SignRequest) -> Result<(), String
     let Some(policy) = state.policy() else {
         return Ok(());
     };
+
     let certificate = CertificateNames {
         common_name: Some(name),
         dns_names: &[],
@@ -51,6 +52,7 @@ fn admits(state: &State, name: &str, request: &SignRequest) -> Result<(), String
         certificate: Some(certificate),
         ..Caller::default()
     };
+
     policy
         .admit(&caller, request, None)
         .map(drop)
@@ -107,6 +109,7 @@ async fn set(cluster: &Cluster, policy: &Policy) -> u64 {
             .await
             .unwrap()
             .remove(0);
+
         if let Outcome::PolicyRenewed(version) = outcome {
             return version;
         }
@@ -120,6 +123,7 @@ async fn who_is_not_admitted_gets_no_permit_and_leaves_no_record() {
     let lab = Lab::steady(3, 1_000).await;
     assert!(set(lab.cluster(lab.follower().await), &policy(ONE)).await >= 2);
     lab.cluster(1).settle_strictly(DEADLINE).await.unwrap();
+
     for id in 1..=3 {
         for request in [block(10, 1), attestation(0, 10, 1), randao()] {
             let denied = ask(lab.cluster(id), "two", &request).await;
@@ -129,6 +133,7 @@ async fn who_is_not_admitted_gets_no_permit_and_leaves_no_record() {
             assert!(reason.contains("\"two\""), "{reason}");
         }
     }
+
     lab.cluster(1).barrier(DEADLINE).await.unwrap();
     // The digest may move all the same: rules are raised, positions noted.
     let known = lab
@@ -145,6 +150,7 @@ async fn who_is_not_admitted_gets_no_permit_and_leaves_no_record() {
         !rows.iter().flat_map(|row| &row.changes).any(judged),
         "nothing was recorded: {rows:?}"
     );
+
     for id in 1..=3 {
         assert_eq!(
             ask(lab.cluster(id), "one", &attestation(0, 10 + id, 1)).await,
@@ -166,6 +172,7 @@ async fn an_intent_on_its_way_when_its_client_is_revoked_is_not_signed() {
     let lab = Lab::up(3, 1_000).await;
     set(lab.cluster(1), &policy(ONE)).await;
     lab.cluster(1).settle(DEADLINE).await.unwrap();
+
     let targets = Arc::new(AtomicU64::new(1));
     let mut clients = tokio::task::JoinSet::new();
     for client in 0..12_u64 {
@@ -184,20 +191,23 @@ async fn an_intent_on_its_way_when_its_client_is_revoked_is_not_signed() {
             }
         });
     }
+
     until("some signatures", async || {
         targets.load(Ordering::Relaxed) > 100
     })
     .await;
+
     let version = set(lab.cluster(lab.follower().await), &policy(TWO)).await;
     lab.cluster(1).settle_strictly(DEADLINE).await.unwrap();
     let signed = clients.join_all().await.into_iter().max().unwrap();
     assert!(signed > 0, "they signed before");
+
     for id in 1..=3 {
         lab.cluster(id).barrier(DEADLINE).await.unwrap();
-        let told = lab.rights(id).all();
-        let at_loss = told
+        let notifications = lab.rights(id).all();
+        let at_loss = notifications
             .iter()
-            .find(|told| told.version == version)
+            .find(|notification| notification.version == version)
             .expect("every node is told");
         let now = lab.cluster(id).read(Told::of);
         assert_eq!(
@@ -208,6 +218,7 @@ async fn an_intent_on_its_way_when_its_client_is_revoked_is_not_signed() {
             at_loss.target.is_some_and(|target| signed <= target),
             "node {id}: {signed} {at_loss:?}"
         );
+
         assert!(
             is_denied(&ask(lab.cluster(id), "one", &attestation(0, 1_000_000, 1)).await),
             "node {id}"
@@ -217,6 +228,7 @@ async fn an_intent_on_its_way_when_its_client_is_revoked_is_not_signed() {
             "node {id}"
         );
     }
+
     assert_eq!(
         ask(lab.cluster(2), "two", &attestation(0, 1_000_000, 1)).await,
         Ok(Root([1; 32]))
@@ -230,6 +242,7 @@ async fn what_was_signed_before_the_loss_does_not_leave_after_it() {
     let lab = Lab::steady(3, 1_000).await;
     set(lab.cluster(1), &policy(ONE)).await;
     lab.cluster(1).settle(DEADLINE).await.unwrap();
+
     let request = randao();
     let admit: Admit<'_> = &|state, request| admits(state, "one", request);
     for id in 1..=3 {
@@ -242,6 +255,7 @@ async fn what_was_signed_before_the_loss_does_not_leave_after_it() {
             [Release::Yes]
         );
     }
+
     set(lab.cluster(2), &policy(TWO)).await;
     let settled = lab.cluster(2).settle_strictly(DEADLINE).await.unwrap();
     assert_eq!(settled.settled, [1, 2, 3]);
@@ -256,6 +270,7 @@ async fn what_was_signed_before_the_loss_does_not_leave_after_it() {
             "node {id}: {released:?}"
         );
     }
+
     let delete = Command::DeleteKey {
         public_key: KEY,
         deletions_seen: u64::MAX,
@@ -287,16 +302,19 @@ async fn an_admission_counts_for_the_version_it_was_given_under() {
             Err("not under this version".to_owned())
         }
     };
+
     let cluster = lab.cluster(lab.follower().await);
     assert!(
         answered(cluster, &attestation(0, 1, 1), &only_first)
             .await
             .is_ok()
     );
+
     lab.cluster(1)
         .propose(vec![Command::RenewPolicy], DEADLINE)
         .await
         .unwrap();
+
     // This node may not know of it yet: the record is stale then, and the admission is asked again.
     let answer = answered(cluster, &attestation(0, 2, 1), &only_first).await;
     assert!(
@@ -314,6 +332,7 @@ async fn a_node_that_is_cut_off_neither_admits_nor_denies() {
     set(lab.cluster(1), &policy(ONE)).await;
     let alone = lab.follower().await;
     lab.cluster(alone).barrier(DEADLINE).await.unwrap();
+
     for id in (1..=3).filter(|id| *id != alone) {
         lab.stop(id).await;
     }
@@ -321,17 +340,18 @@ async fn a_node_that_is_cut_off_neither_admits_nor_denies() {
         lab.cluster(alone).ready().is_err()
     })
     .await;
+
     for name in ["one", "two"] {
         let admit: Admit<'_> = &|state, request| admits(state, name, request);
         for request in [randao(), block(5, 1)] {
-            let asked = lab
+            let result = lab
                 .cluster(alone)
                 .authorize(&[request], name, Routing::Forward, admit)
                 .await
                 .remove(0);
             assert!(
-                matches!(asked, Err(AuthorizeError::Unavailable { .. })),
-                "{name}: {asked:?}"
+                matches!(result, Err(AuthorizeError::Unavailable { .. })),
+                "{name}: {result:?}"
             );
         }
         assert!(
@@ -371,6 +391,7 @@ async fn every_node_is_told_of_policy_and_tokens_and_again_after_a_restart() {
             "node {id}: at the start"
         );
     }
+
     let version = set(lab.cluster(1), &policy(ONE)).await;
     let add = |number| Command::AddToken {
         token: token(number),
@@ -382,6 +403,7 @@ async fn every_node_is_told_of_policy_and_tokens_and_again_after_a_restart() {
         .await
         .unwrap();
     assert_eq!(outcomes, [Outcome::TokenHeld, Outcome::TokenHeld]);
+
     let follower = lab.follower().await;
     let revoked = lab
         .cluster(follower)
@@ -398,6 +420,7 @@ async fn every_node_is_told_of_policy_and_tokens_and_again_after_a_restart() {
         panic!("{revoked:?}")
     };
     assert!(renewed > version);
+
     lab.cluster(follower)
         .settle_strictly(DEADLINE)
         .await
@@ -413,6 +436,7 @@ async fn every_node_is_told_of_policy_and_tokens_and_again_after_a_restart() {
         assert_eq!(lab.rights(id).last(), expected, "node {id}");
         assert_eq!(lab.cluster(id).read(Told::of), expected, "node {id}");
     }
+
     for id in 1..=3 {
         lab.stop(id).await;
     }
@@ -421,6 +445,7 @@ async fn every_node_is_told_of_policy_and_tokens_and_again_after_a_restart() {
         lab.start(id).await;
     }
     lab.all_settled(1, &[1, 2, 3]).await;
+
     for id in 1..=3 {
         assert_eq!(lab.rights(id).last(), expected, "node {id}");
     }
@@ -432,10 +457,12 @@ async fn a_node_that_was_down_learns_the_policy_by_snapshot_before_it_serves() {
     let mut lab = Lab::steady(3, 20).await;
     set(lab.cluster(1), &policy(ONE)).await;
     lab.cluster(1).settle(DEADLINE).await.unwrap();
+
     let behind = lab.follower().await;
     lab.stop(behind).await;
     let leader = lab.leader().await;
     set(lab.cluster(leader), &policy(TWO)).await;
+
     // Far enough that the log behind the snapshot (100 entries are kept) is purged.
     for target in 1..=240 {
         assert!(
@@ -444,16 +471,21 @@ async fn a_node_that_was_down_learns_the_policy_by_snapshot_before_it_serves() {
                 .is_ok()
         );
     }
+
     lab.start(behind).await;
     // The first answer that is not "try again" is by the policy of now.
     assert!(is_denied(&ask(lab.cluster(behind), "one", &randao()).await));
     assert!(ask(lab.cluster(behind), "two", &randao()).await.is_ok());
-    let told = lab.rights(behind).all();
-    assert_eq!(told.last().unwrap().policy.as_deref(), Some(&policy(TWO)));
+
+    let notifications = lab.rights(behind).all();
+    assert_eq!(
+        notifications.last().unwrap().policy.as_deref(),
+        Some(&policy(TWO))
+    );
     assert!(
-        told.len() >= 2,
+        notifications.len() >= 2,
         "at the start and by the snapshot: {}",
-        told.len()
+        notifications.len()
     );
     assert!(
         lab.nodes

@@ -100,6 +100,7 @@ async fn a_lost_cluster_comes_back_and_signs_only_above_its_floor() {
             .await
             .unwrap();
     }
+
     // From any node, and with everything that was acknowledged before it was asked for.
     let mut backups = Vec::new();
     for id in 1..=3 {
@@ -117,11 +118,13 @@ async fn a_lost_cluster_comes_back_and_signs_only_above_its_floor() {
         );
         backups.push(content);
     }
+
     for target in 31..=35 {
         sign(lab.cluster(leader), &attestation(target - 1, target, 1))
             .await
             .unwrap();
     }
+
     let follower = lab.follower().await;
     let one = lab.cluster(follower).clone();
     one.barrier(DEADLINE).await.unwrap();
@@ -171,11 +174,13 @@ async fn a_lost_cluster_comes_back_and_signs_only_above_its_floor() {
         &combined.restored,
     )
     .unwrap();
+
     let cluster = open(&lab, &node).await;
     until("leadership of the new cluster", async || {
         cluster.leadership() == Leadership::This
     })
     .await;
+
     // A new cluster id: there are no earlier entries, so none is missing, and there is no older
     // cursor.
     assert_eq!(
@@ -187,6 +192,7 @@ async fn a_lost_cluster_comes_back_and_signs_only_above_its_floor() {
         (NEW, None, 0)
     );
     signs_only_above_a_floor(&cluster).await;
+
     // And so it is after a restart.
     cluster.shutdown(Duration::from_secs(5)).await;
     drop(cluster);
@@ -211,6 +217,7 @@ async fn signs_only_above_a_floor(cluster: &Cluster) {
         panic!("{refused:?}")
     };
     assert!(reason.contains("consigner cluster resume"), "{reason}");
+
     let resume = async |slot, epoch| {
         let floor = Floor {
             slot,
@@ -224,6 +231,7 @@ async fn signs_only_above_a_floor(cluster: &Cluster) {
             .remove(0)
     };
     assert_eq!(resume(1_599, 50).await, Outcome::Resumed { raised: 1 });
+
     // What the old cluster signed last, and what it may have signed since, whatever the root.
     for old in [
         attestation(34, 35, 1),
@@ -237,6 +245,7 @@ async fn signs_only_above_a_floor(cluster: &Cluster) {
             Err(AuthorizeError::Refused { .. })
         ));
     }
+
     sign(cluster, &attestation(50, 51, 1)).await.unwrap();
     sign(cluster, &block(1_600, 1)).await.unwrap();
 }
@@ -256,12 +265,13 @@ async fn a_backup_is_made_while_the_cluster_signs() {
         }
         target
     });
+
     let mut last = None;
     while !signing.is_finished() {
         let (summary, content) = lab.cluster(node).backup(7, DEADLINE).await.unwrap();
-        let (read, state) = read_backup(&content).unwrap();
+        let (read_summary, state) = read_backup(&content).unwrap();
         assert_eq!(
-            (read.digest, read.maxima),
+            (read_summary.digest, read_summary.maxima),
             (state.recomputed_digest(), summary.maxima)
         );
         assert!(
@@ -270,6 +280,7 @@ async fn a_backup_is_made_while_the_cluster_signs() {
         );
         last = summary.maxima.target;
     }
+
     let signed = signing.await.unwrap();
     let (summary, _) = lab.cluster(node).backup(7, DEADLINE).await.unwrap();
     assert_eq!(summary.maxima.target, Some(signed));
@@ -301,6 +312,7 @@ async fn serve(lab: &Lab, service: PeerService, addr: &str) {
         ),
         limits: ListenerLimits::peer(),
     };
+
     let listener = HttpListener::bind(config).await.unwrap();
     tokio::spawn(listener.serve(service, Default::default()));
 }
@@ -311,12 +323,14 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
     let (summary, content) = lab.cluster(1).backup(7, DEADLINE).await.unwrap();
     lab.stop(2).await;
     lab.stop(3).await;
+
     let survivor = Source::from_survivor(&lab.data_dir(2)).unwrap();
     let (backup, _) = Source::from_backup("backup", &content).unwrap();
     assert_eq!(
         backup.restored.old_members, survivor.restored.old_members,
         "either names all"
     );
+
     let combined = combine(vec![backup, survivor], Vec::new()).unwrap();
     let restored = combined.restored;
     assert_eq!(
@@ -344,6 +358,7 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
         member,
         data_dir: lab.dir.path().join("restored"),
     };
+
     write(&node, &combined.state.into_restored(rebirth()), &restored).unwrap();
     let (cluster, service) = open_with_service(&lab, &node).await;
     serve(&lab, service, &addresses[1]).await;
@@ -351,29 +366,32 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
         cluster.leadership() == Leadership::This
     })
     .await;
+
     let refused = cluster.may_resume(now_ms()).await.unwrap_err();
-    let said = refused.to_string();
+    let message = refused.to_string();
     assert!(
-        said.starts_with("the old cluster still runs") && said.contains("stop it"),
-        "{said}"
+        message.starts_with("the old cluster still runs") && message.contains("stop it"),
+        "{message}"
     );
     assert!(
-        said.contains("node 1") && said.contains(&addresses[0]),
-        "{said}"
+        message.contains("node 1") && message.contains(&addresses[0]),
+        "{message}"
     );
     assert!(
-        !said.contains(&addresses[1]) && !said.contains(&addresses[2]),
-        "{said}"
+        !message.contains(&addresses[1]) && !message.contains(&addresses[2]),
+        "{message}"
     );
+
     // As `cluster restore --resume-at-epoch` asks, without a node.
     let config = client_config(&tls(&lab), ALPN_PEER).unwrap();
-    let asked = ask_old_members(&restored.old_members, NEW, &config).await;
+    let result = ask_old_members(&restored.old_members, NEW, &config).await;
     assert!(
-        asked
+        result
             .unwrap_err()
             .to_string()
             .starts_with("the old cluster still runs")
     );
+
     let behind = cluster.may_resume(now_ms() - 3_600_000).await.unwrap_err();
     assert!(
         behind
@@ -404,6 +422,7 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
         "{refused}"
     );
     assert!(refused.to_string().contains(&addresses[0]), "{refused}");
+
     hangs_up.abort();
     assert!(hangs_up.await.unwrap_err().is_cancelled());
     cluster.may_resume(now_ms()).await.unwrap();
@@ -414,17 +433,20 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
 async fn every_member_knows_what_one_disk_notes_of_the_restore() {
     let mut lab = Lab::up(2, 1_000).await;
     lab.cluster(2).may_resume(0).await.unwrap();
+
     let restored = Restored {
         newest_ms: now_ms(),
         newest_of: "/mnt/node3".to_owned(),
         ..Restored::default()
     };
     restored.write(&lab.data_dir(1)).unwrap();
+
     for id in [1, 2] {
         let refused = lab.cluster(id).may_resume(0).await.unwrap_err().to_string();
         assert!(refused.contains("/mnt/node3"), "{refused}");
         lab.cluster(id).may_resume(now_ms()).await.unwrap();
     }
+
     lab.stop(1).await;
     let refused = lab.cluster(2).may_resume(now_ms()).await.unwrap_err();
     assert!(

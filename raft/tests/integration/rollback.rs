@@ -61,13 +61,17 @@ pub fn put_back(lab: &Lab, id: u64, image: &Path) {
 }
 
 /// The node stops and says how to go on; the others do not notice, and do not count it.
-async fn is_expelled(lab: &Lab, id: u64, says: &str) {
+async fn is_expelled(lab: &Lab, id: u64, expected: &str) {
     until("the node to be told", async || {
         !lab.nodes[&id].fatal().is_empty()
     })
     .await;
+
     let fatal = lab.nodes[&id].fatal();
-    assert!(fatal.contains(says), "{fatal:?} does not say {says:?}");
+    assert!(
+        fatal.contains(expected),
+        "{fatal:?} does not say {expected:?}"
+    );
     assert!(
         fatal.contains(&format!("consigner cluster replace --id {id}")),
         "{fatal}"
@@ -80,6 +84,7 @@ async fn is_expelled(lab: &Lab, id: u64, says: &str) {
         ),
         "no override"
     );
+
     for (other, node) in lab.nodes.iter().filter(|(other, _)| **other != id) {
         assert_eq!(node.fatal(), "", "node {other}");
     }
@@ -89,6 +94,7 @@ async fn is_expelled(lab: &Lab, id: u64, says: &str) {
 async fn makes_no_quorum(lab: &mut Lab, id: u64, target: u64) {
     let down = *lab.nodes.keys().find(|other| **other != id).unwrap();
     lab.stop(down).await;
+
     let left = *lab.nodes.keys().find(|other| **other != id).unwrap();
     let signed = try_sign(lab.cluster(left), &attestation(0, target, 1)).await;
     assert!(
@@ -100,8 +106,8 @@ async fn makes_no_quorum(lab: &mut Lab, id: u64, target: u64) {
 
 async fn is_open(lab: &Lab, id: u64) {
     let deadline = Deadline::default();
-    while let Some(why) = lab.cluster(id).rejoin_waits_for() {
-        deadline.pause(format!("not let in: {why}")).await;
+    while let Some(reason) = lab.cluster(id).rejoin_waits_for() {
+        deadline.pause(format!("not let in: {reason}")).await;
     }
 }
 
@@ -110,10 +116,12 @@ async fn a_wiped_disk_under_the_old_id_takes_no_part() {
     let mut lab = Lab::steady(3, 1_000).await;
     let (leader, wiped) = (lab.leader().await, lab.follower().await);
     sign_targets(&lab, leader, 1..=5).await;
+
     lab.stop(wiped).await;
     std::fs::remove_dir_all(lab.data_dir(wiped)).unwrap();
     lab.start(wiped).await;
     sign_targets(&lab, leader, 6..=10).await;
+
     // Left with the wiped node alone, the leader calls it until the request times out.
     let third = *lab
         .nodes
@@ -121,6 +129,7 @@ async fn a_wiped_disk_under_the_old_id_takes_no_part() {
         .find(|id| ![leader, wiped].contains(id))
         .unwrap();
     lab.stop(third).await;
+
     let signed = try_sign(lab.cluster(leader), &attestation(0, 11, 1)).await;
     assert!(
         matches!(signed, Err(AuthorizeError::Unavailable { .. })),
@@ -146,6 +155,7 @@ async fn a_followers_disk_that_went_back_within_one_start_is_noticed_and_the_lea
     let (leader, behind) = (lab.leader().await, lab.follower().await);
     sign_targets(&lab, leader, 1..=5).await;
     let term = lab.cluster(leader).status().term;
+
     let older = image(&lab, behind, "older");
     sign_targets(&lab, leader, 6..=25).await;
     let index = lab.cluster(leader).status().commit_index;
@@ -153,10 +163,12 @@ async fn a_followers_disk_that_went_back_within_one_start_is_noticed_and_the_lea
         lab.cluster(behind).status().last_log_index >= index
     })
     .await;
+
     lab.stop(behind).await;
     put_back(&lab, behind, &older);
     lab.start(behind).await;
     is_expelled(&lab, behind, "went back").await;
+
     // openraft stops a leader that meets such a log; none of its answers may come that far.
     sign_targets(&lab, leader, 26..=30).await;
     let status = lab.cluster(leader).status();
@@ -181,6 +193,7 @@ async fn a_disk_from_before_an_earlier_start_is_noticed() {
     let mut lab = Lab::steady(3, 1_000).await;
     let (leader, behind) = (lab.leader().await, lab.follower().await);
     let older = image(&lab, behind, "older");
+
     for (starts, says) in [
         (1, "two starts of node"),
         (2, "is older than the admitted start"),
@@ -190,6 +203,7 @@ async fn a_disk_from_before_an_earlier_start_is_noticed() {
             lab.start(behind).await;
             is_open(&lab, behind).await;
         }
+
         lab.stop(behind).await;
         let newest = lab.dir.path().join("newest");
         std::fs::rename(lab.data_dir(behind), &newest).unwrap();
@@ -198,12 +212,14 @@ async fn a_disk_from_before_an_earlier_start_is_noticed() {
         lab.start(behind).await;
         is_expelled(&lab, behind, says).await;
         lab.stop(behind).await;
+
         // The disk as it was comes back without objection.
         std::fs::remove_dir_all(lab.data_dir(behind)).unwrap();
         std::fs::rename(&newest, lab.data_dir(behind)).unwrap();
         lab.start(behind).await;
         is_open(&lab, behind).await;
     }
+
     sign_targets(&lab, leader, 1..=2).await;
 }
 
@@ -212,13 +228,16 @@ async fn a_leaders_disk_that_went_back_is_noticed() {
     let mut lab = Lab::steady(3, 1_000).await;
     let leader = lab.leader().await;
     sign_targets(&lab, leader, 1..=5).await;
+
     let older = image(&lab, leader, "older");
     sign_targets(&lab, leader, 6..=15).await;
     until_position_is_noted(&lab, leader, leader).await;
+
     lab.stop(leader).await;
     put_back(&lab, leader, &older);
     lab.start(leader).await;
     is_expelled(&lab, leader, "went back").await;
+
     let other = *lab.nodes.keys().find(|id| **id != leader).unwrap();
     for target in 6..=15 {
         assert!(
@@ -236,9 +255,11 @@ async fn when_all_start_at_once_what_was_noted_tells_the_disk_that_went_back() {
     let mut lab = Lab::steady(3, 1_000).await;
     let (leader, behind) = (lab.leader().await, lab.follower().await);
     sign_targets(&lab, leader, 1..=3).await;
+
     let older = image(&lab, behind, "older");
     sign_targets(&lab, leader, 4..=12).await;
     until_position_is_noted(&lab, leader, behind).await;
+
     for id in 1..=3 {
         lab.stop(id).await;
     }
@@ -246,6 +267,7 @@ async fn when_all_start_at_once_what_was_noted_tells_the_disk_that_went_back() {
     for id in 1..=3 {
         lab.start(id).await;
     }
+
     is_expelled(&lab, behind, "went back").await;
     sign_targets(&lab, leader, 13..=14).await;
     makes_no_quorum(&mut lab, behind, 15).await;
@@ -256,6 +278,7 @@ async fn a_copy_waits_while_the_original_runs_and_is_too_old_when_it_ended() {
     let mut lab = Lab::steady(3, 1_000).await;
     let (leader, copied) = (lab.leader().await, lab.follower().await);
     sign_targets(&lab, leader, 1..=3).await;
+
     let copy = lab
         .start_elsewhere(copied, image(&lab, copied, "copy"))
         .await;
@@ -264,6 +287,7 @@ async fn a_copy_waits_while_the_original_runs_and_is_too_old_when_it_ended() {
         says(&copy, "serves at") || copy.fatal().contains("went back")
     })
     .await;
+
     sign_targets(&lab, leader, 4..=8).await;
     let index = lab.cluster(leader).status().commit_index;
     until("the original to have it all", async || {
@@ -276,12 +300,14 @@ async fn a_copy_waits_while_the_original_runs_and_is_too_old_when_it_ended() {
         "the original is not disturbed"
     );
     assert!(copy.cluster.ready().is_err());
+
     lab.stop(copied).await;
     until("the copy to be told", async || {
         copy.fatal().contains("went back")
     })
     .await;
     sign_targets(&lab, leader, 9..=10).await;
+
     lab.start(copied).await;
     is_open(&lab, copied).await;
     copy.stop().await;
@@ -293,6 +319,7 @@ async fn a_copy_waits_for_an_original_that_is_far_away() {
     lab.timing = support::steady();
     lab.build_roads().await;
     lab.found().await;
+
     let copied = lab.follower().await;
     lab.road(copied).delay(Duration::from_millis(145));
     let knows = |node: &Node| {
@@ -307,6 +334,7 @@ async fn a_copy_waits_for_an_original_that_is_far_away() {
         lab.nodes.values().filter(|node| knows(node)).count() == 2
     })
     .await;
+
     let copy = lab
         .start_elsewhere(copied, image(&lab, copied, "copy"))
         .await;
@@ -314,6 +342,7 @@ async fn a_copy_waits_for_an_original_that_is_far_away() {
         says(&copy, "serves at") || copy.fatal().contains("went back")
     })
     .await;
+
     assert_eq!(
         lab.nodes[&copied].fatal(),
         "",
@@ -332,6 +361,7 @@ fn says(node: &Node, what: &str) -> bool {
 async fn of_two_machines_with_one_image_the_second_is_refused() {
     let mut lab = Lab::steady(3, 1_000).await;
     let (leader, copied) = (lab.leader().await, lab.follower().await);
+
     lab.stop(copied).await;
     let copy = image(&lab, copied, "copy");
     lab.start(copied).await;
@@ -340,6 +370,7 @@ async fn of_two_machines_with_one_image_the_second_is_refused() {
         lab.cluster(copied).ready().is_ok()
     })
     .await;
+
     let second = lab.start_elsewhere(copied, copy).await;
     until("the second to be told", async || !second.fatal().is_empty()).await;
     assert!(
@@ -349,6 +380,7 @@ async fn of_two_machines_with_one_image_the_second_is_refused() {
     );
     assert!(second.cluster.rejoin_waits_for().is_some());
     assert_eq!(lab.nodes[&copied].fatal(), "");
+
     sign_targets(&lab, leader, 1..=3).await;
     second.stop().await;
 }
@@ -359,11 +391,13 @@ async fn of_two_machines_with_one_image_started_together_not_both_take_part() {
     let (leader, copied) = (lab.leader().await, lab.follower().await);
     lab.stop(copied).await;
     let copy = image(&lab, copied, "copy");
+
     let (first, second) = tokio::join!(
         lab.try_start(copied),
         lab.start_elsewhere(copied, copy.clone())
     );
     let first = first.unwrap();
+
     let is_decided = |node: &Node| {
         node.cluster.rejoin_waits_for().is_none()
             || !node.fatal().is_empty()
@@ -373,15 +407,18 @@ async fn of_two_machines_with_one_image_started_together_not_both_take_part() {
         is_decided(&first) && is_decided(&second)
     })
     .await;
+
     let open = [&first, &second]
         .iter()
         .filter(|node| node.cluster.rejoin_waits_for().is_none())
         .count();
     assert!(open <= 1, "both: {:?} {:?}", first.fatal(), second.fatal());
     sign_targets(&lab, leader, 1..=3).await;
+
     let copy_goes_on = second.cluster.rejoin_waits_for().is_none();
     first.stop().await;
     second.stop().await;
+
     // Started again, alone, the disk that took part comes back: its next start has a number of its
     // own.
     if copy_goes_on {
@@ -402,12 +439,14 @@ async fn a_process_that_slept_while_its_successor_started_stops() {
         lab.cluster(slept).status().last_log_index >= index
     })
     .await;
+
     // Nobody reaches it any more, and its disk goes on elsewhere: a machine that was given up, and
     // lives.
     lab.deafen(slept).await;
     let copy = image(&lab, slept, "copy");
     let old = lab.nodes.remove(&slept).unwrap();
     let successor = lab.start_elsewhere(slept, copy).await;
+
     until("the successor to be let in", async || {
         successor.cluster.rejoin_waits_for().is_none()
     })
@@ -416,12 +455,14 @@ async fn a_process_that_slept_while_its_successor_started_stops() {
         !old.fatal().is_empty()
     })
     .await;
+
     assert!(
         old.fatal().contains("is older than the admitted start"),
         "{}",
         old.fatal()
     );
     assert!(old.cluster.rejoin_waits_for().is_some() && old.cluster.ready().is_err());
+
     sign_targets(&lab, leader, 4..=6).await;
     assert_eq!(successor.fatal(), "");
     old.stop().await;
@@ -434,10 +475,12 @@ async fn a_node_comes_back_while_another_is_down() {
     let leader = lab.leader().await;
     let others: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
     sign_targets(&lab, leader, 1..=3).await;
+
     lab.stop(others[0]).await;
     lab.stop(others[1]).await;
     lab.start(others[1]).await;
     sign_targets(&lab, others[1], 4..=5).await;
+
     lab.start(others[0]).await;
     is_open(&lab, others[0]).await;
     assert!(lab.nodes.values().all(|node| node.fatal().is_empty()));
@@ -447,10 +490,12 @@ async fn a_node_comes_back_while_another_is_down() {
 async fn alone_a_node_waits_until_somebody_vouches_or_the_operator_does() {
     let mut lab = Lab::steady(3, 1_000).await;
     sign_targets(&lab, 1, 1..=3).await;
+
     for id in 1..=3 {
         lab.stop(id).await;
     }
     lab.start(1).await;
+
     until("a round of asking", async || {
         says(&lab.nodes[&1], "no answer from node 2")
     })
@@ -460,6 +505,7 @@ async fn alone_a_node_waits_until_somebody_vouches_or_the_operator_does() {
         reason.contains("vouch for its disk") && reason.contains("no answer from node 2"),
         "{reason}"
     );
+
     assert_eq!(
         lab.cluster(1).accept_restart(),
         Ok((BTreeSet::from([2, 3]), None))
@@ -469,11 +515,13 @@ async fn alone_a_node_waits_until_somebody_vouches_or_the_operator_does() {
         lab.cluster(1).accept_restart(),
         Err(AcceptRestartError::NotWaiting)
     );
+
     let signed = try_sign(lab.cluster(1), &attestation(0, 4, 1)).await;
     assert!(
         matches!(signed, Err(AuthorizeError::Unavailable { .. })),
         "vouched for, but no quorum: {signed:?}"
     );
+
     lab.start(2).await;
     sign_targets(&lab, 1, 4..=5).await;
     lab.start(3).await;
@@ -486,6 +534,7 @@ async fn starts_that_were_counted_and_told_nobody_do_no_harm() {
     let mut lab = Lab::steady(3, 1_000).await;
     let (leader, crashed) = (lab.leader().await, lab.follower().await);
     lab.stop(crashed).await;
+
     for _ in 0..3 {
         // A crash between the counter and the first call.
         let identity = NodeIdentity {
@@ -497,6 +546,7 @@ async fn starts_that_were_counted_and_told_nobody_do_no_harm() {
             .next_boot()
             .unwrap();
     }
+
     lab.start(crashed).await;
     is_open(&lab, crashed).await;
     sign_targets(&lab, leader, 1..=2).await;
@@ -509,6 +559,7 @@ async fn a_floor_of_the_past_that_a_node_brings_back_costs_no_duty() {
     let mut lab = Lab::steady(3, 1_000).await;
     let (leader, back) = (lab.leader().await, lab.follower().await);
     sign_targets(&lab, leader, 1..=2).await;
+
     lab.stop(back).await;
     let identity = NodeIdentity {
         node_id: back,
@@ -519,6 +570,7 @@ async fn a_floor_of_the_past_that_a_node_brings_back_costs_no_duty() {
         .write("slot 0\nsource 0\ntarget 2\n")
         .unwrap();
     drop(dir);
+
     lab.start(back).await;
     is_open(&lab, back).await;
     until("the floor to be forgotten", async || {
@@ -533,6 +585,7 @@ async fn a_disk_that_lost_what_names_it_does_not_start() {
     let mut lab = Lab::steady(3, 1_000).await;
     let one = lab.follower().await;
     lab.stop(one).await;
+
     for file in ["peers", "boot", "incarnation"] {
         let (path, kept) = (lab.data_dir(one).join(file), lab.dir.path().join("kept"));
         std::fs::rename(&path, &kept).unwrap();
@@ -546,6 +599,7 @@ async fn a_disk_that_lost_what_names_it_does_not_start() {
         );
         std::fs::rename(&kept, &path).unwrap();
     }
+
     // All three gone, as if the directory were from before: it gets a new name, which the
     // membership does not know.
     for file in ["peers", "boot", "incarnation"] {
@@ -566,6 +620,7 @@ async fn a_restart_of_a_follower_disturbs_nobody_and_takes_no_time() {
     let mut lab = Lab::steady(3, 1_000).await;
     let (leader, restarted) = (lab.leader().await, lab.follower().await);
     let term = lab.cluster(leader).status().term;
+
     for round in 1..=3_u64 {
         lab.stop(restarted).await;
         lab.start(restarted).await;
@@ -573,6 +628,7 @@ async fn a_restart_of_a_follower_disturbs_nobody_and_takes_no_time() {
         lab.cluster(restarted).barrier(DEADLINE).await.unwrap();
         sign_targets(&lab, restarted, round..=round).await;
     }
+
     assert_eq!(lab.cluster(leader).leadership(), Leadership::This);
     assert_eq!(lab.cluster(leader).status().term, term, "no election");
 }
@@ -582,18 +638,22 @@ async fn a_disk_from_before_the_cluster_grew_takes_no_part() {
     let mut lab = Lab::steady(1, 1_000).await;
     sign_targets(&lab, 1, 1..=3).await;
     let alone = image(&lab, 1, "alone");
+
     for id in [2, 3] {
         let new = lab.newcomer(id, true).await;
         lab.cluster(1).change(Change::Add(new)).await.unwrap();
     }
     sign_targets(&lab, 2, 4..=6).await;
+
     lab.stop(1).await;
     // A leader among those that it does not know.
     sign_targets(&lab, 2, 7..=8).await;
+
     put_back(&lab, 1, &alone);
     lab.start(1).await;
     is_expelled(&lab, 1, "before the cluster grew").await;
     sign_targets(&lab, 2, 9..=10).await;
+
     lab.stop(3).await;
     let signed = try_sign(lab.cluster(2), &attestation(0, 11, 1)).await;
     assert!(
@@ -608,12 +668,14 @@ async fn a_learners_disk_that_went_back_is_noticed_and_the_leader_lives() {
     let new = lab.newcomer(2, false).await;
     lab.cluster(1).change(Change::Add(new)).await.unwrap();
     sign_targets(&lab, 1, 1..=3).await;
+
     // A disk without a membership is a fresh one, and has nobody to ask.
     let index = lab.cluster(1).status().commit_index;
     until("the learner to have the first", async || {
         lab.cluster(2).status().last_log_index >= index
     })
     .await;
+
     let older = image(&lab, 2, "older");
     sign_targets(&lab, 1, 4..=9).await;
     let index = lab.cluster(1).status().commit_index;
@@ -621,6 +683,7 @@ async fn a_learners_disk_that_went_back_is_noticed_and_the_leader_lives() {
         lab.cluster(2).status().last_log_index >= index
     })
     .await;
+
     lab.stop(2).await;
     put_back(&lab, 2, &older);
     lab.start(2).await;
@@ -633,17 +696,20 @@ async fn a_member_that_was_replaced_comes_back_and_is_refused() {
     let mut lab = Lab::steady(3, 1_000).await;
     let (leader, replaced) = (lab.leader().await, lab.follower().await);
     sign_targets(&lab, leader, 1..=3).await;
+
     let new = lab.newcomer(4, true).await;
     lab.stop(replaced).await;
     lab.cluster(leader)
         .change(Change::Replace { old: replaced, new })
         .await
         .unwrap();
+
     lab.start(replaced).await;
     until("it to be told", async || {
         says(&lab.nodes[&replaced], "is not a member of this cluster")
     })
     .await;
+
     assert!(lab.cluster(replaced).ready().is_err());
     sign_targets(&lab, leader, 4..=6).await;
     assert!(

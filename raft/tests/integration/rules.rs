@@ -28,6 +28,7 @@ fn rules_of(lab: &Lab, id: u64) -> u32 {
 async fn a_new_cluster_moves_to_the_newest_rules_by_itself() {
     let mut lab = Lab::new(3, 1_000);
     lab.found().await;
+
     // From any node, at once: the proposal waits for the rules.
     let follower = lab.follower().await;
     let began = Instant::now();
@@ -43,21 +44,25 @@ async fn a_new_cluster_moves_to_the_newest_rules_by_itself() {
         }
     };
     assert_eq!(outcomes, [Outcome::JoinTokenHeld]);
+
     until("the same rules on all nodes", async || {
         (1..=3).all(|id| rules_of(&lab, id) == RULES_VERSION)
     })
     .await;
+
     // The leader named the instance at once.
     let instance = |id: u64| lab.cluster(id).read(consigner_rules::State::instance);
     until("one instance on all nodes", async || {
         instance(1).is_some() && (2..=3).all(|id| instance(id) == instance(1))
     })
     .await;
+
     let status = lab.cluster(1).status();
     assert_eq!(
         (status.rules, status.rules_max),
         (RULES_VERSION, RULES_VERSION)
     );
+
     // A member that does not answer within a second counts as lacking them.
     while !lab
         .cluster(1)
@@ -67,6 +72,7 @@ async fn a_new_cluster_moves_to_the_newest_rules_by_itself() {
     {
         assert!(began.elapsed() < 2 * DEADLINE, "a member lacks the rules");
     }
+
     // Rules are never lowered.
     let lower = lab
         .cluster(follower)
@@ -79,6 +85,7 @@ async fn a_new_cluster_moves_to_the_newest_rules_by_itself() {
             current: RULES_VERSION
         })]
     );
+
     // And what no node here could apply does not come into the log.
     let newer = vec![Command::RaiseRules {
         version: RULES_VERSION + 1,
@@ -91,6 +98,7 @@ async fn a_new_cluster_moves_to_the_newest_rules_by_itself() {
         matches!(refused, Err(ProposeError::Unavailable(_))),
         "{refused:?}"
     );
+
     // Had it entered the log, every node would have stopped.
     assert!(
         sign(lab.cluster(follower), &attestation(0, 1, 1))
@@ -121,6 +129,7 @@ async fn a_record_says_which_node_was_asked_and_is_the_same_on_all() {
         (1..=3).all(|id| rules_of(&lab, id) == RULES_VERSION)
     })
     .await;
+
     for id in 1..=3_u64 {
         sign(lab.cluster(id), &attestation(0, id, 1)).await.unwrap();
         // Another vote for the same target is refused.
@@ -129,6 +138,7 @@ async fn a_record_says_which_node_was_asked_and_is_the_same_on_all() {
             Err(AuthorizeError::Refused { .. })
         ));
     }
+
     // Whoever leads has applied what it answered.
     let last = (1..=3)
         .map(|id| lab.cluster(id).applied_index())
@@ -138,8 +148,9 @@ async fn a_record_says_which_node_was_asked_and_is_the_same_on_all() {
         (1..=3).all(|id| lab.cluster(id).applied_index() >= last)
     })
     .await;
+
     let changes = recorded(&lab, 1, last);
-    let mut found = Vec::new();
+    let mut judgements = Vec::new();
     for change in &changes {
         let signed = change
             .signed()
@@ -150,14 +161,15 @@ async fn a_record_says_which_node_was_asked_and_is_the_same_on_all() {
                 .map(|record| (false, record.duty, record.node))
         });
         // A question whose answer was late is asked again, and refused again.
-        found.extend(judged.filter(|judged| !found.contains(judged)));
+        judgements.extend(judged.filter(|judged| !judgements.contains(judged)));
     }
+
     let duty = |id| AgreedDuty::Attestation {
         source_epoch: 0,
         target_epoch: id,
     };
     let expected = (1..=3).flat_map(|id| [(true, duty(id), Some(id)), (false, duty(id), Some(id))]);
-    assert_eq!(found, expected.collect::<Vec<_>>());
+    assert_eq!(judgements, expected.collect::<Vec<_>>());
     for id in 2..=3 {
         assert_eq!(recorded(&lab, id, last), changes);
     }

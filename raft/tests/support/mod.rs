@@ -116,6 +116,7 @@ impl Lab {
                 )
             })
             .collect();
+
         let lab = Self {
             dir,
             ca,
@@ -130,6 +131,7 @@ impl Lab {
             timing: Timing::default(),
             time: TimeSettings::default(),
         };
+
         for id in 1..=nodes {
             lab.issue(id);
         }
@@ -198,17 +200,19 @@ impl Lab {
             key: key.clone(),
             ca: ca.clone(),
         };
+
         let fatal: Arc<Mutex<Vec<String>>> = Arc::default();
-        let noted = Arc::clone(&fatal);
+        let fatal_reasons = Arc::clone(&fatal);
         let mirror: Arc<Mirror> = Arc::default();
         let rights: Arc<Rights> = Arc::default();
-        let told = Arc::clone(&rights);
-        let (fed, settling) = (Arc::clone(&mirror), Arc::clone(&mirror));
+        let rights_feed = Arc::clone(&rights);
+        let (mirror_feed, settling) = (Arc::clone(&mirror), Arc::clone(&mirror));
         let floor = consigner_rules::command::Floor {
             slot: self.epoch * 32,
             source: 0,
             target: self.epoch,
         };
+
         let options = ClusterOptions {
             node_id: id,
             cluster_id: CLUSTER,
@@ -224,10 +228,10 @@ impl Lab {
                 .cloned()
                 .unwrap_or_else(|| disk_at(Arc::new(AtomicU64::new(10)))),
             outbox: self.outboxes.get(&id).cloned().unwrap_or_default(),
-            on_keys: Arc::new(move |feed| fed.take(feed)),
+            on_keys: Arc::new(move |feed| mirror_feed.take(feed)),
             on_keyholder_call: None,
             on_settle: Arc::new(move || Box::pin(Arc::clone(&settling).settled())),
-            on_policy: Arc::new(move |state| told.take(state)),
+            on_policy: Arc::new(move |state| rights_feed.take(state)),
             describe: Arc::new(consigner_raft::Description::default),
             join_token: Arc::new(move || token),
             rules_max: consigner_rules::RULES_VERSION,
@@ -235,9 +239,10 @@ impl Lab {
             version: env!("CARGO_PKG_VERSION"),
             time: self.time,
             floor_at: Arc::new(move |_| Some(floor)),
-            on_fatal: Arc::new(move |reason| noted.lock().unwrap().push(reason.to_owned())),
+            on_fatal: Arc::new(move |reason| fatal_reasons.lock().unwrap().push(reason.to_owned())),
         };
         let (cluster, service) = Cluster::open(options).await?;
+
         let behind = self
             .roads
             .get(&id)
@@ -262,10 +267,12 @@ impl Lab {
                 ..ListenerLimits::peer()
             },
         };
+
         let stop = CancellationToken::new();
         let listener = HttpListener::bind(config).await.unwrap();
         let service = service.with_tunnel_acceptor(listener.tunnel_acceptor());
         let listener = tokio::spawn(listener.serve(service, stop.clone()));
+
         Ok(Node {
             cluster,
             stop,
@@ -325,6 +332,7 @@ impl Lab {
         if self.nodes.contains_key(&id) {
             self.stop(id).await;
         }
+
         self.tokens.remove(&id);
         self.tokens.extend(token.map(|token| (id, token)));
         #[allow(
@@ -348,6 +356,7 @@ impl Lab {
         if !self.roads.is_empty() {
             self.build_roads().await;
         }
+
         self.start(id).await;
         let Member {
             peer_addr, api_url, ..
@@ -412,6 +421,7 @@ impl Lab {
             network: "test".to_owned(),
             genesis_validators_root: GENESIS,
         };
+
         let (began, mut is_repeated) = (Instant::now(), false);
         loop {
             match self.nodes[&1]
@@ -428,6 +438,7 @@ impl Lab {
                 Err(error) => panic!("{error}"),
             }
         }
+
         let data_key = DataKey {
             id: [3; 16],
             sealer: "test".to_owned(),
@@ -439,6 +450,7 @@ impl Lab {
             .propose(commands, DEADLINE)
             .await
             .unwrap();
+
         // A duplicate of itself: an answer may be lost and the command agreed twice.
         assert!(
             matches!(
@@ -458,7 +470,7 @@ impl Lab {
             leader = self
                 .nodes
                 .iter()
-                .find(|(_, n)| n.cluster.leadership() == Leadership::This)
+                .find(|(_, node)| node.cluster.leadership() == Leadership::This)
                 .map(|(id, _)| *id);
             leader.is_some()
         })
@@ -480,9 +492,9 @@ impl Lab {
 
     /// Waits until all these nodes have settled, none of them left out because it was late with an
     /// answer.
-    pub async fn all_settled(&self, asked: u64, nodes: &[u64]) {
+    pub async fn all_settled(&self, via: u64, nodes: &[u64]) {
         let began = Instant::now();
-        while self.cluster(asked).settle(DEADLINE).await.unwrap().settled != nodes {
+        while self.cluster(via).settle(DEADLINE).await.unwrap().settled != nodes {
             assert!(began.elapsed() < DEADLINE, "not all nodes settle");
         }
     }

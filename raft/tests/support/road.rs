@@ -27,12 +27,14 @@ impl Road {
             bytes_per_ms: Arc::default(),
             closed: Arc::new(watch::channel(false).0),
         };
+
         let served = road.clone();
         tokio::spawn(async move {
             while let Ok((caller, _)) = listener.accept().await {
                 tokio::spawn(served.clone().carry(caller, target));
             }
         });
+
         road
     }
 
@@ -60,10 +62,12 @@ impl Road {
         let Ok(inside) = TcpStream::connect(target).await else {
             return;
         };
+
         caller.set_nodelay(true).unwrap();
         inside.set_nodelay(true).unwrap();
         let (from_caller, to_caller) = caller.into_split();
         let (from_target, to_target) = inside.into_split();
+
         tokio::select! {
             () = self.clone().one_way(from_caller, to_target) => {}
             () = self.one_way(from_target, to_caller) => {}
@@ -83,6 +87,7 @@ impl Road {
                 }
             }
         };
+
         let write = async {
             while let Some((due, bytes)) = receiver.recv().await {
                 tokio::time::sleep_until(due).await;
@@ -96,6 +101,7 @@ impl Road {
                 }
             }
         };
+
         tokio::select! {
             () = read => {}
             () = write => {}

@@ -31,7 +31,9 @@ async fn survives(write: impl AsyncFnOnce(LogStore)) -> Arc<Wal> {
         )
         .unwrap(),
     );
+
     write(LogStore::new(Arc::clone(&wal), None)).await;
+
     disk.power_cut();
     drop(wal);
     disk.process_restart();
@@ -52,6 +54,7 @@ async fn a_vote_that_claims_leadership_is_renounced_before_the_start() {
     let nobody = Vote::new(5, 0);
     let lost = Vote::new(4, 1);
     let other = Vote::new_committed(4, 2);
+
     for (saved, kept) in [
         (lost, lost),
         (Vote::new_committed(4, 1), nobody),
@@ -71,9 +74,11 @@ async fn that_a_vote_was_won_is_not_written() {
     let disk = SimDisk::new(2);
     disk.create_dir(Path::new(DIR)).unwrap();
     let mut store = LogStore::new(open(&disk), None);
+
     store.save_vote(&Vote::new(4, 1)).await.unwrap();
     store.save_vote(&Vote::new_committed(4, 1)).await.unwrap();
     assert_eq!(store.wal.stats().fsyncs, 1);
+
     // Whoever voted for nobody in that term has something to remember.
     store.save_vote(&Vote::new_committed(5, 2)).await.unwrap();
     assert_eq!(
@@ -93,6 +98,7 @@ async fn a_purge_waits_for_a_durable_snapshot() {
         node: 1,
         index: 5,
     };
+
     let early = tokio::time::timeout(
         Duration::from_millis(50),
         store.purge(raft_types::log_id(&upto)),
@@ -100,6 +106,7 @@ async fn a_purge_waits_for_a_durable_snapshot() {
     .await;
     assert!(early.is_err(), "purged before a snapshot covered it");
     assert_eq!(store.wal.purged(), None);
+
     durable.send_replace(Some(upto));
     store.purge(raft_types::log_id(&upto)).await.unwrap();
     assert_eq!(store.wal.purged(), Some(upto));
@@ -126,11 +133,13 @@ async fn the_first_vote_leaves_a_mark_beside_the_log() {
         Arc::new(dir.past().unwrap()),
     );
     assert!(!past.is_written());
+
     let mut store = LogStore::new(wal, None).with_past(past);
     store.save_vote(&Vote::new(1, 1)).await.unwrap();
     disk.power_cut();
     drop((store, dir));
     disk.process_restart();
+
     assert!(
         open_dir().past().unwrap().is_written(),
         "an emptied log would look like a fresh one"

@@ -13,6 +13,7 @@ fn led(voters: u64) -> (Sim, u64, Vec<u64>) {
     let all: Vec<u64> = (1..=voters).collect();
     sim.until_led(&all);
     sim.run(ms(2_000));
+
     let leader = sim.leader_of(&all).unwrap();
     sim.stood.clear();
     (
@@ -28,11 +29,13 @@ fn a_killed_leader_is_replaced_after_its_lease_by_one_election() {
         for offset in 0..80 {
             let (mut sim, leader, others) = led(voters);
             sim.run(ms(offset));
+
             sim.kill(leader);
-            let took = sim.until_led(&others);
+            let elapsed = sim.until_led(&others);
+
             assert!(
-                took <= LEASE + ms(20),
-                "{voters} voters, {offset} ms: {took:?}"
+                elapsed <= LEASE + ms(20),
+                "{voters} voters, {offset} ms: {elapsed:?}"
             );
             assert_eq!(
                 sim.stood.len(),
@@ -53,9 +56,11 @@ fn a_distant_leader_that_is_killed_has_a_candidate_after_one_round_trip() {
             let (mut sim, leader, others) = led(voters);
             sim.latency = ms(145);
             sim.run(ms(1_000 + offset));
+
             let killed = sim.now;
             sim.kill(leader);
             sim.until_led(&others);
+
             let [(stood, _)] = sim.stood[..] else {
                 panic!("{voters} voters, {offset} ms: {:?}", sim.stood)
             };
@@ -73,11 +78,13 @@ fn a_leader_that_closes_all_connections_and_goes_on_is_left_alone() {
     for latency in [1, 20, 145] {
         let (mut sim, leader, others) = led(3);
         sim.latency = ms(latency);
+
         for _ in 0..10 {
             sim.run(ms(1_007));
             others.iter().for_each(|other| sim.hang_up(*other, leader));
         }
         sim.run(ms(1_000));
+
         assert_eq!(sim.stood, [], "{latency} ms");
     }
 }
@@ -88,9 +95,14 @@ fn a_silent_failure_takes_x_and_a_little() {
         for offset in (0..80).step_by(7) {
             let (mut sim, leader, others) = led(voters);
             sim.run(ms(offset));
+
             sim.vanish(leader);
-            let took = sim.until_led(&others);
-            assert!(took <= X + ms(50), "{voters} voters, {offset} ms: {took:?}");
+            let elapsed = sim.until_led(&others);
+
+            assert!(
+                elapsed <= X + ms(50),
+                "{voters} voters, {offset} ms: {elapsed:?}"
+            );
             assert_eq!(sim.stood.len(), 1, "{:?}", sim.stood);
         }
     }
@@ -101,6 +113,7 @@ fn a_cluster_starts_with_one_election_and_a_single_voter_at_once() {
     let mut sim = Sim::new(5);
     assert!(sim.until_led(&[1, 2, 3, 4, 5]) < ms(500));
     assert_eq!(sim.stood.len(), 1);
+
     let mut sim = Sim::new(1);
     assert!(sim.until_led(&[1]) < ms(20));
 }
@@ -110,8 +123,10 @@ fn a_thawed_follower_deposes_nobody() {
     for voters in [3, 5] {
         for time in [200, 1_000, 3_000, 10_000] {
             let (mut sim, leader, others) = led(voters);
+
             sim.freeze(others[0], ms(time));
             sim.run(ms(time + 5_000));
+
             assert_eq!(
                 (sim.leader_of(&others), sim.stood.len()),
                 (None, 0),
@@ -125,9 +140,11 @@ fn a_thawed_follower_deposes_nobody() {
 #[test]
 fn a_frozen_leader_is_replaced_and_comes_back_as_a_follower() {
     let (mut sim, leader, others) = led(3);
+
     sim.freeze(leader, ms(5_000));
-    let took = sim.until_led(&others);
-    assert!(took <= X + ms(50), "{took:?}");
+    let elapsed = sim.until_led(&others);
+    assert!(elapsed <= X + ms(50), "{elapsed:?}");
+
     sim.run(ms(6_000));
     assert!(!sim.nodes[&leader].leads, "it heard of its successor");
     assert_eq!(sim.stood.len(), 1, "{:?}", sim.stood);
@@ -140,6 +157,7 @@ fn lost_messages_cost_rounds_not_terms() {
     for seed in 0..20 {
         let (mut sim, leader, others) = led(3);
         sim.loss = 200;
+
         sim.run(ms(10_000 + seed));
         assert_eq!(
             sim.stood.len(),
@@ -147,10 +165,12 @@ fn lost_messages_cost_rounds_not_terms() {
             "a fifth of the messages is no reason to depose anybody: {:?}",
             sim.stood
         );
+
         sim.kill(leader);
         slow += usize::from(sim.until_led(&others) >= ms(2_000));
         elections += sim.stood.len();
     }
+
     // One election in three loses its request or the answer, so one failover in sixty loses four in
     // a row.
     assert!(slow <= 2, "{slow} of 20 failovers took two seconds");
@@ -160,6 +180,7 @@ fn lost_messages_cost_rounds_not_terms() {
 #[test]
 fn a_flapping_connection_deposes_nobody() {
     let (mut sim, leader, others) = led(3);
+
     for _ in 0..30 {
         sim.link(leader, others[0], false);
         sim.refuse_one(others[0], leader);
@@ -167,6 +188,7 @@ fn a_flapping_connection_deposes_nobody() {
         sim.link(leader, others[0], true);
         sim.run(ms(90));
     }
+
     assert!(sim.nodes[&leader].leads);
     assert_eq!(sim.stood, []);
 }
@@ -176,11 +198,14 @@ fn a_flapping_connection_deposes_nobody() {
 fn a_firewall_that_refuses_one_link_deposes_nobody() {
     for voters in [3, 5] {
         let (mut sim, leader, others) = led(voters);
+
         sim.link(leader, others[0], false);
         sim.refuse_one(others[0], leader);
         sim.run(ms(30_000));
+
         assert!(sim.nodes[&leader].leads, "{voters} voters");
         assert_eq!(sim.stood, [], "{voters} voters");
+
         // When it is lifted, the follower is back without an election.
         sim.link(leader, others[0], true);
         sim.run(ms(500));
@@ -188,6 +213,7 @@ fn a_firewall_that_refuses_one_link_deposes_nobody() {
             (sim.leader_of(&[leader, others[0]]), sim.stood.len()),
             (Some(leader), 0)
         );
+
         // And it still counts as a voter when the leader dies.
         sim.kill(leader);
         assert!(sim.until_led(&others) <= LEASE + ms(20));
@@ -197,12 +223,15 @@ fn a_firewall_that_refuses_one_link_deposes_nobody() {
 #[test]
 fn a_leader_without_a_quorum_stops_its_heartbeats_and_resumes_them() {
     let (mut sim, leader, others) = led(3);
+
     sim.link(leader, others[0], false);
     sim.link(leader, others[1], false);
     sim.run(X + ms(20));
     assert!(sim.nodes[&leader].driver.lacks_quorum());
+
     sim.run(ms(500));
     assert!(sim.leader_of(&others).is_some(), "the majority has gone on");
+
     sim.link(leader, others[0], true);
     sim.link(leader, others[1], true);
     sim.run(ms(1_000));
@@ -214,13 +243,15 @@ fn a_leader_without_a_quorum_stops_its_heartbeats_and_resumes_them() {
 #[test]
 fn without_a_quorum_nobody_stands_and_it_heals_within_a_second() {
     let (mut sim, leader, others) = led(3);
+
     sim.kill(leader);
     sim.link(others[0], others[1], false);
     sim.run(ms(30_000));
     assert_eq!(sim.stood, [], "a term that cannot be won is not begun");
+
     sim.link(others[0], others[1], true);
-    let took = sim.until_led(&others);
-    assert!(took < ms(1_000), "{took:?}");
+    let elapsed = sim.until_led(&others);
+    assert!(elapsed < ms(1_000), "{elapsed:?}");
     assert_eq!(sim.stood.len(), 1);
 }
 
@@ -229,14 +260,17 @@ fn the_longer_log_stands_and_the_others_defer_to_it_once() {
     let (mut sim, leader, others) = led(5);
     let best = others[0];
     sim.nodes.get_mut(&best).unwrap().write(Vec::new());
+
     sim.kill(leader);
     sim.until_led(&others);
+
     assert_eq!(
         (sim.leader_of(&others), sim.stood.len()),
         (Some(best), 1),
         "{:?}",
         sim.stood
     );
+
     // The best candidate agrees, but nobody but one hears it stand.
     let (mut sim, leader, others) = led(5);
     let best = *others.iter().max().unwrap();
@@ -247,8 +281,9 @@ fn the_longer_log_stands_and_the_others_defer_to_it_once() {
         .unwrap()
         .driver
         .step(sim.now, Input::Retire);
-    let took = sim.until_led(&rest);
-    assert!(took <= LEASE + DEFER * 2 + ms(60), "{took:?}");
+
+    let elapsed = sim.until_led(&rest);
+    assert!(elapsed <= LEASE + DEFER * 2 + ms(60), "{elapsed:?}");
     assert!(sim.stood.len() <= 2, "{:?}", sim.stood);
 }
 
@@ -263,8 +298,10 @@ fn a_shorter_log_that_cannot_win_never_stands() {
         .unwrap()
         .driver
         .step(sim.now, Input::Retire);
+
     sim.kill(leader);
     sim.run(ms(10_000));
+
     assert!(
         sim.stood.iter().all(|(_, id)| *id != short),
         "{:?}",
@@ -275,6 +312,7 @@ fn a_shorter_log_that_cannot_win_never_stands() {
 #[test]
 fn failing_elections_back_off() {
     let (mut sim, leader, others) = led(3);
+
     // Pre-votes are answered, votes never are.
     let settings = Settings {
         me: others[0],
@@ -297,6 +335,7 @@ fn failing_elections_back_off() {
         pace: Duration::ZERO,
         is_stable: false,
     };
+
     let peer = others[1];
     let mut stood = Vec::new();
     let mut term = 5;
@@ -333,11 +372,13 @@ fn failing_elections_back_off() {
                 },
             ));
         }
+
         if actions.contains(&Action::Elect) {
             stood.push(now);
             term += 1;
         }
     }
+
     assert!(stood.len() >= 5, "it goes on trying: {stood:?}");
     assert!(
         stood.len() <= 40,
@@ -347,6 +388,7 @@ fn failing_elections_back_off() {
     let gaps: Vec<Duration> = stood.windows(2).map(|pair| pair[1] - pair[0]).collect();
     assert!(gaps.last() > gaps.first(), "{gaps:?}");
     assert!(gaps.iter().all(|gap| *gap <= ms(1_500)), "{gaps:?}");
+
     // In a whole network: cut off from each other again and again, the two survivors burn few
     // terms.
     sim.kill(leader);
@@ -356,6 +398,7 @@ fn failing_elections_back_off() {
         sim.link(others[0], others[1], true);
         sim.run(ms(40));
     }
+
     sim.until_led(&others);
     assert!(sim.stood.len() <= 12, "{:?}", sim.stood);
 }
@@ -370,6 +413,7 @@ fn both_halves_of_a_joint_membership_must_agree() {
     for node in sim.nodes.values_mut() {
         node.voters.clone_from(&joint);
     }
+
     sim.run(ms(1_000));
     assert_eq!(
         sim.leader_of(&[1, 2, 3, 4, 5]),
@@ -377,6 +421,7 @@ fn both_halves_of_a_joint_membership_must_agree() {
         "{:?}",
         sim.stood
     );
+
     // Of the new half two are cut off: the old half alone elects nobody.
     for (new, old) in [(4, 1), (4, 2), (4, 3), (5, 1), (5, 2), (5, 3)] {
         sim.link(new, old, false);
@@ -385,6 +430,7 @@ fn both_halves_of_a_joint_membership_must_agree() {
     sim.run(ms(5_000));
     assert!(sim.nodes.values().all(|node| !node.leads));
     assert_eq!(sim.stood, []);
+
     for (new, old) in [(4, 1), (4, 2), (4, 3), (5, 1), (5, 2), (5, 3)] {
         sim.link(new, old, true);
     }
@@ -398,10 +444,12 @@ fn learners_and_removed_nodes_neither_stand_nor_count() {
     let voters = vec![set(&[1, 2, 3])];
     sim.add(4, voters.clone());
     sim.run(ms(1_000));
+
     sim.kill(leader);
     sim.link(others[0], others[1], false);
     sim.run(ms(5_000));
     assert_eq!(sim.stood, [], "one voter and a learner are no quorum");
+
     sim.link(others[0], others[1], true);
     sim.until_led(&others);
     assert!(sim.stood.iter().all(|(_, id)| *id != 4));
@@ -412,9 +460,11 @@ fn a_node_that_waits_to_rejoin_neither_stands_nor_agrees() {
     let (mut sim, leader, others) = led(3);
     sim.nodes.get_mut(&others[0]).unwrap().entry = RejoinGuard::new(false);
     sim.run(ms(100));
+
     sim.kill(leader);
     sim.run(ms(5_000));
     assert_eq!(sim.stood, []);
+
     sim.nodes.get_mut(&others[0]).unwrap().entry.open(None);
     assert!(sim.until_led(&others) < ms(1_000));
 }
@@ -424,6 +474,7 @@ fn who_is_asked_to_take_over_stands_at_once() {
     let (mut sim, _, others) = led(3);
     let driver = &mut sim.nodes.get_mut(&others[0]).unwrap().driver;
     assert_eq!(driver.step(sim.now, Input::Stand), [Action::Elect]);
+
     driver.step(sim.now, Input::Retire);
     assert_eq!(
         driver.step(sim.now, Input::Stand),
@@ -455,15 +506,17 @@ fn a_late_loop_excuses_silence_a_few_times_only() {
         pace: Duration::ZERO,
         is_stable: false,
     };
-    let mut asked = None;
+
+    let mut asked_at = None;
     for now in (0..40).map(|step| ms(step * 400)) {
         if !driver.step(now, Input::Look(view.clone())).is_empty() {
-            asked = Some(now);
+            asked_at = Some(now);
             break;
         }
     }
-    let asked = asked.expect("a slow machine asks in the end");
-    assert!(asked > ms(1_200) && asked < ms(4_000), "{asked:?}");
+
+    let asked_at = asked_at.expect("a slow machine asks in the end");
+    assert!(asked_at > ms(1_200) && asked_at < ms(4_000), "{asked_at:?}");
 }
 
 #[test]
@@ -493,6 +546,7 @@ fn a_leader_gives_slow_disks_the_time_that_they_take() {
         };
         Driver::new(settings, ms(0)).step(ms(10), Input::Look(view))
     };
+
     assert_eq!(look(ms(600), X + ms(1_100)), []);
     assert_eq!(look(ms(600), X + ms(1_300)), [Action::Heartbeats(false)]);
     assert_eq!(look(ms(1), X + ms(50)), [Action::Heartbeats(false)]);
@@ -520,6 +574,7 @@ fn a_leader_that_has_fallen_silent_goes_on_only_when_a_quorum_answers() {
         };
         driver.step(ms(10), Input::Look(view))
     };
+
     assert_eq!(look(ms(1), X + ms(50)), [Action::Heartbeats(false)]);
     assert_eq!(look(ms(300), X + ms(60)), []);
     assert_eq!(look(ms(300), ms(5)), [Action::Heartbeats(true)]);
@@ -550,6 +605,7 @@ fn an_append_from_before_the_death_proves_nothing() {
         is_stable: false,
     };
     driver.step(ms(5), Input::Look(view.clone()));
+
     driver.step(ms(10), Input::Gone(2));
     driver.step(
         ms(12),
@@ -560,11 +616,13 @@ fn an_append_from_before_the_death_proves_nothing() {
             accepted: true,
         },
     );
+
     assert!(driver.answer(ms(13)).agrees);
     assert!(
         driver.answer(ms(13)).lease_left_us >= 79_000,
         "openraft's lease runs from when it took it"
     );
+
     driver.step(
         ms(14),
         Input::Heard {
@@ -596,12 +654,14 @@ fn what_is_heard_between_two_looks_starts_an_election_at_the_next() {
         pace: ms(180),
         ..RaftView::default()
     };
+
     driver.step(ms(5), Input::Look(view.clone()));
     assert_eq!(driver.step(ms(100), Input::Dropped(1)), []);
     assert!(matches!(
         driver.step(ms(100), Input::Look(view.clone()))[..],
         [Action::Ask { .. }]
     ));
+
     let answer = PreVote {
         agrees: true,
         term: 5,

@@ -49,9 +49,10 @@ fn told(state: &mut State, commands: Vec<Command>) -> Vec<String> {
         checkpoint: None,
         commands,
     });
+
     let told = Mutex::new(Vec::new());
-    let note = |fed: KeyringUpdate<'_>| {
-        told.lock().unwrap().push(match fed {
+    let note = |update: KeyringUpdate<'_>| {
+        told.lock().unwrap().push(match update {
             KeyringUpdate::Added { sealed, data_key } => {
                 assert_eq!(sealed.data_key, data_key.id);
                 format!("key {} under {}", sealed.public_key.0[0], data_key.id[0])
@@ -62,6 +63,7 @@ fn told(state: &mut State, commands: Vec<Command>) -> Vec<String> {
             KeyringUpdate::Replaced(_) => "replaced".to_owned(),
         });
     };
+
     feed(&note, state, &applied.touched);
     told.into_inner().unwrap()
 }
@@ -73,17 +75,20 @@ fn state() -> State {
         genesis_validators_root: Root([9; 32]),
     };
     let mut state = State::default();
+
     let told = told(
         &mut state,
         vec![Command::Initialise(identity), data_key(1), import(KEY, 1)],
     );
     assert_eq!(told, ["data key 1", "key 1 under 1"]);
+
     state
 }
 
 #[test]
 fn of_a_key_that_comes_and_goes_in_one_batch_only_its_end_is_told() {
     let mut state = state();
+
     assert_eq!(
         told(&mut state, vec![import(OTHER, 1), delete_key(OTHER)]),
         ["no key 2"]
@@ -102,6 +107,7 @@ fn of_a_key_that_comes_and_goes_in_one_batch_only_its_end_is_told() {
 #[test]
 fn data_keys_come_before_the_keys_under_them_and_go_after_them() {
     let mut state = state();
+
     let moved = vec![
         data_key(2),
         Command::Reseal(vec![ResealedKey {
@@ -114,6 +120,7 @@ fn data_keys_come_before_the_keys_under_them_and_go_after_them() {
         told(&mut state, moved),
         ["data key 2", "key 1 under 2", "no data key 1"]
     );
+
     let gone = vec![
         delete_key(KEY),
         Command::RemoveDataKey([2; 16]),

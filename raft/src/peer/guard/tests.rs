@@ -27,6 +27,7 @@ fn guard(members: &[(u64, &str)], entries: &[Entry]) -> PeerGuard {
     let dir = Path::new("/log");
     consigner_storage::Disk::create_dir(&*disk, dir).unwrap();
     let wal = Arc::new(Wal::open(disk, dir, WalOptions::default()).unwrap());
+
     let (done, written) = std::sync::mpsc::channel();
     let bytes = entries
         .iter()
@@ -42,6 +43,7 @@ fn guard(members: &[(u64, &str)], entries: &[Entry]) -> PeerGuard {
         Box::new(move |result| done.send(result.is_ok()).unwrap()),
     );
     assert!(written.recv().unwrap());
+
     let nodes: BTreeMap<u64, Member> = members
         .iter()
         .map(|(id, name)| {
@@ -64,6 +66,7 @@ fn guard(members: &[(u64, &str)], entries: &[Entry]) -> PeerGuard {
         applied: None,
         membership,
     };
+
     let me = LocalIdentity {
         node_id: 1,
         cluster_id: CLUSTER,
@@ -120,6 +123,7 @@ fn headers(changes: &[(&'static str, &str)]) -> HeaderMap {
         (wire::HEADER_BOOT, BOOT),
         (wire::HEADER_SEQUENCE, "5"),
     ];
+
     for (name, value) in usual.iter().chain(changes) {
         headers.insert(
             HeaderName::from_static(name),
@@ -171,6 +175,7 @@ fn append(
 #[test]
 fn foreign_callers_are_told_why() {
     let guard = guard(&[(1, "node1"), (2, "node2")], &[]);
+
     let admitted = guard.admit("node2", &headers(&[]), wire::VOTE).unwrap();
     assert_eq!(
         admitted,
@@ -181,6 +186,7 @@ fn foreign_callers_are_told_why() {
             is_member: true
         }
     );
+
     let table = [
         (
             headers(&[(wire::HEADER_PROTOCOL, "1")]),
@@ -229,6 +235,7 @@ fn foreign_callers_are_told_why() {
         ),
         (HeaderMap::new(), "node2", "x-consigner-protocol"),
     ];
+
     for (headers, name, expected) in table {
         let refusal = guard
             .admit(name, &headers, wire::VOTE)
@@ -250,6 +257,7 @@ fn before_a_membership_is_known_only_who_knows_this_disk_may_bring_it() {
             .unwrap()
             .is_member
     );
+
     let mut unnamed = headers(&[]);
     unnamed.remove(wire::HEADER_TO_INCARNATION);
     for path in [wire::APPEND, wire::VOTE, wire::SNAPSHOT, wire::ELECT] {
@@ -259,6 +267,7 @@ fn before_a_membership_is_known_only_who_knows_this_disk_may_bring_it() {
             "{path}: {refusal}"
         );
     }
+
     assert!(
         fresh.admit("whoever", &unnamed, wire::IDENTIFY).is_ok(),
         "a leader asks before it knows"
@@ -298,7 +307,8 @@ fn another_disk_an_older_start_and_a_copy_are_refused_on_every_path_for_good() {
             "two starts of node 2 have the number 3",
         ),
     ];
-    for (boot, what, says) in table {
+
+    for (boot, what, expected) in table {
         for path in [
             wire::APPEND,
             wire::VOTE,
@@ -311,7 +321,7 @@ fn another_disk_an_older_start_and_a_copy_are_refused_on_every_path_for_good() {
             let refusal = guard
                 .admit("node2", &headers_of(boot, &[]), path)
                 .unwrap_err();
-            assert!(refusal.to_string().contains(says), "{what}: {refusal}");
+            assert!(refusal.to_string().contains(expected), "{what}: {refusal}");
             assert!(
                 refusal
                     .to_string()
@@ -322,6 +332,7 @@ fn another_disk_an_older_start_and_a_copy_are_refused_on_every_path_for_good() {
             assert!(!refusal.is_fatal_here());
         }
     }
+
     assert!(
         guard.admit("node2", &headers(&[]), wire::APPEND).is_ok(),
         "the one that was let in stays"
@@ -332,6 +343,7 @@ fn another_disk_an_older_start_and_a_copy_are_refused_on_every_path_for_good() {
 fn a_later_start_only_says_hello_until_it_was_let_in() {
     let guard = guard_of_two();
     let later = headers_of(boot(2, 4, 0xCC), &[]);
+
     for path in [
         wire::APPEND,
         wire::VOTE,
@@ -344,6 +356,7 @@ fn a_later_start_only_says_hello_until_it_was_let_in() {
         let refusal = guard.admit("node2", &later, path).unwrap_err();
         assert_eq!(refusal.status(), StatusCode::TOO_EARLY, "{path}: {refusal}");
     }
+
     for path in [wire::HELLO, wire::WHO, wire::STATUS, wire::IDENTIFY] {
         assert!(guard.admit("node2", &later, path).is_ok(), "{path}");
     }
@@ -351,8 +364,10 @@ fn a_later_start_only_says_hello_until_it_was_let_in() {
         guard.admit("node2", &headers(&[]), wire::APPEND).is_ok(),
         "nothing has taken its place yet"
     );
+
     guard.incarnations.let_in(2, &boot(2, 4, 0xCC), "").unwrap();
     assert!(guard.admit("node2", &later, wire::APPEND).is_ok());
+
     let thawed = guard
         .admit("node2", &headers(&[]), wire::APPEND)
         .unwrap_err();
@@ -368,6 +383,7 @@ fn the_membership_says_which_disk_counts() {
     let incarnations = boots();
     let (here, there) = (boot(2, 1, 1), boot(3, 1, 1));
     let admitted = here.incarnation_hex();
+
     assert!(
         matches!(
             incarnations.check(2, &there, &admitted),
@@ -375,6 +391,7 @@ fn the_membership_says_which_disk_counts() {
         ),
         "before any was seen"
     );
+
     incarnations.check(2, &here, &admitted).unwrap();
     assert_eq!(
         incarnations.judge(2, &here, &admitted).unwrap(),
@@ -384,6 +401,7 @@ fn the_membership_says_which_disk_counts() {
         incarnations.check(2, &there, &admitted),
         Err(BootRefusal::Wiped { .. })
     ));
+
     // A membership without incarnations accepts the first one seen, and then no other.
     assert!(matches!(
         incarnations.check(2, &there, ""),
@@ -396,6 +414,7 @@ fn of_two_copies_that_start_together_one_is_let_in() {
     let incarnations = boots();
     incarnations.check(2, &boot(2, 1, 1), "").unwrap();
     let (one, other) = (boot(2, 2, 7), boot(2, 2, 8));
+
     assert_eq!(
         (
             incarnations.judge(2, &one, "").unwrap(),
@@ -403,6 +422,7 @@ fn of_two_copies_that_start_together_one_is_let_in() {
         ),
         (BootOrder::Newer, BootOrder::Newer)
     );
+
     incarnations.let_in(2, &one, "").unwrap();
     assert!(matches!(
         incarnations.let_in(2, &other, ""),
@@ -418,6 +438,7 @@ fn of_two_copies_that_start_together_one_is_let_in() {
 fn what_others_know_is_learned_where_it_is_newer() {
     let incarnations = boots();
     incarnations.check(2, &boot(2, 5, 1), "").unwrap();
+
     incarnations
         .learn([(2, boot(2, 4, 9)), (3, boot(3, 1, 1))])
         .unwrap();
@@ -430,6 +451,7 @@ fn what_others_know_is_learned_where_it_is_newer() {
         incarnations.judge(3, &boot(3, 1, 1), "").unwrap(),
         BootOrder::Same
     );
+
     incarnations
         .learn([(2, boot(2, 5, 9)), (2, boot(8, 9, 9))])
         .unwrap();
@@ -438,6 +460,7 @@ fn what_others_know_is_learned_where_it_is_newer() {
         BootOrder::Same,
         "a copy and another disk are no news"
     );
+
     incarnations.learn([(2, boot(2, 6, 1))]).unwrap();
     assert!(matches!(
         incarnations.judge(2, &boot(2, 5, 1), ""),
@@ -452,9 +475,11 @@ fn what_others_know_is_learned_where_it_is_newer() {
 #[test]
 fn a_fresh_node_that_is_meant_by_another_disk_takes_no_part_and_lives() {
     let other = headers(&[(wire::HEADER_TO_INCARNATION, INCARNATION)]);
+
     let refusal = guard(&[], &[])
         .admit("whoever", &other, wire::APPEND)
         .unwrap_err();
+
     assert!(
         refusal
             .to_string()
@@ -470,6 +495,7 @@ fn a_fresh_node_that_is_meant_by_another_disk_takes_no_part_and_lives() {
 #[test]
 fn a_voter_that_knows_only_itself_stops_when_a_leader_calls_that_knows_its_disk() {
     let alone = guard(&[(1, "node1")], &[]);
+
     for path in [wire::VOTE, wire::PRE_VOTE, wire::HELLO, wire::PING] {
         let refusal = alone.admit("node2", &headers(&[]), path).unwrap_err();
         assert!(
@@ -477,6 +503,7 @@ fn a_voter_that_knows_only_itself_stops_when_a_leader_calls_that_knows_its_disk(
             "a removed member may not know it yet: {path}: {refusal}"
         );
     }
+
     let mut stranger = headers(&[]);
     stranger.remove(wire::HEADER_TO_INCARNATION);
     let guessed = headers(&[(wire::HEADER_TO_INCARNATION, INCARNATION)]);
@@ -494,6 +521,7 @@ fn a_voter_that_knows_only_itself_stops_when_a_leader_calls_that_knows_its_disk(
             );
         }
     }
+
     let three = guard(&[(1, "node1"), (3, "node3")], &[]);
     assert!(
         !three
@@ -510,6 +538,7 @@ fn whom_a_member_names_may_call_under_its_own_name() {
         three.admit("node2", &headers(&[]), wire::APPEND),
         Err(Refusal::NotMember(2))
     ));
+
     let member = Member {
         name: "node2".to_owned(),
         ..Member::default()
@@ -520,6 +549,7 @@ fn whom_a_member_names_may_call_under_its_own_name() {
         three.admit("node9", &headers(&[]), wire::APPEND),
         Err(Refusal::Certificate { .. })
     ));
+
     three.learn_members(3, BTreeMap::new());
     assert!(
         three.admit("node2", &headers(&[]), wire::APPEND).is_err(),
@@ -536,8 +566,10 @@ fn a_stranger_that_knows_this_disk_may_say_who_the_members_are_and_nothing_else(
             .unwrap()
             .is_member
     );
+
     let guessed = headers(&[(wire::HEADER_TO_INCARNATION, INCARNATION)]);
     assert!(three.admit("node2", &guessed, wire::MEMBERS).is_err());
+
     for path in [
         wire::HELLO,
         wire::VOTE,
@@ -554,6 +586,7 @@ fn a_stranger_that_knows_this_disk_may_say_who_the_members_are_and_nothing_else(
             "{path}"
         );
     }
+
     // A disk from before the cluster grew: whoever calls it will stop it.
     let alone = guard(&[(1, "node1")], &[]);
     assert!(matches!(
@@ -577,6 +610,7 @@ fn a_leader_that_lost_entries_of_its_own_term_is_not_followed() {
             index,
         })
     };
+
     for (leader_last, followed) in [(at(1), true), (at(2), true), (at(0), false), (None, false)] {
         let checked = guard
             .check_append(from, &append((3, 2), leader_last, Vec::new()))
@@ -587,6 +621,7 @@ fn a_leader_that_lost_entries_of_its_own_term_is_not_followed() {
             "leader's log ends at {leader_last:?}"
         );
     }
+
     // A leader of another term may legitimately have a shorter log; openraft compares.
     assert!(
         guard
@@ -611,8 +646,10 @@ fn an_entry_that_would_be_skipped_must_have_the_same_content() {
         node: 2,
         index: 1,
     });
+
     let same = append((3, 2), last, vec![entry(3, 2, 1, proposal(1))]);
     assert!(guard.check_append(from, &same).unwrap().is_ok());
+
     let other = append((3, 2), last, vec![entry(3, 2, 1, proposal(2))]);
     let refusal = guard.check_append(from, &other).unwrap().unwrap_err();
     assert!(
@@ -624,6 +661,7 @@ fn an_entry_that_would_be_skipped_must_have_the_same_content() {
         (StatusCode::GONE, false),
         "the leader is the one to stop"
     );
+
     // Another log id at the same index is a normal conflict: openraft truncates.
     let conflict = append((4, 2), last, vec![entry(4, 2, 1, proposal(2))]);
     assert!(guard.check_append(from, &conflict).unwrap().is_ok());
@@ -643,10 +681,12 @@ fn a_former_leader_that_wrote_an_entry_anew_stops_and_its_successor_does_not() {
     let from = former.admit("node2", &headers(&[]), wire::APPEND).unwrap();
     let mut first = append((4, 2), successor.wal.last(), Vec::new());
     first.request.prev_log_id = successor.wal.last().as_ref().map(raft_types::log_id);
+
     assert!(
         former.check_append(from, &first).unwrap().is_ok(),
         "the log ids are the same"
     );
+
     overlap::extend(&mut first.request, (1, 1), |indexes| {
         overlap::read(&successor.wal, indexes)
     });
@@ -673,6 +713,7 @@ fn an_overtaken_append_is_not_judged_by_where_the_log_ended_then() {
             index,
         })
     };
+
     let newer = guard
         .admit(
             "node2",
@@ -686,6 +727,7 @@ fn an_overtaken_append_is_not_judged_by_where_the_log_ended_then() {
             .unwrap()
             .is_ok()
     );
+
     let older = guard
         .admit(
             "node2",
@@ -699,6 +741,7 @@ fn an_overtaken_append_is_not_judged_by_where_the_log_ended_then() {
             .unwrap()
             .is_ok()
     );
+
     let newest = guard
         .admit(
             "node2",
@@ -745,6 +788,7 @@ fn a_leader_that_contradicts_what_was_agreed_is_not_followed_and_the_records_are
     let other_entry = append((4, 3), at(4, 5), vec![entry(4, 3, 1, proposal(9))]);
     let mut other_past = append((4, 3), at(4, 5), vec![entry(4, 3, 2, proposal(9))]);
     other_past.request.prev_log_id = Some(LogId::new(CommittedLeaderId::new(4, 3), 1));
+
     for append in [too_short, other_entry, other_past] {
         let refusal = guard.check_append(from, &append).unwrap().unwrap_err();
         assert!(
@@ -753,6 +797,7 @@ fn a_leader_that_contradicts_what_was_agreed_is_not_followed_and_the_records_are
         );
         assert!(refusal.to_string().contains("keep this disk"), "{refusal}");
     }
+
     // An uncommitted entry may legitimately differ.
     let mut lawful = append((4, 3), at(4, 2), vec![entry(4, 3, 2, proposal(9))]);
     lawful.request.prev_log_id = Some(LogId::new(CommittedLeaderId::new(3, 2), 1));
@@ -783,6 +828,7 @@ fn an_overtaken_append_must_still_come_from_a_log_that_holds_what_was_agreed() {
             .check_append(sent(number), &append((3, 2), at(index), Vec::new()))
             .unwrap()
     };
+
     assert!(ends_at("900", 2).is_ok());
     assert!(ends_at("8", 1).is_ok());
     let refusal = ends_at("9", 0).unwrap_err();
@@ -806,6 +852,7 @@ fn a_deposed_leader_that_sends_its_successors_entries_is_not_followed() {
         index: 3,
     });
     let sent = vec![entry(4, 3, 3, proposal(9))];
+
     for late in [
         append((3, 2), newer, Vec::new()),
         append((3, 2), same_term, Vec::new()),
@@ -835,6 +882,7 @@ fn a_leader_that_comes_back_deposed_is_left_to_openraft() {
         node: 2,
         index: 0,
     });
+
     assert!(
         guard
             .check_append(from, &append((7, 2), ends, Vec::new()))
@@ -864,6 +912,7 @@ fn a_rewritten_entry_expels_only_its_author() {
         },
         is_ours: false,
     };
+
     assert!(expels(1, refusal.status(), &refusal.to_string()));
     assert!(!expels(2, refusal.status(), &refusal.to_string()));
 }
@@ -892,6 +941,7 @@ fn a_snapshot_from_another_branch_is_refused() {
         }
         state
     };
+
     let branch = || {
         Command::RaiseFloor(Floor {
             slot: 1,
@@ -931,6 +981,7 @@ fn a_snapshot_from_another_branch_is_refused() {
             data,
             done: true,
         };
+
         assert_eq!(
             guard.check_snapshot(&part).is_ok(),
             is_accepted,

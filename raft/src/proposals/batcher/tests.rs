@@ -62,8 +62,10 @@ fn a_full_batch_fits_the_limit_of_an_entry() {
         lanes.push(job);
         replies.push(reply);
     }
+
     let taken = lanes.take();
     assert_eq!(taken.len(), BATCH_COMMANDS_MAX);
+
     let commands = taken.into_iter().flat_map(|job| job.commands).collect();
     let batch = CommandBatch {
         proposed_at_ms: u64::MAX,
@@ -84,6 +86,7 @@ fn blocks_go_before_attestations_before_the_rest_and_the_abandoned_not_at_all() 
         replies.push(reply);
     }
     replies.remove(1);
+
     let duties: Vec<_> = lanes
         .take()
         .into_iter()
@@ -96,6 +99,7 @@ fn blocks_go_before_attestations_before_the_rest_and_the_abandoned_not_at_all() 
             }
         })
         .collect();
+
     assert_eq!(duties, [BLOCK, VOTE, EXIT]);
     assert!(lanes.is_empty());
     assert_eq!(
@@ -111,14 +115,17 @@ async fn what_is_submitted_together_shares_an_entry_and_gets_its_own_outcomes() 
     let votes = |count, name| vec![Command::Sign(intent(VOTE, name)); count];
     let longest = name_bytes_max(SignBatch::KEYS_MAX);
     assert!(longest >= 64, "the longest common name of a certificate");
+
     assert_eq!(
         batcher
             .enqueue(votes(SignBatch::KEYS_MAX, longest + 1))
             .unwrap_err(),
         Failure::TooLarge
     );
+
     let counts = [1, SignBatch::KEYS_MAX, 600, 3, 600];
     let waiting = counts.map(|count| batcher.enqueue(votes(count, longest)).unwrap());
+
     for (index, expected) in (0..).zip([1, SignBatch::KEYS_MAX, 603, 600]) {
         let Batch {
             commands, replies, ..
@@ -126,6 +133,7 @@ async fn what_is_submitted_together_shares_an_entry_and_gets_its_own_outcomes() 
         assert_eq!(commands.len(), expected);
         let answer = (0..).map(Outcome::PolicyRenewed).take(expected).collect();
         answer_each(replies, Logged { index, answer });
+
         let batch = CommandBatch {
             proposed_at_ms: u64::MAX,
             checkpoint: None,
@@ -133,6 +141,7 @@ async fn what_is_submitted_together_shares_an_entry_and_gets_its_own_outcomes() 
         };
         assert!(codec::encode(&batch).len() <= COMMAND_BYTES_MAX);
     }
+
     let [_, _, _, three, _] = waiting;
     let answer = [600, 601, 602].map(Outcome::PolicyRenewed).to_vec();
     assert_eq!(three.await.unwrap(), Ok(Logged { index: 2, answer }));

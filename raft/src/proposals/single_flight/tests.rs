@@ -32,6 +32,7 @@ async fn callers_that_wait_share_one_question_and_never_one_that_began_before_th
     for _ in 0..3 {
         assert_eq!(poll_immediate(&mut first).await, None);
     }
+
     let mut late = pin!(join_all((0..100).map(|_| rounds.ask(counter.ask()))));
     assert!(poll_immediate(&mut late).await.is_none());
     assert_eq!(
@@ -39,6 +40,7 @@ async fn callers_that_wait_share_one_question_and_never_one_that_began_before_th
         1,
         "the second question waits for the first"
     );
+
     open.send(()).unwrap();
     assert_eq!(first.await, 1);
     assert_eq!(
@@ -55,11 +57,13 @@ async fn when_the_one_who_asks_gives_up_the_next_of_the_round_asks() {
     let (open, gate) = oneshot::channel();
     let mut first = pin!(rounds.ask(counter.held(gate)));
     assert_eq!(poll_immediate(&mut first).await, None);
+
     let (_never, closed) = oneshot::channel();
     let mut gives_up = Box::pin(rounds.ask(counter.held(closed)));
     assert_eq!(poll_immediate(&mut gives_up).await, None);
     let mut others = pin!(join_all((0..3).map(|_| rounds.ask(counter.ask()))));
     assert!(poll_immediate(&mut others).await.is_none());
+
     open.send(()).unwrap();
     assert_eq!(first.await, 1);
     assert_eq!(poll_immediate(&mut gives_up).await, None);
@@ -69,6 +73,7 @@ async fn when_the_one_who_asks_gives_up_the_next_of_the_round_asks() {
         "the first of the second round asks"
     );
     assert!(poll_immediate(&mut others).await.is_none());
+
     drop(gives_up);
     assert_eq!(
         others.await,

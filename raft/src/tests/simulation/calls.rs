@@ -141,6 +141,7 @@ impl Node {
         if *known == Some(boot) {
             return Ok(());
         }
+
         match incarnations::judge(node, &boot, ADMITTED, known.as_ref())? {
             _ if matches!(question, Question::Hello(_)) => {}
             BootOrder::First => *known = Some(boot),
@@ -152,6 +153,7 @@ impl Node {
                 });
             }
         }
+
         Ok(())
     }
 
@@ -161,6 +163,7 @@ impl Node {
             .seen
             .is_some_and(|seen| is_rolled_back(seen, (self.disk.boot, self.sequence)))
             && self.believes(peer);
+
         if stops {
             self.stop("a peer has seen later calls".to_owned());
         }
@@ -177,13 +180,16 @@ impl Node {
             };
             return self.reply(call, reply);
         }
+
         let seen = &mut self.peers[call.from as usize].seen;
         if seen.is_none_or(|(start, newest)| newest < sequence || start != boot) {
             *seen = Some((boot, sequence));
         }
+
         if self.stops_as_put_back(call.from, &call.header) {
             return;
         }
+
         let reply = match &call.question {
             Question::Hello(hello) => self.greet(call.from, boot, hello),
             Question::Goodbye => return self.notice(Input::Gone(call.from)),
@@ -211,6 +217,7 @@ impl Node {
             }
             Question::Watch => Reply::PreVote(self.driver.answer_poll(self.now)),
         };
+
         self.reply(call, reply);
     }
 
@@ -218,6 +225,7 @@ impl Node {
         if self.now > call.asked + call.question.deadline() + self.pace * 2 {
             return;
         }
+
         if let Some(header) = header {
             if let Err(refusal) = self.check_boot(call.to, header.boot, &call.question) {
                 reply = if refusal.is_final() {
@@ -244,9 +252,10 @@ impl Node {
                 self.reports.insert(call.to, header.report);
             }
         }
+
         match (&call.question, reply) {
-            (_, Reply::Expelled(why)) if self.believes(call.to) => {
-                self.stop(format!("node {} says: {why}", call.to))
+            (_, Reply::Expelled(reason)) if self.believes(call.to) => {
+                self.stop(format!("node {} says: {reason}", call.to))
             }
             (Question::Hello(hello), reply) => self.greeted(call, hello, reply),
             (Question::Watch, reply) => self.sighted(call, &reply),

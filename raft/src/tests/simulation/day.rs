@@ -88,6 +88,7 @@ impl Day {
             &FAULTS[..]
         };
         let kinds = (0..5).map(|_| random.pick(among)).collect();
+
         let sim = Sim {
             look: TICK,
             ..Sim::seeded(random.pick(&[3, 3, 3, 5]), random)
@@ -106,6 +107,7 @@ impl Day {
     pub fn play(&mut self) {
         self.draw(DRAWS);
         self.expect_signature();
+
         self.sim.tell("the faults end".to_owned());
         self.heal();
         self.expect_signature();
@@ -118,6 +120,7 @@ impl Day {
             .values()
             .filter(|node| !self.sim.oracle.may_fork || is_sound(&self.sim, node));
         let agreed = applied.map(|node| node.disk.committed()).max().flatten();
+
         self.expect("bring every node up to date", |sim| {
             sim.nodes
                 .values()
@@ -135,6 +138,7 @@ impl Day {
                     .map(|node| node.disk.clone())
                     .collect(),
             );
+
             // The leader is hit more often than the others.
             let leaders = self
                 .sim
@@ -147,6 +151,7 @@ impl Day {
                 self.sim.random.pick(&self.kinds),
                 self.sim.random.pick(&victims),
             );
+
             let what = self.inject(fault, id);
             self.played.push(fault);
             self.sim.tell(format!("{fault:?}: {what}"));
@@ -156,6 +161,7 @@ impl Day {
             let longest = self.sim.random.pick(&[5, 5, 30, 30, 200, 200, 500, 2_000]);
             let pause = ms(self.sim.random.below(longest));
             self.run(pause);
+
             if self.sim.random.below(3) == 0 {
                 self.expect_signature();
             }
@@ -211,6 +217,7 @@ impl Day {
             }
             Fault::Heal => self.heal(),
         }
+
         let Sim {
             cut,
             loss,
@@ -225,6 +232,7 @@ impl Day {
         let sim = &mut self.sim;
         sim.cut.clear();
         (sim.loss, sim.duplicates, sim.jitter, sim.latency) = (0, 0, 0, ms(1));
+
         for id in 1..=self.sim.nodes.len() as u64 {
             if !self.sim.nodes[&id].is_alive {
                 self.sim.restart(id);
@@ -238,6 +246,7 @@ impl Day {
         let lost = std::mem::replace(&mut self.sim.node(id).disk, disk);
         self.sim.oracle.lost.push((id, lost));
         self.sim.restart(id);
+
         for other in self.sim.nodes[&id].others() {
             if !self.sim.nodes[&other].is_alive && self.sim.random.below(2) == 0 {
                 self.sim.restart(other);
@@ -273,6 +282,7 @@ impl Day {
                 self.replace_disk(id, self.backups[draws][id as usize - 1].clone());
             }
         }
+
         format!("nodes {ids:?} to the moment after {draws} faults; with memory: {with_memory}")
     }
 
@@ -285,6 +295,7 @@ impl Day {
                 self.sim.freeze(id, UNNOTICED_ROLLBACK);
             }
         }
+
         self.run(UNNOTICED_ROLLBACK);
     }
 
@@ -301,6 +312,7 @@ impl Day {
                 .map(|other| &self.sim.nodes[&other])
                 .filter(|node| !node.disk.is_wiped())
         };
+
         // A machine with its memory asks nobody: beside a node that has missed as much, it is not
         // safe.
         others().any(knows) && others().all(|node| knows(node) || is_away(node) && !with_memory)
@@ -313,6 +325,7 @@ impl Day {
             self.next_slot += SLOT;
             let slot = millis(self.sim.now).max(self.slots.last().map_or(0, |last| last + 1));
             self.slots.push(slot);
+
             // A newer duty would raise the history over a lost record, so its rival is requested
             // first.
             let lost = self
@@ -333,6 +346,7 @@ impl Day {
             let slot = self.sim.random.pick(&self.slots);
             self.ask(id, duty_at(slot));
         }
+
         self.sim.run(until - self.sim.now);
     }
 
@@ -397,6 +411,7 @@ impl Day {
         let bound = SILENCE_MAX + (self.sim.latency + ms(self.sim.jitter)) * 20;
         let began = self.sim.now;
         let mut deadline = began + bound;
+
         while !is_done(&self.sim) && self.has_quorum() {
             let timelines = self.sim.nodes.values().map(|node| &node.disk.timeline);
             if timelines
@@ -443,6 +458,7 @@ impl Day {
         };
         let can_lead =
             |node: &Node| takes_part(node) && node.is_quorum(|voter| elects(&nodes[&voter], node));
+
         *loss == 0
             && (cut.is_empty() && nodes.values().all(is_sound) || nodes.values().any(can_lead))
     }

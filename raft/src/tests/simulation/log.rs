@@ -158,6 +158,7 @@ impl Node {
         } else {
             EntryPayload::Normal(Proposal(Arc::new(batch)))
         };
+
         self.store(Entry {
             log_id: LogId::new(self.disk.vote.leader_id, self.disk.log.len() as u64),
             payload,
@@ -195,6 +196,7 @@ impl Node {
         if tally.get() == 0 {
             return false;
         }
+
         let granted = tally.get() | (1 << node);
         let is_quorum = self.is_quorum(|id| granted & (1 << id) != 0);
         tally.set(if is_quorum { 0 } else { granted });
@@ -218,12 +220,14 @@ impl Node {
                 && self.entry.is_open()
                 && self.voters.iter().any(|set| set.contains(&self.id))
         );
+
         self.outputs.push(Output::Stood);
         self.take_vote(Vote::new(self.disk.term() + 1, self.id));
         self.call_each(
             self.others(),
             &Question::Vote(self.disk.voted(), self.tally()),
         );
+
         if self.is_quorum(|id| id == self.id) {
             self.lead();
         }
@@ -233,6 +237,7 @@ impl Node {
         if !self.entry.may_back(candidate.last, self.disk.last()) {
             return Reply::Closed;
         }
+
         if !self.is_bound()
             && candidate.last >= self.disk.last()
             && candidate.vote >= self.disk.vote
@@ -267,11 +272,13 @@ impl Node {
             self.disk.term(),
             self.disk.log.len()
         )));
+
         self.take_vote(Vote {
             committed: true,
             ..self.disk.vote
         });
         self.write(Vec::new());
+
         // The first append conflicts, and so asks where the follower's log ends.
         for peer in &mut self.peers {
             (peer.sent, peer.matched) = (self.disk.log.len(), 0);
@@ -307,10 +314,12 @@ impl Node {
             entries,
             leader_commit: end(*applied),
         };
+
         let follower = (to, self.peers[to as usize].end);
         overlap::extend(&mut request, follower, |indexes| {
             indexes.map(|index| log[index as usize].clone()).collect()
         });
+
         self.call(
             to,
             Question::Append(
@@ -336,6 +345,7 @@ impl Node {
                 .map(|entry| (raft_types::position(&entry.log_id), Some(entry.clone())))
                 .collect())
         };
+
         self.appends
             .check(
                 self.id,
@@ -361,9 +371,11 @@ impl Node {
                 Reply::Unfollowed(self.disk.last())
             };
         }
+
         if !self.entry.may_back(append.leader_last, self.disk.last()) {
             return Reply::Closed;
         }
+
         let AppendRequest {
             vote,
             prev_log_id,
@@ -373,6 +385,7 @@ impl Node {
         if *vote < self.disk.vote {
             return Reply::Vote(self.disk.vote);
         }
+
         self.take_vote(*vote);
         let heard = Input::Heard {
             leader: call.from,
@@ -381,15 +394,18 @@ impl Node {
             accepted: true,
         };
         self.driver.step(self.now, heard);
+
         if prev_log_id.is_some_and(|previous| !self.disk.has(previous)) {
             return Reply::Conflict(self.disk.log.iter().map(|entry| entry.log_id).collect());
         }
+
         for entry in entries {
             if !self.disk.has(entry.log_id) {
                 self.disk.log.truncate(entry.log_id.index as usize);
                 self.store(entry.clone());
             }
         }
+
         self.outputs.push(Output::Followed(Rc::clone(call)));
         self.apply(length(*leader_commit).min(length(*prev_log_id) + entries.len()));
         Reply::Appended
@@ -405,6 +421,7 @@ impl Node {
         if request.vote != self.disk.vote {
             return;
         }
+
         let (peer, previous) = (
             &mut self.peers[call.to as usize],
             length(request.prev_log_id),
@@ -423,14 +440,17 @@ impl Node {
                 }
             }
             // A follower that lacks what it has acknowledged is left alone.
-            Reply::Conflict(theirs) if peer.matched == 0 => {
-                peer.end = theirs.last().map_or(0, |last| last.index);
-                peer.sent = theirs.iter().take_while(|id| self.disk.has(**id)).count();
+            Reply::Conflict(follower_log) if peer.matched == 0 => {
+                peer.end = follower_log.last().map_or(0, |last| last.index);
+                peer.sent = follower_log
+                    .iter()
+                    .take_while(|id| self.disk.has(**id))
+                    .count();
                 self.send_entries(call.to, tally.cloned());
             }
-            Reply::Unfollowed(Some(theirs))
-                if (theirs.term, theirs.node) == (self.disk.term(), self.id)
-                    && self.disk.last() < Some(*theirs) =>
+            Reply::Unfollowed(Some(follower_last))
+                if (follower_last.term, follower_last.node) == (self.disk.term(), self.id)
+                    && self.disk.last() < Some(*follower_last) =>
             {
                 self.stop("a follower holds more of its entries".to_owned());
             }
@@ -442,6 +462,7 @@ impl Node {
         if length <= self.peers[node as usize].matched {
             return;
         }
+
         self.peers[node as usize].matched = length;
         self.acked.acknowledged(
             node,
@@ -449,6 +470,7 @@ impl Node {
             self.disk.position(length),
             self.disk.committed(),
         );
+
         let is_agreed = |length: &usize| {
             self.disk.log[length - 1].log_id.leader_id == self.disk.vote.leader_id
                 && self.is_quorum(|id| id == self.id || self.peers[id as usize].matched >= *length)

@@ -115,6 +115,7 @@ impl Sim {
             random,
             ..Self::default()
         };
+
         for id in 1..=voters {
             sim.add(id, vec![(1..=voters).collect()]);
         }
@@ -130,6 +131,7 @@ impl Sim {
             self.now,
             self.random.below(u64::MAX),
         );
+
         node.entry.open(None);
         self.launch(node);
         self.nodes.values_mut().for_each(|node| node.members = id);
@@ -159,6 +161,7 @@ impl Sim {
     /// Runs until all of `nodes` follow one leader, and returns how long that took.
     pub fn until_led(&mut self, nodes: &[u64]) -> Duration {
         let begun = self.now;
+
         while self.leader_of(nodes).is_none() {
             assert!(
                 self.now - begun < Duration::from_secs(20),
@@ -167,6 +170,7 @@ impl Sim {
             );
             self.run(ms(1));
         }
+
         self.now - begun
     }
 
@@ -186,6 +190,7 @@ impl Sim {
             self.now = next.at;
             self.happen(*next);
         }
+
         self.now = until;
         SIMULATED.set(None);
     }
@@ -267,10 +272,12 @@ impl Sim {
         if self.cut.contains(&(from, to)) || self.random.below(1_000) < self.loss {
             return;
         }
+
         if self.random.below(1_000) < self.duplicates {
             let late = ms(self.random.below(500));
             self.push(self.latency + late, to, process, event.clone());
         }
+
         let late = ms(self.random.below(self.jitter + 1));
         self.push(self.latency + late, to, process, event);
     }
@@ -295,15 +302,18 @@ impl Sim {
             }
             return;
         }
+
         let process = Some(node.process);
         if node.frozen_until > at {
             // What arrives meanwhile waits in the socket, in order.
             let thaw = node.frozen_until - at;
             return self.push(thaw, id, process, event);
         }
+
         (node.pace, node.look) = (self.latency * 2 + ms(self.jitter), self.look);
         let outputs = node.step(at, event);
         self.oracle.check_lease(at, node);
+
         for output in outputs {
             match output {
                 Output::Send(to, process, event) => self.send((id, to), process, event),
@@ -324,8 +334,8 @@ impl Sim {
                     );
                     self.kill(id);
                 }
-                Output::Stopped(why) => {
-                    self.tell(format!("node {id} stops: {why}"));
+                Output::Stopped(reason) => {
+                    self.tell(format!("node {id} stops: {reason}"));
                     assert!(
                         self.oracle.went_back(id),
                         "node {id} is stopped although it never went back"

@@ -135,6 +135,7 @@ impl Node {
         if disk.leader() == Some(id) {
             disk.vote = Vote::new(disk.term() + 1, 0);
         }
+
         Self {
             id,
             voters,
@@ -205,6 +206,7 @@ impl Node {
     pub fn step(&mut self, at: Now, event: Event) -> Vec<Output> {
         self.advance_clocks(at);
         SIMULATED.set(Some((self.now, self.wall)));
+
         match event {
             Event::Start => {
                 self.look();
@@ -234,6 +236,7 @@ impl Node {
             Event::Call(call) => self.serve(call),
             Event::Reply(call, header, reply) => self.take_reply(&call, header.as_deref(), reply),
         }
+
         std::mem::take(&mut self.outputs)
     }
 
@@ -241,9 +244,9 @@ impl Node {
         self.outputs.push(Output::After(time, event));
     }
 
-    pub fn stop(&mut self, why: String) {
-        self.entry.expel(&why);
-        self.outputs.push(Output::Stopped(why));
+    pub fn stop(&mut self, reason: String) {
+        self.entry.expel(&reason);
+        self.outputs.push(Output::Stopped(reason));
     }
 
     pub fn notice(&mut self, input: Input) {

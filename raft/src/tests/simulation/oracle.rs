@@ -79,6 +79,7 @@ impl Oracle {
         let Some((since, missed)) = self.agreed.get(node.disk.applied) else {
             return;
         };
+
         let is_stale = now > *since + X * LEASES_WAITED && node.lease.is_alive();
         assert!(
             self.may_fork || !is_stale,
@@ -105,6 +106,7 @@ impl Oracle {
         let Verdict {
             duty, signing_root, ..
         } = *verdict;
+
         let has_rival = self
             .signed
             .iter()
@@ -119,6 +121,7 @@ impl Oracle {
         let holds = |disk: &Disk| {
             !disk.is_wiped() && disk.log.iter().rev().flat_map(commands).any(is_record)
         };
+
         // A disk may go back while its acknowledgement travels.
         let is_held = nodes[&id]
             .is_quorum(|voter| holds(&nodes[&voter].disk) || self.lost_by(voter).any(holds));

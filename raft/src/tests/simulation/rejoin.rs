@@ -83,12 +83,14 @@ impl Node {
         } else {
             Ok(self.disk.boots)
         };
+
         let is_new = welcome.is_ok()
             && hello.register
             && self.disk.boots[node as usize].replace(boot) != Some(boot);
         if is_new && self.rejoin.told.remove(&node) {
             self.call(node, self.hello(true));
         }
+
         let is_complete = self.entry.is_open() && self.completeness.is_complete();
         let holdings = LogStatus {
             last: self.disk.last(),
@@ -113,6 +115,7 @@ impl Node {
                 }
             };
         }
+
         match (answer, &mut self.rejoin.asking) {
             (Answer::Expelled, _) => {
                 self.stop(format!("node {} says that its disk is behind", call.to))
@@ -136,9 +139,9 @@ impl Node {
 
     fn learn(&mut self, boots: [Option<Boot>; IDS]) -> Answer {
         for node in self.others() {
-            let (told, known) = (boots[node as usize], &mut self.disk.boots[node as usize]);
-            if told.is_some_and(|told| is_newer_start(node, &told, known.as_ref())) {
-                *known = told;
+            let (reported, known) = (boots[node as usize], &mut self.disk.boots[node as usize]);
+            if reported.is_some_and(|reported| is_newer_start(node, &reported, known.as_ref())) {
+                *known = reported;
             }
         }
         Answer::Welcome
@@ -148,10 +151,12 @@ impl Node {
         let Some(asking) = self.rejoin.asking.take_if(|asking| asking.asked == asked) else {
             return;
         };
+
         let mut round = asking.round;
         for node in asking.unanswered {
             round.add(node, Answer::Silent(String::new()));
         }
+
         let local = LocalView {
             now: self.now,
             voters: self.voters.clone(),
@@ -184,6 +189,7 @@ impl Node {
     fn enter(&mut self, terms: &Terms) {
         self.outputs
             .push(Output::Told(format!("enters on {terms:?}")));
+
         if terms.starts_branch {
             self.outputs.push(Output::Branched);
             self.enter_branch_term();
@@ -191,6 +197,7 @@ impl Node {
         if terms.is_complete {
             self.completeness.complete(Instant::now());
         }
+
         self.entry.open(terms.reach);
     }
 
@@ -200,6 +207,7 @@ impl Node {
             self.completeness
                 .look(&self.voters, self.id, asked, &self.rejoin.voter_states);
         }
+
         if self.entry.is_open() && !self.disk.is_fresh() {
             self.rejoin.watched = Some(Instant::now());
             for node in self.others() {
@@ -207,6 +215,7 @@ impl Node {
                 self.call(node, Question::Watch);
             }
         }
+
         self.after((X / POLLS_PER_LEASE).max(self.pace * 3 / 2), Event::Watch);
     }
 
@@ -216,6 +225,7 @@ impl Node {
             Reply::Closed => VoterState::Closed,
             _ => VoterState::Refused,
         };
+
         if self.rejoin.watched == Some(call.sent) {
             self.rejoin.voter_states.insert(call.to, voter_state);
         }

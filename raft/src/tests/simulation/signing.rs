@@ -88,6 +88,7 @@ impl Node {
         else {
             return;
         };
+
         let verdict = Box::new(verdict);
         match order.forwarded {
             Some(call) => self.reply(call, Reply::Verdict(verdict)),
@@ -146,6 +147,7 @@ impl Node {
             };
             self.disk.applied += 1;
             self.outputs.push(Output::Applied(entry));
+
             if self
                 .signing
                 .proposed
@@ -161,12 +163,14 @@ impl Node {
                 );
             }
         }
+
         if self.leads {
             std::mem::take(&mut self.signing.orders)
                 .into_iter()
                 .for_each(|order| self.poll(order));
             self.propose();
         }
+
         self.renew_if_applied();
     }
 
@@ -196,6 +200,7 @@ impl Node {
         else {
             panic!("nobody proposes {command:?}")
         };
+
         let ruling = self.disk.timeline.judge(
             now_ms,
             (&mut self.disk.history, None),

@@ -14,6 +14,7 @@ fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
         text.parse()
             .map_err(|error| format!("{text:?} is no seed ({error}); give N or FIRST-LAST"))
     };
+
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let seeds = seed(first)?..=seed(last)?;
     if seeds.is_empty() {
@@ -50,6 +51,7 @@ fn play(seed: u64) -> Played {
             story.join("\n"),
         );
     }
+
     Played {
         faults: day.played,
         signatures: day.sim.oracle.signed.len(),
@@ -102,6 +104,7 @@ fn play_all(seeds: RangeInclusive<u64>) {
             is_common(&|day| !day.may_fork),
             "few days that must keep every committed entry"
         );
+
         for fault in FAULTS {
             assert!(
                 is_common(&|day| day.faults.contains(&fault)),
@@ -128,6 +131,7 @@ fn seeds_that_cannot_be_played_are_refused_with_the_reason() {
         (parse_seeds("7"), parse_seeds("7-9")),
         (Ok(7..=7), Ok(7..=9))
     );
+
     for (text, reason) in [
         ("", "no seed"),
         ("-1", "no seed"),
