@@ -30,11 +30,13 @@ fn mark_of(rows: &[ArchiveRow]) -> ArchiveCursor {
 fn the_chain_is_pinned() {
     let mut mark = ArchiveCursor::begin(&CLUSTER_ID);
     assert_eq!(hex::encode(mark.chain.0), CHAIN_AT_BEGIN);
+
     mark.add(&row(3, 1, 300, 7));
     assert_eq!(
         (mark.index, mark.rows, hex::encode(mark.chain.0)),
         (3, 1, CHAIN_AFTER_ROW.to_owned())
     );
+
     mark.skip(9);
     assert_eq!(
         (mark.index, mark.rows, hex::encode(mark.chain.0)),
@@ -50,12 +52,15 @@ const CHAIN_AFTER_GAP: &str = "cd5c5c94a064ea39f0429ca6b9cad60b5bb4304fff3944161
 fn the_mark_never_falls() {
     let mut mark = mark_of(&[row(5, 0, 1, 1)]);
     let before = mark;
+
     mark.pass(4);
     mark.skip(5);
     mark.skip(2);
     assert_eq!(mark, before);
+
     mark.pass(8);
     assert_eq!(mark, ArchiveCursor { index: 8, ..before });
+
     // A late row does not move the cursor back, but it shows in the chain.
     mark.add(&row(6, 0, 1, 1));
     assert_eq!((mark.index, mark.rows), (8, 2));
@@ -77,11 +82,13 @@ fn a_gap_is_no_row_and_no_silence() {
         mark_of(&rows[..1]),
         mark_of(&rows[..1]),
     );
+
     silent.pass(8);
     gap.skip(8);
     longer.skip(7);
     let mut marks = [silent, gap, longer];
     marks.iter_mut().for_each(|mark| mark.add(&rows[1]));
+
     assert!(marks.iter().all(|mark| (mark.index, mark.rows) == (9, 2)));
     assert!(
         marks[0].chain != marks[1].chain
@@ -96,7 +103,9 @@ fn the_rows_of_an_entry_are_numbered_in_their_order() {
         Change::PolicyRenewed(2),
         Change::KeyAdded(PublicKey([1; 48])),
     ];
+
     let rows: Vec<_> = archive_rows(4, 300, changes.clone()).collect();
+
     let expected = (0..).zip(changes).map(|(ordinal, change)| ArchiveRow {
         index: 4,
         ordinal,

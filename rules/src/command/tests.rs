@@ -16,6 +16,7 @@ fn debug_shows_no_key_material() {
         format!("{data_key:?}"),
         format!("DataKey({}, local)", "11".repeat(16))
     );
+
     let sealed = SealedKey {
         format: 1,
         public_key: PublicKey([0x22; 48]),
@@ -28,6 +29,7 @@ fn debug_shows_no_key_material() {
         history: None,
         deletions_seen: 0,
     };
+
     let text = format!("{command:?}");
     assert!(
         text.contains(&format!("SealedKey({})", PublicKey([0x22; 48]))),
@@ -58,6 +60,7 @@ fn a_thousand_intents_fit_into_one_entry() {
         checkpoint: None,
         commands,
     };
+
     assert!(
         codec::encode(&batch).len() <= COMMAND_BYTES_MAX,
         "{}",
@@ -81,6 +84,7 @@ fn five_hundred_resealed_keys_fit_into_one_command() {
         };
         500
     ]);
+
     assert!(
         codec::encode(&command).len() <= COMMAND_BYTES_MAX / 2,
         "{}",
@@ -109,6 +113,7 @@ fn the_commands_about_keys_are_pinned() {
         hex::encode("Reseal"),
         hex::encode("RemoveDataKey"),
     );
+
     let cases = [
         (
             Command::DeleteKey {
@@ -129,6 +134,7 @@ fn the_commands_about_keys_are_pinned() {
             format!("0181ad{remove}c410{new}"),
         ),
     ];
+
     for (command, expected) in cases {
         assert_eq!(hex::encode(codec::encode(&command)), expected);
         assert_eq!(
@@ -157,6 +163,7 @@ fn the_commands_about_access_are_pinned() {
         expires_ms: Some(4),
     };
     let (id, hash, other) = ("01".repeat(8), "02".repeat(32), "05".repeat(32));
+
     let cases = [
         (
             Command::SetPolicy {
@@ -189,6 +196,7 @@ fn the_commands_about_access_are_pinned() {
             format!("0181ab{anchor}9401c420{hash}03c420{other}"),
         ),
     ];
+
     for (command, expected) in cases {
         assert_eq!(hex::encode(codec::encode(&command)), expected);
         assert_eq!(
@@ -209,6 +217,7 @@ fn the_longest_policy_fits_into_one_command() {
         policy,
         replaces: u64::MAX,
     };
+
     assert!(
         codec::encode(&command).len() <= COMMAND_BYTES_MAX / 2,
         "keys are half as long there"

@@ -112,6 +112,7 @@ fn every_error_names_its_path() {
             "data[0].signed_blocks[0].signing_root: expected hexadecimal text or null, got a number",
         ),
     ];
+
     for (text, expected) in cases {
         assert_eq!(
             Interchange::parse(&text).unwrap_err().to_string(),
@@ -125,6 +126,7 @@ fn every_error_names_its_path() {
 fn a_list_that_is_left_out_is_empty() {
     let blocks = r#"[{"slot":"9"}]"#;
     let votes = r#"[{"source_epoch":"1","target_epoch":"2"}]"#;
+
     for (fields, whole) in [
         (format!(r#","signed_blocks":{blocks}"#), one(blocks, "[]")),
         (
@@ -140,6 +142,7 @@ fn a_list_that_is_left_out_is_empty() {
             Interchange::parse(whole).unwrap()
         );
     }
+
     let twice = file(&format!(
         r#"[{{"pubkey":"{KEY}","signed_blocks":{blocks},"signed_blocks":null}}]"#
     ));
@@ -159,6 +162,7 @@ fn the_answer_to_a_deletion_is_read_as_the_file_in_it() {
             Interchange::parse(&inner).unwrap()
         );
     }
+
     let failed = serde_json::json!({"data": [{"status": "deleted"}, {"status": "error"}], "slashing_protection": inner});
     let refusal = Interchange::parse(failed.to_string())
         .unwrap_err()
@@ -177,7 +181,9 @@ fn one_bad_validator_refuses_the_whole_file() {
     let bad = format!(
         r#"{{"pubkey":"{OTHER}","signed_blocks":[{{"slot":"x"}}],"signed_attestations":[]}}"#
     );
+
     let error = Interchange::parse(file(&format!("[{good},{bad},{good}]"))).unwrap_err();
+
     let expected = format!(
         "data[1].signed_blocks[0].slot: expected a decimal number from 0 to {}, got \"x\"",
         u64::MAX
@@ -229,6 +235,7 @@ fn only_version_5_is_read() {
         );
         assert!(error.to_string().starts_with(&expected), "{error}");
     }
+
     let number = file("[]").replace(r#":"5""#, ":5");
     assert!(
         Interchange::parse(number).is_ok(),
@@ -248,6 +255,7 @@ fn what_is_not_json_or_ambiguous_is_refused() {
     ));
     let cut = &file("[]")[..40];
     let trailing = format!("{}x", file("[]"));
+
     for (text, cause) in [
         (twice.as_str(), "has the same field twice, at line 1 column"),
         (&lists_twice, "has the same field twice, at line 1 column"),
@@ -266,10 +274,12 @@ fn what_is_not_json_or_ambiguous_is_refused() {
             "{text}: {error}"
         );
     }
+
     assert!(matches!(
         Interchange::parse([0xff, 0xfe]),
         Err(InterchangeError::Json(_))
     ));
+
     let deep = "[".repeat(100_000);
     assert!(matches!(
         Interchange::parse(deep),
@@ -283,6 +293,7 @@ fn what_is_tolerated() {
         r#"[{"slot":"1","signing_root":null,"note":{"x":[1,{}]}},{"slot":"2","signing_root":""},{"slot":3}]"#,
         "null",
     );
+
     let records = Interchange::parse(&text).unwrap().validators()[&KEY].clone();
     assert!(
         records
@@ -298,6 +309,7 @@ fn what_is_tolerated() {
         ),
         (3, 0, 1)
     );
+
     // Without prefix, in capitals.
     let bare = text.replace(&KEY.to_string(), &KEY.to_string()[2..].to_uppercase());
     assert_eq!(
@@ -310,6 +322,7 @@ fn what_is_tolerated() {
 fn another_chain_is_refused_with_both_roots() {
     let interchange = Interchange::parse(file("[]")).unwrap();
     assert!(interchange.check_genesis(&GENESIS).is_ok());
+
     let error = interchange.check_genesis(&A).unwrap_err().to_string();
     assert!(
         error.contains(&GENESIS.to_string()) && error.contains(&A.to_string()),
@@ -326,6 +339,7 @@ fn entries_of_one_public_key_are_merged() {
         )
     };
     let text = file(&format!("[{},{}]", entry(9, 1, 8), entry(2, 3, 4)));
+
     let attestation = ImportedAttestation {
         max_source_epoch: 3,
         max_target_epoch: 8,
@@ -340,6 +354,7 @@ fn entries_of_one_public_key_are_merged() {
         block: Some(block),
         attestation: Some(attestation),
     };
+
     assert_eq!(reduced(&text), [expected]);
     assert_eq!(
         Interchange::parse(&text).unwrap().report()[0].attestations,
@@ -349,17 +364,18 @@ fn entries_of_one_public_key_are_merged() {
 
 #[test]
 fn a_block_root_is_kept_only_if_nothing_else_stands_at_its_slot() {
-    let with = |root: Root| format!(r#"{{"slot":"7","signing_root":"{root}"}}"#);
-    let without = r#"{"slot":"7"}"#.to_owned();
+    let with_root = |root: Root| format!(r#"{{"slot":"7","signing_root":"{root}"}}"#);
+    let without_root = r#"{"slot":"7"}"#.to_owned();
     let older = r#"{"slot":"6"}"#.to_owned();
+
     for (blocks, expected) in [
-        (vec![with(A)], Some(A)),
-        (vec![with(A), with(A)], Some(A)),
-        (vec![older, with(A)], Some(A)),
-        (vec![with(A), with(B)], None),
-        (vec![with(A), without.clone()], None),
-        (vec![without.clone(), with(A)], None),
-        (vec![without], None),
+        (vec![with_root(A)], Some(A)),
+        (vec![with_root(A), with_root(A)], Some(A)),
+        (vec![older, with_root(A)], Some(A)),
+        (vec![with_root(A), with_root(B)], None),
+        (vec![with_root(A), without_root.clone()], None),
+        (vec![without_root.clone(), with_root(A)], None),
+        (vec![without_root], None),
     ] {
         let import = reduced(&one(&format!("[{}]", blocks.join(",")), "[]"));
         assert_eq!(
@@ -432,8 +448,10 @@ fn doubts_are_reported() {
         vote(3, 9, Some(A)),
         vote(8, 7, Some(A)),
     ];
+
     let report = interchange.report().remove(0);
     assert_eq!((report.blocks, report.attestations), (5, 5));
+
     let surround = |inner| Warning::Surround {
         outer: vote(1, 9, Some(A)),
         inner,
@@ -450,6 +468,7 @@ fn doubts_are_reported() {
         Warning::SourceAfterTarget(vote(8, 7, Some(A))),
     ];
     let kinds = |warnings: &[Warning]| warnings.iter().map(ToString::to_string).collect::<Vec<_>>();
+
     // Either vote for target 9 is a witness for the last surround.
     assert_eq!(report.warnings[..4], expected[..4]);
     assert!(
@@ -465,6 +484,7 @@ fn doubts_are_reported() {
 fn only_different_roots_or_a_surround_prove_a_second_signer() {
     let block = |slot, signing_root| SignedBlock { slot, signing_root };
     let (a, b) = (Some(A), Some(B));
+
     for (blocks, attestations, is_proof) in [
         (
             vec![block(1, a), block(1, a), block(2, b)],
@@ -491,6 +511,7 @@ fn only_different_roots_or_a_surround_prove_a_second_signer() {
         let records = interchange.records_mut(KEY);
         records.blocks = blocks;
         records.attestations = attestations;
+
         assert_eq!(
             interchange.report()[0].two_signers,
             is_proof,
@@ -527,7 +548,8 @@ fn only_a_slashable_record_with_a_root_contradicts_our_own() {
         };
         assert_eq!(records.contradict(&own), is_rival, "{records:?}");
     }
-    for (theirs, is_rival) in [
+
+    for (other_vote, is_rival) in [
         (vote(3, 6, Some(B)), true),
         (vote(2, 7, Some(B)), true),
         (vote(4, 5, Some(B)), true),
@@ -538,7 +560,7 @@ fn only_a_slashable_record_with_a_root_contradicts_our_own() {
         (vote(3, 6, Some(ZEROS)), false),
     ] {
         let records = Records {
-            attestations: vec![theirs, vote(8, 9, Some(B))],
+            attestations: vec![other_vote, vote(8, 9, Some(B))],
             ..Records::default()
         };
         assert_eq!(records.contradict(&own), is_rival, "{records:?}");
@@ -557,12 +579,14 @@ fn a_list_ends_at_its_first_useless_item() {
             .unwrap_err();
         assert!(error.to_string().starts_with(path), "{error}");
     }
+
     let blocks = format!(r#"[{{"slot":"1"}}{}]"#, ",0".repeat(9));
     let error = Interchange::parse(one(&blocks, "[]")).unwrap_err();
     assert!(
         error.to_string().starts_with("data[0].signed_blocks[1]: "),
         "{error}"
     );
+
     let cut = Interchange::parse(file("[0,0,")).unwrap_err();
     assert!(
         matches!(cut, InterchangeError::Json(_)),
@@ -586,6 +610,7 @@ fn surrounds_are_found_wherever_a_slow_search_finds_them() {
                     };
                     votes.iter().any(inside)
                 });
+
                 let mut interchange = Interchange::new(GENESIS);
                 interchange.records_mut(KEY).attestations = votes.to_vec();
                 let found = interchange.report().remove(0).warnings;
@@ -637,6 +662,7 @@ fn the_minimal_file_is_pinned() {
             attestation: None,
         },
     ];
+
     let text = Interchange::minimal(GENESIS, histories).to_json();
     let expected = format!(
         r#"{{

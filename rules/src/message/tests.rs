@@ -53,10 +53,12 @@ fn trees_equal_their_definition_at_every_size() {
                 "{count} of {leaves}"
             );
         }
+
         let mut tree = Tree::progressive();
         chunks.iter().for_each(|chunk| tree.push(*chunk));
         assert_eq!(tree.root(), plain_progressive(&chunks, 1), "{count}");
     }
+
     assert_eq!(
         (
             depth_of(0),
@@ -93,8 +95,10 @@ fn the_delimiter_of_a_bit_list_is_not_part_of_its_tree() {
                 chunk
             })
             .collect();
+
         let expected = mix_in_length(&plain_root(&leaves, 3), bits as u64);
         assert_eq!(root(&bounded, &text), Ok(expected), "{bits}");
+
         let expected = mix_in_length(&plain_progressive(&leaves, 1), bits as u64);
         assert_eq!(
             root(&Schema::ProgressiveBitlist, &text),
@@ -102,6 +106,7 @@ fn the_delimiter_of_a_bit_list_is_not_part_of_its_tree() {
             "{bits}"
         );
     }
+
     for text in ["\"0x\"", "\"0x00\"", "\"0xff00\""] {
         assert_eq!(
             root(&bounded, text),
@@ -125,8 +130,10 @@ fn lists_of_numbers_are_packed() {
                 chunk
             })
             .collect();
+
         let expected = mix_in_length(&plain_root(&leaves, 512), count);
         assert_eq!(root(&Schema::List(&UINT64, |_| 2048), &text), Ok(expected));
+
         let expected = mix_in_length(&plain_progressive(&leaves, 1), count);
         assert_eq!(root(&Schema::ProgressiveList(&UINT64), &text), Ok(expected));
     }
@@ -141,6 +148,7 @@ fn numbers_of_256_bits() {
     );
     assert_eq!(root(&Schema::Uint256, "\"258\""), Ok(uint64_chunk(258)));
     assert_eq!(root(&Schema::Uint256, "258"), Ok(uint64_chunk(258)));
+
     let too_large = largest.replace("935", "936");
     for wrong in [too_large.as_str(), "", "-1", "1e3", &"0".repeat(79)] {
         let error = root(&Schema::Uint256, &format!("\"{wrong}\"")).unwrap_err();
@@ -163,6 +171,7 @@ fn vectors_of_bits_have_no_bits_beyond_their_length() {
         root(&schema, "\"0x0f00\""),
         Err("x: expected 1 bytes, found 2".to_owned())
     );
+
     assert_eq!(
         root(&Schema::Vector(&Schema::Bool, 2), "[true]"),
         Err("x: expected 2 elements, found 1".to_owned())

@@ -29,6 +29,7 @@ fn every_known_network_is_whole() {
             "{name}"
         );
     }
+
     assert_eq!(Network::by_name("goerli"), None);
 }
 
@@ -79,6 +80,7 @@ const LIVE: &[(&str, Fork, u32, Epoch, Option<u32>)] = &[
 fn every_public_network_reaches_the_fork_that_is_live_there() {
     const DECEMBER_2026_MS: u64 = 1_797_552_000_000;
     let version = |number: u32| Version(number.to_be_bytes());
+
     for name in Network::NAMES.iter().filter(|name| **name != "minimal") {
         let network = Network::by_name(name).unwrap();
         let (_, fork, number, epoch, next) = *LIVE.iter().find(|live| live.0 == *name).unwrap();
@@ -89,10 +91,12 @@ fn every_public_network_reaches_the_fork_that_is_live_there() {
             (Some(version(number)), epoch),
             "{name}"
         );
+
         let following = Fork::ALL[fork as usize + 1];
         assert_eq!(network.fork_version(following), next.map(version), "{name}");
         assert!(!network.is_scheduled(following), "{name}");
     }
+
     let gloas_ms = |name| {
         let network = Network::by_name(name).unwrap();
         network.epoch_start_ms(network.fork_epoch(Fork::Gloas))
@@ -132,6 +136,7 @@ fn mainnet_by_its_well_known_numbers() {
         mainnet.fork_of_version(Version([6, 0, 0, 0])),
         Some(Fork::Fulu)
     );
+
     assert_eq!(Network::by_name("gnosis").unwrap().slots_per_epoch(), 16);
 }
 
@@ -165,6 +170,7 @@ fn a_configuration_needs_little_and_ignores_what_it_does_not_know() {
     let text = format!(
         "{MINIMAL}ALTAIR_FORK_VERSION: 0x01000001\nALTAIR_FORK_EPOCH: 3\nBLOB_SCHEDULE:\n  - EPOCH: 1\n    X: [1, 2]\n"
     );
+
     let network = Network::from_yaml(&text, "devnet").unwrap();
     assert_eq!(network.name(), "devnet");
     assert_eq!(*network.preset(), Preset::MINIMAL);
@@ -174,6 +180,7 @@ fn a_configuration_needs_little_and_ignores_what_it_does_not_know() {
     assert_eq!(network.fork_at_epoch(u64::MAX), Fork::Altair);
     assert_eq!(network.fork_version(Fork::Capella), None);
     assert_eq!(network.genesis_validators_root(), None);
+
     let network = network
         .with_genesis_validators_root(Root([1; 32]))
         .with_genesis_time(5);
@@ -181,6 +188,7 @@ fn a_configuration_needs_little_and_ignores_what_it_does_not_know() {
         (network.genesis_validators_root(), network.genesis_time()),
         (Some(Root([1; 32])), Some(5))
     );
+
     let named = Network::from_yaml(
         &format!("{MINIMAL}CONFIG_NAME: hive\nSYNC_COMMITTEE_SIZE: 64\n"),
         "x",
@@ -190,6 +198,7 @@ fn a_configuration_needs_little_and_ignores_what_it_does_not_know() {
         (named.name(), named.preset().sync_committee_size),
         ("hive", 64)
     );
+
     let gnosis = MINIMAL.replace("'minimal'", "gnosis");
     assert_eq!(
         *Network::from_yaml(&gnosis, "x").unwrap().preset(),
@@ -330,12 +339,14 @@ fn what_is_wrong_in_a_configuration_is_named() {
             "SECONDS_PER_SLOT: expected more than zero, found \"0\"",
         ),
     ];
+
     for (text, expected) in cases {
         assert_eq!(
             Network::from_yaml(text, "x").unwrap_err().to_string(),
             expected
         );
     }
+
     for text in [
         "- 1",
         "a: [",
@@ -361,6 +372,7 @@ fn with_versions(versions: &[&str]) -> Result<Vec<String>, String> {
         ]
         .concat();
     }
+
     let network = Network::from_yaml(&text, "x").map_err(|error| error.to_string())?;
     Ok(Fork::ALL
         .iter()
@@ -370,7 +382,7 @@ fn with_versions(versions: &[&str]) -> Result<Vec<String>, String> {
 
 #[test]
 fn versions_are_read_as_other_programs_save_them() {
-    for (saved, meant) in [
+    for (saved, expected) in [
         (
             &["0", "16777216", "100663296"][..],
             &["0x00000000", "0x01000000", "0x06000000"][..],
@@ -392,7 +404,7 @@ fn versions_are_read_as_other_programs_save_them() {
         (&["90000069", "90000070"], &["0x90000069", "0x90000070"]),
         (&["10000038", "20000038"], &["0x10000038", "0x20000038"]),
     ] {
-        assert_eq!(with_versions(saved).unwrap(), meant);
+        assert_eq!(with_versions(saved).unwrap(), expected);
     }
 }
 
@@ -403,6 +415,7 @@ fn a_version_with_two_readings_or_none_is_refused() {
         "GENESIS_FORK_VERSION: 16871424 is 0x01017000 if a program saved it as a decimal number, or 0x16871424 without \
          its prefix; write each fork version with 0x, as the network's own config.yaml does"
     );
+
     for saved in [
         &["16871424"][..],
         &["0x01017000", "33648640"],
@@ -415,6 +428,7 @@ fn a_version_with_two_readings_or_none_is_refused() {
             "{saved:?}"
         );
     }
+
     for saved in [
         "4294967296",
         "1.6871424e+07",
@@ -443,6 +457,7 @@ fn the_far_future_may_be_rounded_and_no_other_epoch() {
             .map(|network| network.fork_epoch(Fork::Altair))
             .map_err(|error| error.to_string())
     };
+
     for never in [
         "1.8446744073709552e+19",
         "18446744073709552000",
@@ -452,8 +467,10 @@ fn the_far_future_may_be_rounded_and_no_other_epoch() {
     ] {
         assert_eq!(altair(never), Ok(FAR_FUTURE_EPOCH), "{never}");
     }
+
     assert_eq!(altair("'74240'"), Ok(74_240));
     assert_eq!(altair("74240.0"), Ok(74_240));
+
     for unclear in ["7.424e+04", "74.240", "74.000", "1e30", "-1", "null"] {
         assert!(
             altair(unclear)
@@ -468,6 +485,7 @@ fn the_far_future_may_be_rounded_and_no_other_epoch() {
 fn a_beacon_nodes_answer_and_any_case_give_the_same_network() {
     let answer = "{\"data\":{\"PRESET_BASE\":\"minimal\",\"BLOB_SCHEDULE\":[{\"EPOCH\":\"1\"}],\n\t\
                   \"GENESIS_FORK_VERSION\":\"0x00000001\",\"SECONDS_PER_SLOT\":\"6\"}}";
+
     for text in [
         answer,
         &MINIMAL.to_uppercase(),

@@ -160,6 +160,7 @@ fn a_client_has_its_roles_and_nothing_else() {
             not_granted("vc-1", Operation::Admin(AdminVerb::Status)),
         ),
     ];
+
     for (operation, key, expected) in cases {
         assert_eq!(
             decided(&vc, operation, key.as_ref()),
@@ -184,6 +185,7 @@ fn duties_are_all_signing_types_but_four() {
             "{signing_type}"
         );
     }
+
     for operation in Operation::all().filter(|operation| !matches!(operation, Operation::Sign(_))) {
         assert!(!Grant::Duties.includes(operation), "{operation}");
         assert_eq!(
@@ -208,6 +210,7 @@ fn every_proof_of_an_entry_must_hold_and_names_are_compared_whole() {
         assert_eq!(seen, caller.describe());
         seen
     };
+
     for name in [
         "VC-1",
         "vc-1 ",
@@ -221,6 +224,7 @@ fn every_proof_of_an_entry_must_hold_and_names_are_compared_whole() {
     ] {
         nobody(&by_name(name));
     }
+
     assert_eq!(nobody(&Caller::default()), "no certificate, token or JWT");
     let unnamed = Caller {
         certificate: Some(certificate(None)),
@@ -231,6 +235,7 @@ fn every_proof_of_an_entry_must_hold_and_names_are_compared_whole() {
         "certificate without CN",
         "a fingerprint that nobody named is not told"
     );
+
     let pinned = CertificateNames {
         fingerprint: Some([8; 32]),
         ..certificate(None)
@@ -243,6 +248,7 @@ fn every_proof_of_an_entry_must_hold_and_names_are_compared_whole() {
         pinned.starts_with("certificate without CN, SHA-256 0808"),
         "{pinned}"
     );
+
     // A name cannot inject a line break, and a long one is truncated.
     let hostile = "vc\n\u{1b}[31m".to_owned() + &"x".repeat(500);
     let seen = nobody(&by_name(&hostile));
@@ -250,6 +256,7 @@ fn every_proof_of_an_entry_must_hold_and_names_are_compared_whole() {
         !seen.contains(['\n', '\u{1b}']) && seen.len() < 400,
         "{seen}"
     );
+
     // Partial credentials do not match: only the common name, only the token, a missing claim,
     // another issuer.
     let right = claims("https://idp", "me", &["users", "admins", "ops"]);
@@ -278,6 +285,7 @@ fn every_proof_of_an_entry_must_hold_and_names_are_compared_whole() {
             false,
         ),
     ];
+
     for (name, claims, known) in cases {
         let certificate = name.map(|name| certificate(Some(name)));
         let caller = Caller {
@@ -288,6 +296,7 @@ fn every_proof_of_an_entry_must_hold_and_names_are_compared_whole() {
         let decided = decided(&caller, Operation::Admin(AdminVerb::Tokens), None);
         assert_eq!(decided.is_ok(), known, "{name:?} {claims:?}");
     }
+
     let robot = claims("https://idp", "robot", &[]);
     let caller = Caller {
         claims: Some(&robot),
@@ -297,6 +306,7 @@ fn every_proof_of_an_entry_must_hold_and_names_are_compared_whole() {
         decided(&caller, Operation::KeyManager(KeyManagerVerb::List), None),
         granted("robot/keeper")
     );
+
     assert!(
         nobody(&Caller {
             claims: Some(&claims("https://idp", "Robot", &[])),
@@ -332,6 +342,7 @@ fn dns_names_have_no_case_and_uris_have() {
             certificate: Some(names),
             ..Caller::default()
         };
+
         let identified = policy().identify(&caller).map(|(client, _)| client);
         assert_eq!(identified.as_deref(), expected, "{dns} {uri}");
         assert_eq!(
@@ -351,6 +362,7 @@ fn a_certificate_that_is_two_clients_has_the_roles_of_both() {
         certificate: Some(names),
         ..Caller::default()
     };
+
     let block = sign(SigningType::BlockV2);
     assert_eq!(decided(&both, block, Some(&A)), granted("vc-1/validator"));
     assert_eq!(
@@ -361,11 +373,13 @@ fn a_certificate_that_is_two_clients_has_the_roles_of_both() {
         decided(&both, block, Some(&C)),
         key_not_granted("vc-1", block, C)
     );
+
     let attestation = sign(SigningType::Attestation);
     assert_eq!(
         decided(&both, attestation, Some(&B)),
         key_not_granted("vc-1", attestation, B)
     );
+
     // The caller is named after the first matching entry, each permission after the entry that
     // grants it.
     let policy = policy();
@@ -386,6 +400,7 @@ fn a_certificate_that_is_two_clients_has_the_roles_of_both() {
             burst: 9
         })
     );
+
     // The same fingerprint with another name matches neither entry.
     let renamed = CertificateNames {
         fingerprint: Some([7; 32]),
@@ -403,9 +418,9 @@ fn a_certificate_that_is_two_clients_has_the_roles_of_both() {
 #[test]
 fn a_token_carries_its_roles_by_itself_as_far_as_the_policy_has_them() {
     let attestation = sign(SigningType::Attestation);
-    let held = token(&["validator", "gone"]);
+    let record = token(&["validator", "gone"]);
     let alone = Caller {
-        token: Some(&held),
+        token: Some(&record),
         ..Caller::default()
     };
     assert_eq!(
@@ -416,6 +431,7 @@ fn a_token_carries_its_roles_by_itself_as_far_as_the_policy_has_them() {
         policy().identify(&alone),
         Some(("token:ci".to_owned(), None))
     );
+
     // With a certificate too, the roles are combined and the certificate names the caller.
     let operator = token(&["operator"]);
     let both = Caller {
@@ -431,6 +447,7 @@ fn a_token_carries_its_roles_by_itself_as_far_as_the_policy_has_them() {
         granted("token:ci/operator")
     );
     assert_eq!(policy().identify(&both).unwrap().0, "vc-1");
+
     let gone = token(&["gone"]);
     assert_eq!(
         decided(
@@ -457,6 +474,7 @@ fn a_tag_without_keys_reaches_no_key() {
         ..Caller::default()
     };
     let attestation = sign(SigningType::Attestation);
+
     assert_eq!(
         decided(&caller, attestation, Some(&A)),
         key_not_granted("spiffe", attestation, A)
@@ -483,16 +501,18 @@ fn keys_bound_the_key_manager_too() {
         ..Caller::default()
     };
     let delete = Operation::KeyManager(KeyManagerVerb::Delete);
+
     assert_eq!(decided(&keeper, delete, Some(&A)), granted("robot/keeper"));
     assert_eq!(
         decided(&keeper, delete, Some(&B)),
         key_not_granted("robot", delete, B)
     );
-    let held = token(&["operator"]);
+
+    let record = token(&["operator"]);
     assert_eq!(
         decided(
             &Caller {
-                token: Some(&held),
+                token: Some(&record),
                 ..Caller::default()
             },
             delete,
@@ -530,10 +550,12 @@ fn fee_recipients_are_those_of_one_role_that_grants_the_rest() {
     };
     let mut policy = policy();
     let vc = by_name("vc-1");
+
     assert_eq!(
         policy.admit(&vc, &registration(HERE), None).unwrap().role,
         "validator"
     );
+
     let denied = Denial::FeeRecipient {
         client: "vc-1".to_owned(),
         fee_recipient: ELSEWHERE,
@@ -542,11 +564,13 @@ fn fee_recipients_are_those_of_one_role_that_grants_the_rest() {
         policy.admit(&vc, &registration(ELSEWHERE), None),
         Err(denied.clone())
     );
+
     let preferences = SignRequest {
         signing_type: SigningType::ProposerPreferences,
         ..registration(ELSEWHERE)
     };
     assert_eq!(policy.admit(&vc, &preferences, None), Err(denied.clone()));
+
     let bid = SignRequest {
         signing_type: SigningType::ExecutionPayloadBid,
         ..registration(ELSEWHERE)
@@ -555,6 +579,7 @@ fn fee_recipients_are_those_of_one_role_that_grants_the_rest() {
         policy.admit(&vc, &bid, None).is_ok(),
         "a bid names the builder's"
     );
+
     // A second role with the recipient, but for another key, or without the operation, does not
     // help.
     let second = |keys, operation, fee_recipients| Role {
@@ -574,6 +599,7 @@ fn fee_recipients_are_those_of_one_role_that_grants_the_rest() {
             Some([ELSEWHERE].into()),
         ),
     ];
+
     for (number, role) in useless.into_iter().enumerate() {
         policy.roles.insert(format!("second-{number}"), role);
         policy.clients[0].roles.insert(format!("second-{number}"));
@@ -582,6 +608,7 @@ fn fee_recipients_are_those_of_one_role_that_grants_the_rest() {
             Err(denied.clone())
         );
     }
+
     policy.roles.insert(
         "third".to_owned(),
         second(KeyScope::All, SigningType::ValidatorRegistration, None),
@@ -618,6 +645,7 @@ fn nothing_far_ahead_of_the_clock_is_admitted() {
         })
     };
     let judged = |policy: &Policy, request, now| policy.admit(&vc, &request, now).map(|_| ());
+
     let cases = [
         (slot(0), Some(1_000), Ok(())),
         (slot(1_064), Some(1_000), Ok(())),
@@ -644,6 +672,7 @@ fn nothing_far_ahead_of_the_clock_is_admitted() {
         (slot(0), None, Err(Denial::NoClock)),
         (at(None), None, Ok(())),
     ];
+
     for (request, now, expected) in cases {
         assert_eq!(
             judged(&policy, request.clone(), now),
@@ -651,11 +680,13 @@ fn nothing_far_ahead_of_the_clock_is_admitted() {
             "{request:?} {now:?}"
         );
     }
+
     // An unauthorized caller learns nothing about the clock.
     assert!(matches!(
         policy.admit(&by_name("x"), &slot(u64::MAX), None),
         Err(Denial::UnknownCaller { .. })
     ));
+
     policy.future_slots = None;
     assert_eq!(judged(&policy, slot(u64::MAX), None), Ok(()));
 }
@@ -684,17 +715,18 @@ fn an_entry_that_proves_nothing_is_nobodys() {
             ..empty
         },
     ];
-    let (robot, held) = (
+    let (robot, names) = (
         claims("https://idp", "someone", &["ops", "admins"]),
         certificate(Some("vc-1")),
     );
+
     for entry in entries {
         let policy = Policy {
             clients: vec![entry],
             ..policy()
         };
         let caller = Caller {
-            certificate: Some(held),
+            certificate: Some(names),
             token: None,
             claims: Some(&robot),
         };
@@ -742,6 +774,7 @@ fn what_changes_is_said() {
         common_name: Some("x".to_owned()),
         ..Default::default()
     });
+
     assert_eq!(
         diff(Some(&old), &new),
         [
@@ -755,6 +788,7 @@ fn what_changes_is_said() {
             "~ the order of clients (the first that matches names the caller)".to_owned(),
         ]
     );
+
     let first = diff(None, &old);
     assert!(
         first[0].starts_with("+ a policy: from now on, everything"),
@@ -765,6 +799,7 @@ fn what_changes_is_said() {
             &"+ client vc-1: certificate CN vc-1; roles validator; 5 requests per second, 5 at once".to_owned()
         )
     );
+
     assert_eq!(diff(None, &Policy::default()).len(), 1);
 }
 
@@ -789,6 +824,7 @@ fn what_is_probably_not_meant_is_said() {
             .any(|warning| warning.contains("admin.policy-write")),
         "the operator has it"
     );
+
     let mut policy = policy();
     policy.clients.retain(|client| client.name == "vc-1");
     policy.roles.get_mut("validator").unwrap().fee_recipients = None;

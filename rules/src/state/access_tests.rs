@@ -84,10 +84,12 @@ fn assert_reloads(state: &State) {
 #[test]
 fn of_two_policies_decided_on_at_once_the_second_is_rejected() {
     let mut state = ready();
+
     let applied = apply(
         &mut state,
         vec![set(&policy(&["one"]), 1), set(&policy(&["two"]), 1)],
     );
+
     assert_eq!(
         applied.outcomes,
         [Outcome::PolicyRenewed(2), changed_meanwhile(2)]
@@ -99,6 +101,7 @@ fn of_two_policies_decided_on_at_once_the_second_is_rejected() {
         (state.cluster().policy_version, state.policy_since()),
         (2, Some(2))
     );
+
     let before = state.digest();
     for replaces in [0, 1, 3, u64::MAX] {
         let applied = apply(&mut state, vec![set(&policy(&["two"]), replaces)]);
@@ -109,6 +112,7 @@ fn of_two_policies_decided_on_at_once_the_second_is_rejected() {
         );
     }
     assert_eq!(state.digest(), before);
+
     assert_eq!(
         one(&mut state, set(&policy(&["two"]), 2)),
         Outcome::PolicyRenewed(3)
@@ -120,17 +124,20 @@ fn of_two_policies_decided_on_at_once_the_second_is_rejected() {
 fn a_policy_that_was_proposed_twice_is_set_once() {
     let mut state = governed();
     let before = state.digest();
+
     let applied = apply(&mut state, vec![set(&policy(&["one"]), 1)]);
     assert_eq!(
         (applied.outcomes, applied.changes.len()),
         (vec![Outcome::PolicyRenewed(2)], 0)
     );
     assert_eq!(state.digest(), before);
+
     // Applying the same document again is a new version, which invalidates earlier admissions.
     assert_eq!(
         one(&mut state, set(&policy(&["one"]), 2)),
         Outcome::PolicyRenewed(3)
     );
+
     // A delayed copy of the first proposal does not restore the older policy.
     assert_eq!(
         one(&mut state, set(&policy(&["two"]), 3)),
@@ -147,6 +154,7 @@ fn a_policy_that_was_proposed_twice_is_set_once() {
 fn a_policy_makes_older_admissions_stale_and_changes_no_verdict() {
     let mut state = ready();
     assert_eq!(rule(&mut state, block(KEY, 5, A)), Ruling::Safe);
+
     // The empty policy denies everything, but verdicts still follow the slashing rule alone.
     assert_eq!(
         one(&mut state, set(&Policy::default(), 1)),
@@ -156,6 +164,7 @@ fn a_policy_makes_older_admissions_stale_and_changes_no_verdict() {
         rule(&mut state, block(KEY, 6, A)),
         Ruling::Stale { policy_version: 2 }
     );
+
     let current = |intent: SignIntent| SignIntent {
         policy_version: 2,
         ..intent
@@ -183,6 +192,7 @@ fn a_policy_that_fits_no_record_is_rejected() {
         roles,
         ..Policy::default()
     };
+
     let Outcome::Rejected(Rejection::PolicyTooLarge { bytes }) = one(&mut state, set(&large, 1))
     else {
         panic!("not rejected")
@@ -194,6 +204,7 @@ fn a_policy_that_fits_no_record_is_rejected() {
 #[test]
 fn tokens_are_held_until_they_are_revoked() {
     let mut state = governed();
+
     let applied = apply(&mut state, vec![add(&token(1), 2), add(&token(2), 2)]);
     assert_eq!(applied.outcomes, [Outcome::TokenHeld, Outcome::TokenHeld]);
     assert!(applied.admission_changed);
@@ -208,7 +219,9 @@ fn tokens_are_held_until_they_are_revoked() {
         "nobody loses a right by a token"
     );
     assert_reloads(&state);
+
     assert_eq!(one(&mut state, add(&token(1), 2)), Outcome::TokenHeld);
+
     let forged = TokenRecord {
         hash: [9; 32],
         ..token(1)
@@ -217,6 +230,7 @@ fn tokens_are_held_until_they_are_revoked() {
         one(&mut state, add(&forged, 2)),
         Outcome::Rejected(Rejection::TokenConflict)
     );
+
     let applied = apply(&mut state, vec![Command::RevokeToken { id: [1; 8] }]);
     assert_eq!(
         applied.outcomes,
@@ -236,6 +250,7 @@ fn tokens_are_held_until_they_are_revoked() {
             && state.token(&[2; 8]).is_some()
     );
     assert_reloads(&state);
+
     let again = apply(&mut state, vec![Command::RevokeToken { id: [1; 8] }]);
     assert_eq!(
         again.outcomes,
@@ -259,8 +274,10 @@ fn a_late_proposal_brings_no_revoked_token_back() {
     let mut state = governed();
     one(&mut state, add(&token(1), 2));
     one(&mut state, Command::RevokeToken { id: [1; 8] });
+
     assert_eq!(one(&mut state, add(&token(1), 2)), changed_meanwhile(3));
     assert!(state.tokens().len() == 0);
+
     // A revocation keeps the policy but invalidates earlier admissions.
     assert_eq!(state.policy_since(), Some(2));
     assert_eq!(
@@ -283,11 +300,13 @@ fn tokens_that_mean_nothing_are_rejected() {
         };
         rejection
     };
-    let mut without = ready();
+
+    let mut no_policy = ready();
     assert_eq!(
-        rejected(&mut without, token(1)),
+        rejected(&mut no_policy, token(1)),
         Rejection::UnknownRole("a".to_owned())
     );
+
     let mut state = governed();
     let roles = |roles: &[String]| TokenRecord {
         roles: roles.iter().cloned().collect(),
@@ -301,11 +320,13 @@ fn tokens_that_mean_nothing_are_rejected() {
         rejected(&mut state, roles(&[])),
         Rejection::BadToken(BadToken::Roles(0))
     );
+
     let many: Vec<String> = (0..65).map(|number| format!("r{number}")).collect();
     assert_eq!(
         rejected(&mut state, roles(&many)),
         Rejection::BadToken(BadToken::Roles(65))
     );
+
     for name in ["", "a b", "a:b", "a\n", &"x".repeat(65)] {
         let named = TokenRecord {
             name: name.to_owned(),
@@ -319,6 +340,7 @@ fn tokens_that_mean_nothing_are_rejected() {
             "{name:?}"
         );
     }
+
     assert_eq!(state.tokens().len(), 0);
 }
 
@@ -329,6 +351,7 @@ fn a_cluster_holds_so_many_tokens() {
         id: (number as u64).to_le_bytes(),
         ..token(1)
     };
+
     let commands = (0..TOKENS_MAX)
         .map(|number| add(&numbered(number), 2))
         .collect();
@@ -338,6 +361,7 @@ fn a_cluster_holds_so_many_tokens() {
             .iter()
             .all(|outcome| *outcome == Outcome::TokenHeld)
     );
+
     let one_more = add(&numbered(TOKENS_MAX), 2);
     assert_eq!(
         one(&mut state, one_more),
@@ -348,6 +372,7 @@ fn a_cluster_holds_so_many_tokens() {
         Outcome::TokenHeld,
         "one that is held needs no place"
     );
+
     one(
         &mut state,
         Command::RevokeToken {
@@ -366,10 +391,12 @@ fn an_audit_anchor_only_moves_on() {
     let anchored =
         |state: &mut State, anchor: AuditAnchor| one(state, Command::AnchorAudit(anchor));
     let back = |sequence| Outcome::Rejected(Rejection::AuditWentBack { sequence });
+
     assert_eq!(
         anchored(&mut state, anchor(1, 1, 10, 1)),
         Outcome::AuditAnchored
     );
+
     let before = state.digest();
     assert_eq!(
         anchored(&mut state, anchor(1, 1, 10, 1)),
@@ -381,17 +408,19 @@ fn an_audit_anchor_only_moves_on() {
     let stolen = Outcome::Rejected(Rejection::AuditKeyOfAnother { node: 1 });
     assert_eq!(anchored(&mut state, anchor(2, 1, 11, 1)), stolen);
     assert_eq!(state.digest(), before);
+
     assert_eq!(
         anchored(&mut state, anchor(1, 1, 11, 2)),
         Outcome::AuditAnchored
     );
+
     // A node that lost its disk has a new key; the old log's anchor is kept.
     assert_eq!(
         anchored(&mut state, anchor(1, 2, 1, 3)),
         Outcome::AuditAnchored
     );
-    let held: Vec<_> = state.audit_anchors().cloned().collect();
-    assert_eq!(held, [anchor(1, 1, 11, 2), anchor(1, 2, 1, 3)]);
+    let anchors: Vec<_> = state.audit_anchors().cloned().collect();
+    assert_eq!(anchors, [anchor(1, 1, 11, 2), anchor(1, 2, 1, 3)]);
     assert!(!apply(&mut state, vec![Command::AnchorAudit(anchor(1, 2, 2, 3))]).admission_changed);
     assert_reloads(&state);
 }
@@ -407,8 +436,10 @@ fn a_cluster_holds_so_many_anchors() {
             ..anchor(1, 0, 1, 1)
         })
     };
+
     apply(&mut state, (0..AUDIT_ANCHORS_MAX).map(numbered).collect());
     assert_eq!(state.audit_anchors().len(), AUDIT_ANCHORS_MAX);
+
     let too_many = Outcome::Rejected(Rejection::TooManyAudits);
     assert_eq!(one(&mut state, numbered(AUDIT_ANCHORS_MAX)), too_many);
 }
@@ -422,7 +453,9 @@ fn nothing_of_it_happens_before_the_cluster_has_an_identity() {
         Command::RevokeToken { id: [1; 8] },
         Command::AnchorAudit(anchor(1, 1, 1, 1)),
     ];
+
     let applied = apply(&mut state, commands);
+
     assert!(
         applied
             .outcomes

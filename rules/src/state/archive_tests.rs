@@ -55,10 +55,13 @@ const fn moved(index: u64) -> Outcome {
 fn the_mark_moves_on_from_where_it_is() {
     let mut state = archiving();
     assert_eq!(state.archive_cursor(), None);
+
     assert_eq!(advance(&mut state, 0, mark(4, 7)), Outcome::ArchiveAdvanced);
+
     // Entries without a change archive no row.
     assert_eq!(advance(&mut state, 4, mark(5, 7)), Outcome::ArchiveAdvanced);
     assert_eq!(state.archive_cursor(), Some(&mark(5, 7)));
+
     let loaded =
         State::from_records(state.records().map(|record| (record.key, record.value))).unwrap();
     assert_eq!(
@@ -77,6 +80,7 @@ fn a_mark_that_does_not_continue_the_one_held_is_rejected() {
     );
     assert_eq!(advance(&mut state, 0, mark(0, 0)), moved(0), "it must move");
     assert_eq!(state.archive_cursor(), None);
+
     assert_eq!(advance(&mut state, 0, mark(4, 7)), Outcome::ArchiveAdvanced);
     let before = state.digest();
     for (after, back) in [
@@ -111,6 +115,7 @@ fn an_archive_that_was_lost_and_begun_anew_counts_from_its_own_begin() {
 fn a_proposal_that_was_sent_twice_or_late_moves_nothing() {
     let mut state = archiving();
     assert_eq!(advance(&mut state, 0, mark(4, 7)), Outcome::ArchiveAdvanced);
+
     let before = state.digest();
     assert_eq!(
         advance(&mut state, 0, mark(4, 7)),
@@ -118,12 +123,14 @@ fn a_proposal_that_was_sent_twice_or_late_moves_nothing() {
         "its answer was lost"
     );
     assert_eq!(state.digest(), before);
+
     // The same index with a different chain belongs to another archive.
     let other = ArchiveCursor {
         chain: Root([6; 32]),
         ..mark(4, 7)
     };
     assert_eq!(advance(&mut state, 0, other), moved(4));
+
     assert_eq!(advance(&mut state, 4, mark(6, 9)), Outcome::ArchiveAdvanced);
     assert_eq!(advance(&mut state, 0, mark(4, 7)), moved(6), "long ago");
     assert_eq!(state.archive_cursor(), Some(&mark(6, 9)));
@@ -147,13 +154,15 @@ fn a_restored_cluster_is_a_new_one_and_has_archived_nothing() {
         cluster_id: crate::primitives::ClusterId([9; 16]),
         ..state.identity().unwrap().clone()
     };
-    let reborn = state.into_restored(RestoreInput {
+
+    let restored = state.into_restored(RestoreInput {
         identity,
         data_keys: vec![data_key(1)],
         keys: vec![sealed(KEY, 2)],
     });
-    assert_eq!(reborn.archive_cursor(), None);
-    assert_eq!(reborn.digest(), reborn.recomputed_digest());
+
+    assert_eq!(restored.archive_cursor(), None);
+    assert_eq!(restored.digest(), restored.recomputed_digest());
 }
 
 #[test]
@@ -164,12 +173,14 @@ fn what_was_judged_says_through_which_node_it_came() {
         ..block(KEY, 5, root)
     };
     let violation = Violation::DoubleBlock { slot: 5 };
+
     for (mut state, node) in [(ready(), None), (raised(), None), (archiving(), Some(300))] {
         let changes = apply(
             &mut state,
             vec![Command::Sign(intent(A)), Command::Sign(intent(B))],
         )
         .changes;
+
         let signed = SignedRecord {
             public_key: KEY,
             duty,
@@ -185,6 +196,7 @@ fn what_was_judged_says_through_which_node_it_came() {
             violation,
             node,
         };
+
         assert_eq!(
             (changes[0].signed(), changes[0].refused()),
             (Some(signed), None)
@@ -197,6 +209,7 @@ fn what_was_judged_says_through_which_node_it_came() {
             && matches!(changes[1], Change::Refused { .. });
         assert_eq!((changes.len(), old_form), (2, node.is_none()));
     }
+
     assert_eq!(
         (
             Change::KeyAdded(KEY).signed(),

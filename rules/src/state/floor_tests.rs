@@ -58,6 +58,7 @@ fn old_cluster() -> State {
             ..block(KEY, 0, A)
         },
     );
+
     let token = JoinToken {
         id: [1; 8],
         node: 4,
@@ -90,6 +91,7 @@ fn old_cluster() -> State {
         Command::RaiseRules { version: 4 },
         Command::SetInstance(InstanceId([1; 16])),
     ];
+
     apply(&mut state, commands);
     state
 }
@@ -109,6 +111,7 @@ fn restored() -> State {
 #[test]
 fn a_restored_cluster_is_another_one_that_knows_what_was_signed() {
     let (old, new) = (old_cluster(), restored());
+
     assert_eq!(new.identity(), Some(&identity(8)));
     assert_eq!(
         (new.rules_version(), new.awaiting_floor(), new.floor()),
@@ -121,12 +124,14 @@ fn a_restored_cluster_is_another_one_that_knows_what_was_signed() {
     assert_eq!(new.cluster().high_watermark, old.cluster().high_watermark);
     assert!(new.histories().eq(old.histories()));
     assert_eq!((new.deletions(&OTHER), new.holds(&OTHER)), (1, false));
+
     // Only the resealed keys remain.
     assert!(new.keys().map(|key| (**key).clone()).eq([SealedKey {
         data_key: [2; 16],
         ..sealed(KEY, 5)
     }]));
     assert!(new.data_keys().eq([&data_key(2)]));
+
     assert_eq!(
         (
             new.tokens().len(),
@@ -140,6 +145,7 @@ fn a_restored_cluster_is_another_one_that_knows_what_was_signed() {
         (old.instance(), new.instance()),
         (Some(InstanceId([1; 16])), None)
     );
+
     assert_eq!(new.digest(), new.recomputed_digest());
     let loaded =
         State::from_records(new.records().map(|record| (record.key, record.value))).unwrap();
@@ -157,6 +163,7 @@ fn a_key_that_is_not_sealed_anew_is_not_held() {
         data_keys: Vec::new(),
         keys: Vec::new(),
     });
+
     assert_eq!((new.keys().count(), new.data_keys().count()), (0, 0));
     assert!(new.histories().eq(old_cluster().histories()));
     assert_eq!(new.digest(), new.recomputed_digest());
@@ -170,6 +177,7 @@ fn nothing_is_signed_before_the_floor() {
         epoch: 1,
         validator_index: 1,
     };
+
     // Even repeats are refused: a later record may have been lost.
     for duty in [
         AgreedDuty::Block { slot: 20 },
@@ -189,6 +197,7 @@ fn nothing_is_signed_before_the_floor() {
             (0, 0, before)
         );
     }
+
     // Keys and histories can still be imported.
     let outcome = one(
         &mut state,
@@ -210,10 +219,12 @@ fn a_history_above_the_floor_is_kept_and_silences_nobody_else() {
         &mut state,
         Command::ImportHistory(block_history(OTHER, 1_350_000_000, None)),
     );
+
     assert_eq!(
         one(&mut state, Command::Resume(FLOOR)),
         Outcome::Resumed { raised: 2 }
     );
+
     let ahead = state.validator(&OTHER).unwrap().history;
     assert_eq!(ahead.block.unwrap().max_slot, 1_350_000_000);
     assert_eq!(
@@ -221,6 +232,7 @@ fn a_history_above_the_floor_is_kept_and_silences_nobody_else() {
         FLOOR.target,
         "what lies below rises like everybody's"
     );
+
     let next = intent(
         AgreedDuty::Block {
             slot: FLOOR.slot + 1,
@@ -234,6 +246,7 @@ fn a_history_above_the_floor_is_kept_and_silences_nobody_else() {
 fn no_floor_lowers_a_history() {
     let mut state = restored();
     let before = state.validator(&KEY).unwrap().history;
+
     one(
         &mut state,
         Command::Resume(Floor {
@@ -242,6 +255,7 @@ fn no_floor_lowers_a_history() {
             target: 0,
         }),
     );
+
     assert_eq!(
         (
             state.awaiting_floor(),
@@ -254,6 +268,7 @@ fn no_floor_lowers_a_history() {
 #[test]
 fn the_floor_raises_every_history_and_lets_the_keys_sign() {
     let mut state = restored();
+
     let applied = apply(&mut state, vec![Command::Resume(FLOOR)]);
     assert_eq!(applied.outcomes, [Outcome::Resumed { raised: 2 }]);
     assert_eq!(applied.changes, [Change::Resumed(FLOOR)]);
@@ -261,6 +276,7 @@ fn the_floor_raises_every_history_and_lets_the_keys_sign() {
         (state.awaiting_floor(), state.floor()),
         (false, Some(FLOOR))
     );
+
     for history in state.histories() {
         assert_eq!(
             history.block.unwrap(),
@@ -279,23 +295,24 @@ fn the_floor_raises_every_history_and_lets_the_keys_sign() {
             (9, 9, None)
         );
     }
-    let asked = |duty| intent(duty, &state);
+
+    let intent_for = |duty| intent(duty, &state);
     let cases = [
         (
-            asked(AgreedDuty::Block { slot: 20 }),
+            intent_for(AgreedDuty::Block { slot: 20 }),
             Ruling::Refused(Violation::BlockBelow {
                 asked: 20,
                 stored: 319,
             }),
         ),
         (
-            asked(AgreedDuty::Block { slot: 319 }),
+            intent_for(AgreedDuty::Block { slot: 319 }),
             Ruling::Refused(Violation::DoubleBlock { slot: 319 }),
         ),
-        (asked(AgreedDuty::Block { slot: 320 }), Ruling::Safe),
-        (asked(vote(9, 10)), Ruling::Safe),
+        (intent_for(AgreedDuty::Block { slot: 320 }), Ruling::Safe),
+        (intent_for(vote(9, 10)), Ruling::Safe),
         (
-            asked(vote(8, 11)),
+            intent_for(vote(8, 11)),
             Ruling::Refused(Violation::SourceBelow {
                 asked: 8,
                 target_epoch: 11,
@@ -303,6 +320,7 @@ fn the_floor_raises_every_history_and_lets_the_keys_sign() {
             }),
         ),
     ];
+
     for (intent, expected) in cases {
         assert_eq!(rule(&mut state, intent), expected);
     }
@@ -316,6 +334,7 @@ fn a_key_that_comes_after_the_floor_signs_nothing_below_it() {
         &mut state,
         vec![Command::AddDataKey(data_key(1)), Command::Resume(FLOOR)],
     );
+
     let late = PublicKey([3; 48]);
     assert_eq!(
         one(&mut state, import_key(late, None)),
@@ -324,6 +343,7 @@ fn a_key_that_comes_after_the_floor_signs_nothing_below_it() {
             duplicate: false
         }
     );
+
     let late_block = |slot, state: &State| SignIntent {
         public_key: late,
         ..intent(AgreedDuty::Block { slot }, state)
@@ -336,8 +356,10 @@ fn a_key_that_comes_after_the_floor_signs_nothing_below_it() {
             stored: 319
         })
     );
+
     let above = late_block(320, &state);
     assert_eq!(rule(&mut state, above), Ruling::Safe);
+
     // Its own history applies where it is higher.
     let known = PublicKey([4; 48]);
     one(
@@ -363,12 +385,14 @@ fn the_floor_is_set_once() {
         one(&mut state, Command::Resume(FLOOR)),
         Outcome::Resumed { raised: 2 }
     );
+
     // A retry after a lost response.
     let again = apply(&mut state, vec![Command::Resume(FLOOR)]);
     assert_eq!(
         (again.outcomes, again.records.len()),
         (vec![Outcome::Resumed { raised: 0 }], 0)
     );
+
     let higher = Floor {
         slot: 640,
         source: 19,
@@ -378,11 +402,13 @@ fn the_floor_is_set_once() {
         one(&mut state, Command::Resume(higher)),
         Outcome::Rejected(Rejection::NotAwaitingFloor)
     );
+
     // And a cluster that was never restored has none.
     assert_eq!(
         one(&mut raised(), Command::Resume(FLOOR)),
         Outcome::Rejected(Rejection::NotAwaitingFloor)
     );
+
     let record = state.records().find(|record| record.key == b"f").unwrap();
     assert_eq!(
         crate::codec::decode::<RestoreFloor>(&record.value).unwrap(),

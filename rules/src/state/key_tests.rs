@@ -35,6 +35,7 @@ fn a_deleted_key_signs_nothing_and_keeps_its_history_for_ever() {
     let mut state = ready();
     assert_eq!(rule(&mut state, block(KEY, 5, A)), Ruling::Safe);
     let before = state.validator(&KEY).unwrap().history;
+
     let applied = apply(&mut state, vec![delete_key(KEY)]);
     assert_eq!(applied.outcomes, [deleted(KEY, KeyDeletion::Deleted)]);
     assert_eq!(applied.changes, [Change::KeyRemoved(KEY)]);
@@ -43,6 +44,7 @@ fn a_deleted_key_signs_nothing_and_keeps_its_history_for_ever() {
         panic!("two records: {:?}", applied.records)
     };
     assert_eq!((key[0], deletions[0]), (b'k', b'x'));
+
     for (slot, root) in [(5, A), (5, B), (6, A)] {
         assert_eq!(rule(&mut state, block(KEY, slot, root)), Ruling::UnknownKey);
     }
@@ -51,6 +53,7 @@ fn a_deleted_key_signs_nothing_and_keeps_its_history_for_ever() {
         state.validator(&KEY).map(|known| known.history),
         Some(before)
     );
+
     // A second deletion changes nothing and finds the history again.
     let again = apply(&mut state, vec![delete_key(KEY)]);
     assert_eq!(again.outcomes, [deleted(KEY, KeyDeletion::NotActive)]);
@@ -58,6 +61,7 @@ fn a_deleted_key_signs_nothing_and_keeps_its_history_for_ever() {
         (again.changes.len(), again.records.len(), again.touched),
         (0, 0, TouchedKeys::default())
     );
+
     assert_eq!(
         one(&mut state, delete_key(OTHER)),
         deleted(OTHER, KeyDeletion::NotFound)
@@ -75,6 +79,7 @@ fn a_key_that_comes_back_finds_what_it_signed_whatever_history_it_brings() {
         let mut state = ready();
         rule(&mut state, block(KEY, 5, A));
         one(&mut state, delete_key(KEY));
+
         let imported = one(&mut state, import_key(KEY, history));
         assert_eq!(
             imported,
@@ -83,6 +88,7 @@ fn a_key_that_comes_back_finds_what_it_signed_whatever_history_it_brings() {
                 duplicate: false
             }
         );
+
         assert_eq!(rule(&mut state, block(KEY, 5, B)), DOUBLE);
         let below = Violation::BlockBelow {
             asked: 4,
@@ -91,6 +97,7 @@ fn a_key_that_comes_back_finds_what_it_signed_whatever_history_it_brings() {
         assert_eq!(rule(&mut state, block(KEY, 4, A)), Ruling::Refused(below));
         assert_eq!(rule(&mut state, block(KEY, 6, A)), Ruling::Safe);
     }
+
     let mut state = ready();
     rule(&mut state, block(KEY, 5, A));
     one(&mut state, delete_key(KEY));
@@ -117,7 +124,9 @@ fn in_one_batch_a_deletion_stands_between_what_comes_before_and_after() {
         Command::Sign(block(KEY, 5, A)),
         Command::Sign(block(KEY, 6, A)),
     ];
+
     let applied = apply(&mut state, commands);
+
     let rulings: Vec<_> = applied.outcomes.into_iter().filter_map(ruling).collect();
     assert_eq!(
         rulings,
@@ -130,6 +139,7 @@ fn in_one_batch_a_deletion_stands_between_what_comes_before_and_after() {
         ]
     );
     assert_eq!(applied.touched.keys, [KEY].into());
+
     // Signed, deleted: recorded, and covered by the export.
     let mut state = ready();
     let applied = apply(
@@ -142,6 +152,7 @@ fn in_one_batch_a_deletion_stands_between_what_comes_before_and_after() {
     assert_eq!(verdict.ruling, Ruling::Safe);
     let exported: Vec<_> = state.histories_of(&[KEY].into()).collect();
     assert_eq!(exported, [block_history(KEY, 5, Some(A))]);
+
     // Imported and deleted: only that is left.
     let mut state = ready();
     let applied = apply(&mut state, vec![import_key(OTHER, None), delete_key(OTHER)]);
@@ -160,9 +171,11 @@ fn in_one_batch_a_deletion_stands_between_what_comes_before_and_after() {
 fn a_deletion_is_remembered_for_ever_also_without_any_history() {
     let mut state = ready();
     one(&mut state, delete_key(KEY));
+
     let state = reloaded(&state);
     assert_eq!(state.deletions(&KEY), 1);
     assert!(reloaded(&state).validators().eq(state.validators()));
+
     let mut state = state;
     assert_eq!(
         one(&mut state, delete_key(KEY)),
@@ -182,6 +195,7 @@ fn who_does_not_know_of_a_deletion_neither_brings_the_key_back_nor_deletes_it_ag
         }
     };
     let mut state = ready();
+
     // The same import, sent twice, with a deletion in between.
     assert_eq!(
         one(&mut state, import(0)),
@@ -190,6 +204,7 @@ fn who_does_not_know_of_a_deletion_neither_brings_the_key_back_nor_deletes_it_ag
             duplicate: true
         }
     );
+
     one(
         &mut state,
         Command::DeleteKey {
@@ -204,6 +219,7 @@ fn who_does_not_know_of_a_deletion_neither_brings_the_key_back_nor_deletes_it_ag
     assert_eq!(one(&mut state, import(0)), late);
     assert_eq!(state.digest(), before);
     assert_eq!(rule(&mut state, block(KEY, 10, A)), Ruling::UnknownKey);
+
     // An import that has seen the deletion succeeds, and a duplicate of that deletion does not undo
     // it.
     assert_eq!(
@@ -224,6 +240,7 @@ fn who_does_not_know_of_a_deletion_neither_brings_the_key_back_nor_deletes_it_ag
         late
     );
     assert_eq!(rule(&mut state, block(KEY, 10, A)), Ruling::Safe);
+
     let second = one(
         &mut state,
         Command::DeleteKey {
@@ -244,6 +261,7 @@ fn the_export_names_the_chosen_validators_only_held_or_not() {
     );
     rule(&mut state, block(KEY, 5, A));
     one(&mut state, delete_key(KEY));
+
     let unknown = PublicKey([9; 48]);
     let file = |chosen: &[PublicKey]| {
         let chosen = chosen.iter().copied().collect();
@@ -253,6 +271,7 @@ fn the_export_names_the_chosen_validators_only_held_or_not() {
             .copied()
             .collect::<Vec<_>>()
     };
+
     assert_eq!(file(&[KEY, KEY]), [KEY]);
     assert_eq!(file(&[unknown, OTHER]), [OTHER]);
     assert_eq!(file(&[OTHER, KEY]), [KEY, OTHER]);
@@ -265,6 +284,7 @@ fn a_key_moves_only_from_the_data_key_that_was_expected_to_one_that_is_held() {
     let mut state = ready();
     one(&mut state, Command::AddDataKey(data_key(2)));
     let before = state.digest();
+
     let other = SealedKey {
         public_key: OTHER,
         ..moved_to(2, 4)
@@ -277,6 +297,7 @@ fn a_key_moves_only_from_the_data_key_that_was_expected_to_one_that_is_held() {
     let skipped = skipped
         .map(|(from, sealed)| ResealedKey { from, sealed })
         .to_vec();
+
     let applied = apply(&mut state, vec![Command::Reseal(skipped)]);
     assert_eq!(
         applied.outcomes,
@@ -288,6 +309,7 @@ fn a_key_moves_only_from_the_data_key_that_was_expected_to_one_that_is_held() {
     assert_eq!((applied.changes.len(), applied.records.len()), (0, 0));
     assert_eq!(state.digest(), before);
     assert!(state.validator(&OTHER).is_none());
+
     // The second of the two finds the key moved already.
     let twice = [4, 5]
         .map(|nonce| ResealedKey {
@@ -332,6 +354,7 @@ fn a_resealing_does_not_bring_a_deleted_key_back() {
             sealed: moved_to(1, 4),
         }])
     };
+
     let applied = apply(&mut state, vec![delete_key(KEY), resealed()]);
     assert_eq!(
         applied.outcomes[1],
@@ -351,8 +374,10 @@ fn a_data_key_goes_only_when_nothing_lies_under_it() {
         state.keys_by_data_key(),
         [([1; 16], 1), ([2; 16], 0)].into()
     );
+
     let in_use = Outcome::Rejected(Rejection::DataKeyInUse { keys: 1 });
     assert_eq!(one(&mut state, Command::RemoveDataKey([1; 16])), in_use);
+
     let commands = vec![
         Command::Reseal(vec![ResealedKey {
             from: [1; 16],
@@ -362,7 +387,9 @@ fn a_data_key_goes_only_when_nothing_lies_under_it() {
         Command::RemoveDataKey([1; 16]),
         import_key(OTHER, None),
     ];
+
     let applied = apply(&mut state, commands);
+
     assert_eq!(
         applied.outcomes[1],
         Outcome::DataKeyRemoved { was_held: true }

@@ -66,6 +66,7 @@ fn assert_reloads(state: &State) {
 fn a_join_token_is_held_until_it_is_revoked() {
     let mut state = raised();
     let before = state.digest();
+
     let applied = apply(&mut state, vec![add(&token(1, 4)), add(&token(1, 4))]);
     assert_eq!(
         applied.outcomes,
@@ -80,6 +81,7 @@ fn a_join_token_is_held_until_it_is_revoked() {
     );
     assert_eq!(state.join_token(&[1; 8]), Some(&token(1, 4)));
     assert_reloads(&state);
+
     let forged = JoinToken {
         hash: [9; 32],
         ..token(1, 4)
@@ -88,6 +90,7 @@ fn a_join_token_is_held_until_it_is_revoked() {
         one(&mut state, add(&forged)),
         rejected(Rejection::TokenConflict)
     );
+
     let revoke = Command::RevokeJoinToken { id: [1; 8] };
     let applied = apply(&mut state, vec![revoke.clone(), revoke]);
     let revoked = |was_held| Outcome::JoinTokenRevoked { was_held };
@@ -112,10 +115,12 @@ fn join_tokens_are_bounded() {
             Outcome::JoinTokenHeld
         );
     }
+
     assert_eq!(
         one(&mut state, add(&token(200, 4))),
         rejected(Rejection::TooManyJoinTokens)
     );
+
     // A token that is already held does not count against the limit.
     assert_eq!(one(&mut state, add(&token(0, 100))), Outcome::JoinTokenHeld);
 }
@@ -127,6 +132,7 @@ fn a_token_admits_one_disk_under_one_id_once() {
         &mut state,
         vec![add(&token(1, 4)), add(&token(2, 5)), add(&token(3, 4))],
     );
+
     assert_eq!(
         one(&mut state, admit(4, 7, 9)),
         rejected(Rejection::JoinTokenUnknown)
@@ -136,6 +142,7 @@ fn a_token_admits_one_disk_under_one_id_once() {
         rejected(Rejection::JoinTokenOfOtherNode { node: 5 })
     );
     assert_eq!(state.nodes().len(), 0);
+
     let applied = apply(&mut state, vec![admit(4, 7, 1)]);
     assert_eq!(applied.outcomes, [Outcome::NodeAdmitted]);
     let admitted = Change::NodeAdmitted {
@@ -151,18 +158,21 @@ fn a_token_admits_one_disk_under_one_id_once() {
             retired: false
         })
     );
+
     // Every token for that id is used up, the other one is not.
     assert_eq!(
         state.join_tokens().map(|held| held.id).collect::<Vec<_>>(),
         [[2; 8]]
     );
     assert_reloads(&state);
+
     // A retry after a lost response.
     let again = apply(&mut state, vec![admit(4, 7, 1)]);
     assert_eq!(
         (again.outcomes, again.changes.len(), again.records.len()),
         (vec![Outcome::NodeAdmitted], 0, 0)
     );
+
     // A wiped disk comes with the same id, and may even have a new token.
     assert_eq!(
         one(&mut state, add(&token(6, 4))),
@@ -172,6 +182,7 @@ fn a_token_admits_one_disk_under_one_id_once() {
         one(&mut state, admit(4, 8, 2)),
         rejected(Rejection::NodeIdUsed { node: 4 })
     );
+
     assert_eq!(one(&mut state, admit(5, 8, 2)), Outcome::NodeAdmitted);
     assert_eq!(state.join_tokens().len(), 0);
 }
@@ -187,6 +198,7 @@ fn an_id_that_left_is_used_up_for_ever() {
             note(&[(1, 1, 5), (4, 1, 5)]),
         ],
     );
+
     let applied = apply(
         &mut state,
         vec![
@@ -194,6 +206,7 @@ fn an_id_that_left_is_used_up_for_ever() {
             Command::RetireNode { node: 4 },
         ],
     );
+
     assert_eq!(
         applied.outcomes,
         [Outcome::NodeRetired, Outcome::NodeRetired]
@@ -214,12 +227,14 @@ fn an_id_that_left_is_used_up_for_ever() {
         (Some(5), None)
     );
     assert_reloads(&state);
+
     for command in [add(&token(2, 4)), admit(4, 7, 2), admit(4, 8, 2)] {
         assert_eq!(
             one(&mut state, command),
             rejected(Rejection::NodeIdUsed { node: 4 })
         );
     }
+
     // A founding member has no record until it leaves; join tokens for its id are dropped then.
     apply(
         &mut state,
@@ -239,26 +254,29 @@ fn an_id_that_left_is_used_up_for_ever() {
 #[test]
 fn positions_only_rise() {
     let mut state = raised();
+
     let applied = apply(&mut state, vec![note(&[(1, 1, 300), (2, 1, 200)])]);
     assert_eq!(
         (applied.outcomes, applied.changes.len()),
         (vec![Outcome::PositionsNoted], 0)
     );
     assert_eq!(applied.records.len(), 2);
+
     let older = apply(
         &mut state,
         vec![note(&[(1, 1, 299), (2, 1, 200)]), note(&[])],
     );
     assert_eq!((older.outcomes.len(), older.records.len()), (2, 0));
+
     // A later term has a higher position even at a lower index: what it replaced was never
     // committed.
     apply(&mut state, vec![note(&[(1, 2, 250), (3, 2, 1)])]);
-    let held: Vec<_> = state
+    let position: Vec<_> = state
         .positions()
         .iter()
-        .map(|(node, held)| (*node, held.term, held.index))
+        .map(|(node, position)| (*node, position.term, position.index))
         .collect();
-    assert_eq!(held, [(1, 2, 250), (2, 1, 200), (3, 2, 1)]);
+    assert_eq!(position, [(1, 2, 250), (2, 1, 200), (3, 2, 1)]);
     assert_reloads(&state);
 }
 
@@ -270,6 +288,7 @@ fn a_late_note_does_not_bring_back_what_left() {
         Command::RetireNode { node: 4 },
         note(&[(4, 9, 900), (1, 9, 900)]),
     ];
+
     apply(&mut state, commands);
     assert_eq!(state.positions().keys().copied().collect::<Vec<_>>(), [1]);
 }
@@ -281,12 +300,14 @@ fn nodes_and_positions_are_bounded() {
     let commands = (1..=last)
         .map(|node| Command::RetireNode { node })
         .collect();
+
     assert!(
         apply(&mut state, commands)
             .outcomes
             .iter()
             .all(|outcome| *outcome == Outcome::NodeRetired)
     );
+
     assert_eq!(
         one(&mut state, Command::RetireNode { node: last + 1 }),
         rejected(Rejection::TooManyNodes)
@@ -300,10 +321,12 @@ fn nodes_and_positions_are_bounded() {
         one(&mut state, Command::RetireNode { node: 1 }),
         Outcome::NodeRetired
     );
+
     let mut state = raised();
     let positions: Vec<_> = (1..=last + 1).map(|node| (node, 1, 1)).collect();
     one(&mut state, note(&positions));
     assert_eq!(state.positions().len(), NODES_MAX);
+
     one(&mut state, note(&[(1, 2, 2), (last + 1, 2, 2)]));
     assert_eq!(
         (state.positions().len(), state.position_of(1).unwrap().index),
@@ -315,6 +338,7 @@ fn nodes_and_positions_are_bounded() {
 fn a_position_under_another_length_of_name_is_refused() {
     let mut state = raised();
     one(&mut state, note(&[(1, 1, 1)]));
+
     let mut records: Vec<_> = state
         .records()
         .map(|record| (record.key, record.value))
@@ -324,6 +348,7 @@ fn a_position_under_another_length_of_name_is_refused() {
         .find(|(name, _)| name[0] == b'q')
         .unwrap();
     position.0.pop();
+
     assert!(matches!(
         State::from_records(records),
         Err(CorruptRecord::UnknownKey(8))

@@ -74,18 +74,21 @@ pub(super) fn raised() -> State {
 #[test]
 fn rules_rise_by_a_command_and_never_fall() {
     let mut state = ready();
+
     let applied = apply(&mut state, vec![Command::RaiseRules { version: 2 }]);
     assert_eq!(
         (applied.outcomes, applied.changes),
         (vec![Outcome::RulesRaised(2)], vec![Change::RulesRaised(2)])
     );
     assert_eq!((applied.records.len(), state.rules_version()), (1, 2));
+
     // A retry after a lost response.
     let again = apply(&mut state, vec![Command::RaiseRules { version: 2 }]);
     assert_eq!(
         (again.outcomes, again.changes.len(), again.records.len()),
         (vec![Outcome::RulesRaised(2)], 0, 0)
     );
+
     for version in [0, 1] {
         let outcome = one(&mut state, Command::RaiseRules { version });
         assert_eq!(
@@ -94,6 +97,7 @@ fn rules_rise_by_a_command_and_never_fall() {
         );
     }
     assert_eq!(state.rules_version(), 2);
+
     // Nothing else of the cluster moves with the rules.
     assert_eq!(
         Cluster {
@@ -137,12 +141,13 @@ fn a_policy_that_older_nodes_cannot_decode_waits_for_newer_rules() {
 fn a_command_of_newer_rules_changes_nothing_under_older_ones() {
     let mut state = ready();
     let before = state.digest();
-    let of = |needed: u32, commands: Vec<Command>| {
+    let needing = |needed: u32, commands: Vec<Command>| {
         commands.into_iter().map(move |command| (needed, command))
     };
-    let newer = of(2, commands_of_version_2())
-        .chain(of(3, commands_of_version_3()))
-        .chain(of(4, command_of_version_4()));
+    let newer = needing(2, commands_of_version_2())
+        .chain(needing(3, commands_of_version_3()))
+        .chain(needing(4, command_of_version_4()));
+
     for (needed, command) in newer {
         assert_eq!(command.rules_needed(), needed);
         let applied = apply(&mut state, vec![command]);
@@ -155,6 +160,7 @@ fn a_command_of_newer_rules_changes_nothing_under_older_ones() {
             (0, 0, before)
         );
     }
+
     // In one batch the order decides, on every node alike.
     let mut commands = commands_of_version_2();
     commands.insert(1, Command::RaiseRules { version: 2 });
@@ -180,6 +186,7 @@ fn the_first_instance_stays() {
         (applied.outcomes.last(), applied.records.len()),
         (Some(&Outcome::Initialised), 2)
     );
+
     let applied = apply(&mut state, vec![Command::SetInstance(InstanceId([2; 16]))]);
     assert_eq!(
         (applied.outcomes, applied.records.len()),
@@ -196,12 +203,14 @@ fn a_batch_of_unknown_rules_is_not_to_be_applied() {
         checkpoint: None,
         commands,
     };
+
     for version in 0..=RULES_VERSION {
         assert_eq!(
             State::knows(&batch(vec![Command::RaiseRules { version }])),
             Ok(())
         );
     }
+
     let known = [
         commands_of_version_2(),
         commands_of_version_3(),
@@ -209,6 +218,7 @@ fn a_batch_of_unknown_rules_is_not_to_be_applied() {
     ]
     .concat();
     assert_eq!(State::knows(&batch(known)), Ok(()));
+
     // At any position in the batch; otherwise the commands before it would be applied on their own.
     let newer = Command::RaiseRules {
         version: RULES_VERSION + 1,
@@ -237,6 +247,7 @@ fn an_unknown_command_is_told_from_a_damaged_one() {
         &[0x91, 7],
     ]
     .concat();
+
     let error = codec::decode::<CommandBatch>(&unknown).unwrap_err();
     assert!(
         matches!(error, DecodeError::Unknown(_)) && error.is_newer(),
@@ -246,6 +257,7 @@ fn an_unknown_command_is_told_from_a_damaged_one() {
         error.to_string().contains("run a newer binary") && error.to_string().contains("Levitate"),
         "{error}"
     );
+
     for (damaged, newer) in [
         (&unknown[..9], false),
         (&[2, 7], true),
@@ -269,6 +281,7 @@ fn newer_rules_are_named_before_a_record_that_came_with_them() {
         ..ready().cluster().clone()
     };
     let cluster = records::cluster_record(&newer);
+
     // Records come in the order of their keys: one that this binary cannot know may come first.
     for unknown in [
         b"B".to_vec(),

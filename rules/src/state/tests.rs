@@ -102,6 +102,7 @@ pub(super) fn apply(state: &mut State, commands: Vec<Command>) -> Effects {
             .collect::<BTreeMap<_, _>>()
     };
     let before = by_key(state);
+
     let Applied {
         outcomes,
         changes,
@@ -113,6 +114,7 @@ pub(super) fn apply(state: &mut State, commands: Vec<Command>) -> Effects {
         commands,
     });
     assert_eq!(state.digest(), state.recomputed_digest());
+
     let after = by_key(state);
     let differing: BTreeSet<_> = before
         .keys()
@@ -123,6 +125,7 @@ pub(super) fn apply(state: &mut State, commands: Vec<Command>) -> Effects {
         .into_iter()
         .map(|key| (key.clone(), after.get(key).cloned()))
         .collect();
+
     Effects {
         outcomes,
         changes,
@@ -150,6 +153,7 @@ pub(super) fn ready() -> State {
         Command::AddDataKey(data_key(1)),
         import_key(KEY, None),
     ];
+
     let outcomes = apply(&mut state, commands).outcomes;
     let imported = Outcome::KeyImported {
         public_key: KEY,
@@ -176,7 +180,9 @@ fn nothing_happens_before_the_cluster_has_an_identity() {
         Command::Reseal(Vec::new()),
         Command::RemoveDataKey([1; 16]),
     ];
+
     let applied = apply(&mut state, commands);
+
     assert!(
         applied
             .outcomes
@@ -191,6 +197,7 @@ fn nothing_happens_before_the_cluster_has_an_identity() {
 #[test]
 fn the_identity_is_given_once() {
     let mut state = State::default();
+
     let applied = apply(
         &mut state,
         vec![
@@ -198,6 +205,7 @@ fn the_identity_is_given_once() {
             Command::Initialise(identity(8)),
         ],
     );
+
     let refused = Outcome::Rejected(Rejection::AlreadyInitialised(ClusterId([7; 16])));
     assert_eq!(applied.outcomes, [Outcome::Initialised, refused.clone()]);
     assert_eq!(applied.changes, [Change::ClusterInitialised(identity(7))]);
@@ -209,7 +217,9 @@ fn the_identity_is_given_once() {
 fn an_unknown_key_signs_nothing_and_leaves_nothing() {
     let mut state = ready();
     let before = state.digest();
+
     let applied = apply(&mut state, vec![Command::Sign(block(OTHER, 1, A))]);
+
     let Outcome::Judged(verdict) = &applied.outcomes[0] else {
         panic!("not judged")
     };
@@ -228,6 +238,7 @@ fn history_alone_enables_no_key() {
     );
     assert_eq!(rule(&mut state, block(OTHER, 6, A)), Ruling::UnknownKey);
     assert_eq!(state.keys().count(), 1);
+
     // The key comes later and finds the history waiting.
     assert_eq!(
         one(&mut state, import_key(OTHER, None)),
@@ -249,6 +260,7 @@ fn an_intent_admitted_under_another_policy_is_stale_and_recorded_nowhere() {
     let renewed = apply(&mut state, vec![Command::RenewPolicy]);
     assert_eq!(renewed.outcomes, [Outcome::PolicyRenewed(2)]);
     assert_eq!(renewed.changes, [Change::PolicyRenewed(2)]);
+
     let before = state.digest();
     for policy_version in [0, 1, 3] {
         let intent = SignIntent {
@@ -261,6 +273,7 @@ fn an_intent_admitted_under_another_policy_is_stale_and_recorded_nowhere() {
         );
     }
     assert_eq!(state.digest(), before);
+
     assert_eq!(
         rule(
             &mut state,
@@ -271,6 +284,7 @@ fn an_intent_admitted_under_another_policy_is_stale_and_recorded_nowhere() {
         ),
         Ruling::Safe
     );
+
     // Even a repeat needs a current admission: the client may have lost its right.
     assert_eq!(
         rule(&mut state, block(KEY, 1, A)),
@@ -286,6 +300,7 @@ fn a_policy_renewed_in_the_same_batch_makes_later_intents_stale() {
         Command::RenewPolicy,
         Command::Sign(block(KEY, 2, A)),
     ];
+
     let outcomes = apply(&mut state, commands).outcomes;
     let rulings: Vec<_> = outcomes.into_iter().filter_map(ruling).collect();
     assert_eq!(rulings, [Ruling::Safe, Ruling::Stale { policy_version: 2 }]);
@@ -305,7 +320,9 @@ fn the_same_key_twice_in_a_batch_is_judged_in_order() {
     let commands = [(5, A), (5, B), (5, A), (4, A), (6, B)]
         .map(|(slot, root)| Command::Sign(block(KEY, slot, root)))
         .to_vec();
+
     let applied = apply(&mut state, commands);
+
     let rulings: Vec<_> = applied.outcomes.into_iter().filter_map(ruling).collect();
     let expected = [
         Ruling::Safe,
@@ -338,6 +355,7 @@ fn the_verdict_echoes_the_committed_record_and_mints_a_permit_only_if_it_allows(
         let Outcome::Judged(verdict) = one(&mut state, Command::Sign(intent.clone())) else {
             panic!("not judged")
         };
+
         let Verdict {
             request_id,
             public_key,
@@ -350,6 +368,7 @@ fn the_verdict_echoes_the_committed_record_and_mints_a_permit_only_if_it_allows(
             (&intent.request_id, &intent.public_key)
         );
         assert_eq!((duty, signing_root), (&intent.duty, &intent.signing_root));
+
         #[allow(clippy::disallowed_methods, reason = "the one test of the mint")]
         let permit = SignPermit::from_verdict(&verdict);
         assert_eq!(permit.is_some(), allowed);
@@ -357,6 +376,7 @@ fn the_verdict_echoes_the_committed_record_and_mints_a_permit_only_if_it_allows(
             permit.is_none_or(|permit| *permit.public_key() == KEY && *permit.signing_root() == A)
         );
     }
+
     for ruling in [Ruling::UnknownKey, Ruling::Stale { policy_version: 1 }] {
         let Outcome::Judged(verdict) = one(&mut state, Command::Sign(block(KEY, 5, A))) else {
             panic!("not judged")
@@ -375,7 +395,9 @@ fn an_imported_key_finds_its_history_in_the_same_step() {
         import_key(OTHER, Some(history.clone())),
         Command::Sign(block(OTHER, 5, A)),
     ];
+
     let applied = apply(&mut state, commands);
+
     let double = Ruling::Refused(Violation::DoubleBlock { slot: 5 });
     assert_eq!(
         applied.outcomes[0],
@@ -401,7 +423,9 @@ fn a_duplicate_import_keeps_the_key_and_merges_the_history() {
         history: Some(block_history(KEY, 9, None)),
         deletions_seen: 0,
     };
+
     let applied = apply(&mut state, vec![other_sealing]);
+
     assert_eq!(
         applied.outcomes,
         [Outcome::KeyImported {
@@ -427,12 +451,14 @@ fn a_duplicate_import_keeps_the_key_and_merges_the_history() {
 fn a_rejected_import_changes_nothing() {
     let mut state = ready();
     let before = state.digest();
+
     let foreign = import_key(OTHER, Some(block_history(KEY, 9, None)));
     let rejection = Rejection::ForeignHistory {
         key: OTHER,
         history: KEY,
     };
     assert_eq!(one(&mut state, foreign), Outcome::Rejected(rejection));
+
     let unknown = Command::ImportKey {
         sealed: SealedKey {
             data_key: [9; 16],
@@ -445,6 +471,7 @@ fn a_rejected_import_changes_nothing() {
         one(&mut state, unknown),
         Outcome::Rejected(Rejection::UnknownDataKey)
     );
+
     assert_eq!(state.digest(), before);
     assert!(state.validator(&OTHER).is_none());
 }
@@ -466,6 +493,7 @@ fn a_forged_import_never_grants_a_repeat() {
             Ruling::Refused(Violation::DoubleBlock { slot: 5 })
         );
     }
+
     assert_eq!(rule(&mut state, block(KEY, 6, A)), Ruling::Safe);
     let outcome = one(
         &mut state,
@@ -488,6 +516,7 @@ fn a_forged_import_never_grants_a_repeat() {
 fn history_that_is_known_is_merged_without_a_change() {
     let mut state = ready();
     rule(&mut state, block(KEY, 5, A));
+
     for known in [
         block_history(KEY, 4, Some(B)),
         block_history(KEY, 5, Some(A)),
@@ -502,6 +531,7 @@ fn history_that_is_known_is_merged_without_a_change() {
         );
         assert_eq!((applied.changes.len(), applied.records.len()), (0, 0));
     }
+
     assert_eq!(rule(&mut state, block(KEY, 5, A)), Ruling::Repeat);
 }
 
@@ -512,6 +542,7 @@ fn another_data_key_of_the_same_id_is_refused() {
         one(&mut state, Command::AddDataKey(data_key(1))),
         Outcome::DataKeyHeld
     );
+
     let before = state.digest();
     let forged = DataKey {
         wrapped: vec![0; 40],
@@ -540,6 +571,7 @@ fn the_high_watermark_must_lie_above_everything_signed() {
         attestation: Some(votes),
     };
     one(&mut state, Command::ImportHistory(history));
+
     let cases = [
         (11, 21, Outcome::HighWatermarkSet),
         (
@@ -558,6 +590,7 @@ fn the_high_watermark_must_lie_above_everything_signed() {
             Outcome::Rejected(Rejection::HighWatermarkBelowHistory(KEY)),
         ),
     ];
+
     for (epoch, slot, expected) in cases {
         let outcome = one(
             &mut state,
@@ -565,6 +598,7 @@ fn the_high_watermark_must_lie_above_everything_signed() {
         );
         assert_eq!(outcome, expected, "{epoch} {slot}");
     }
+
     assert_eq!(
         state.cluster().high_watermark,
         Some(HighWatermark {
@@ -572,6 +606,7 @@ fn the_high_watermark_must_lie_above_everything_signed() {
             slot: 21
         })
     );
+
     let limited = Violation::HighWatermarkSlot {
         asked: 21,
         limit: 21,
@@ -581,6 +616,7 @@ fn the_high_watermark_must_lie_above_everything_signed() {
         Ruling::Refused(limited)
     );
     assert_eq!(rule(&mut state, block(KEY, 20, A)), Ruling::Repeat);
+
     assert_eq!(
         one(&mut state, Command::SetHighWatermark(None)),
         Outcome::HighWatermarkSet
@@ -603,6 +639,7 @@ fn a_source_alone_holds_the_high_watermark_up() {
         attestation: Some(votes),
     };
     one(&mut state, Command::ImportHistory(history));
+
     let outcome = one(
         &mut state,
         Command::SetHighWatermark(Some(HighWatermark { epoch: 30, slot: 1 })),
@@ -621,12 +658,14 @@ fn records_of_another_shape_are_refused() {
         .map(|record| (record.key, record.value))
         .collect();
     assert_eq!(records.len(), 3);
+
     assert_eq!(
         State::from_records(records.iter().rev().cloned())
             .unwrap()
             .digest(),
         state.digest()
     );
+
     for index in 0..records.len() {
         let mut cut = records.clone();
         cut[index].1.pop();
@@ -634,6 +673,7 @@ fn records_of_another_shape_are_refused() {
             State::from_records(cut),
             Err(CorruptRecord::Value { .. })
         ));
+
         let mut unknown = records.clone();
         unknown[index].0.push(0);
         assert!(matches!(
@@ -641,6 +681,7 @@ fn records_of_another_shape_are_refused() {
             Err(CorruptRecord::UnknownKey(_))
         ));
     }
+
     assert!(matches!(
         State::from_records([(vec![], vec![])]),
         Err(CorruptRecord::UnknownKey(0))
@@ -649,6 +690,7 @@ fn records_of_another_shape_are_refused() {
         State::from_records([(b"z".to_vec(), vec![1])]),
         Err(CorruptRecord::UnknownKey(1))
     ));
+
     // A key under another key's name would sign for the wrong validator.
     let mut moved = records;
     let key = moved.iter_mut().find(|(name, _)| name[0] == b'k').unwrap();
@@ -664,6 +706,7 @@ fn the_digest_tells_states_apart() {
     let mut one_block = ready();
     let mut other_block = ready();
     assert_eq!(one_block.digest(), other_block.digest());
+
     rule(&mut one_block, block(KEY, 5, A));
     rule(&mut other_block, block(KEY, 5, B));
     assert_ne!(one_block.digest(), other_block.digest());
@@ -684,6 +727,7 @@ fn a_state_of_newer_rules_is_not_opened() {
         ..ready().cluster().clone()
     };
     let record = records::cluster_record(&cluster);
+
     let error = State::from_records([(record.key, record.value)]).unwrap_err();
     assert!(
         matches!(error, CorruptRecord::NewerRules { found } if found == RULES_VERSION + 1),

@@ -29,6 +29,7 @@ impl Log {
             clock: SlotClock::new(0, 12_000, 32).unwrap(),
             pauses: false,
         });
+
         log.apply(100, Command::RaiseRules { version: 5 });
         log.apply(
             100,
@@ -69,6 +70,7 @@ impl Log {
                     .map(|floor| floor.marks.as_import(*key))
             );
         }
+
         applied.outcomes.remove(0)
     }
 
@@ -163,6 +165,7 @@ fn the_floor_of_an_import_binds_one_key_and_outlives_it() {
             },
         );
     }
+
     assert_eq!(log.vote(KEY, 99, 100), Ruling::Safe, "it was held before");
     assert!(matches!(
         log.vote(OTHER, 99, 100),

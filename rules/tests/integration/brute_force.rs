@@ -48,6 +48,7 @@ fn blocks_signed_and_imported() {
         signable: blocks(6, &roots),
         importable: blocks(6, &[Some(root(1)), Some(root(2)), None]),
     };
+
     let tally = explore(&moves, 4);
     println!("blocks: {tally:?}");
     assert!(
@@ -62,6 +63,7 @@ fn attestations_signed() {
         signable: votes(6, &[Some(root(1)), Some(root(2))]),
         importable: Vec::new(),
     };
+
     let tally = explore(&moves, 4);
     println!("attestations, signed only: {tally:?}");
     assert!(
@@ -76,6 +78,7 @@ fn attestations_signed_and_imported() {
         signable: votes(4, &[Some(root(1)), Some(root(2))]),
         importable: votes(4, &[Some(root(1)), None]),
     };
+
     let tally = explore(&moves, 3);
     println!("attestations, signed and imported: {tally:?}");
     assert!(
@@ -91,6 +94,7 @@ fn wide_attestations_after_one_import() {
         signable,
         importable: votes(6, &[Some(root(1)), Some(root(2)), None]),
     };
+
     let tally = explore(&moves, 2);
     println!("attestations, epochs to 6: {tally:?}");
     assert!(
@@ -128,6 +132,7 @@ fn votes(last_epoch: u64, roots: &[Option<Root>]) -> Vec<Message> {
 fn explore(moves: &Moves, depth: usize) -> Tally {
     let mut tally = Tally::default();
     let mut level = vec![Position::default()];
+
     for remaining in (0..=depth).rev() {
         let mut next = Vec::new();
         let mut seen = BTreeSet::new();
@@ -146,6 +151,7 @@ fn explore(moves: &Moves, depth: usize) -> Tally {
                 );
             }
         }
+
         next.retain(|position| seen.insert(fingerprint(position)));
         level = next;
     }
@@ -157,6 +163,7 @@ fn try_signing(position: &Position, message: &Message, tally: &mut Tally) -> Opt
     let mut after = position.rule;
     let ruling = Ruling::from(after.judge(&message.duty(), &message.root().unwrap(), None));
     let demand = position.oracle.demand(message);
+
     let agrees = match (&ruling, demand) {
         (Ruling::Refused(_), Demand::Refuse | Demand::NotFresh | Demand::Either)
         | (Ruling::Safe, Demand::AllowFresh | Demand::Either)
@@ -176,6 +183,7 @@ fn try_signing(position: &Position, message: &Message, tally: &mut Tally) -> Opt
         "{message:?} after {:?}: ruled {ruling:?}, oracle demands {demand:?}",
         position.oracle
     );
+
     match ruling {
         Ruling::Safe => {
             tally.fresh += 1;
@@ -224,6 +232,7 @@ fn importing(position: &Position, message: &Message) -> Position {
             (None, Some(maxima))
         }
     };
+
     after.rule.merge(&HistoryImport {
         public_key: key(1),
         block,

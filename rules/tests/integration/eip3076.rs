@@ -26,11 +26,13 @@ fn official_set() {
             .is_some_and(|extension| extension == "json")
     });
     paths.sort();
+
     let mut checks = 0;
     for path in &paths {
         let file: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
         checks += play(&file);
     }
+
     println!(
         "EIP-3076: {} files, {checks} signings judged as expected",
         paths.len()
@@ -47,6 +49,7 @@ fn play(file: &Value) -> usize {
     for public_key in all_keys(file) {
         cluster.import_key(public_key);
     }
+
     let mut checks = 0;
     let mut signed = Vec::new();
     for (index, step) in list(file, "steps").iter().enumerate() {
@@ -60,6 +63,7 @@ fn play(file: &Value) -> usize {
         ) {
             break;
         }
+
         if index == 0 {
             // A later step's flag also covers data from earlier steps.
             let doubtful = interchange
@@ -73,6 +77,7 @@ fn play(file: &Value) -> usize {
                 interchange.report()
             );
         }
+
         for (duty, attempt) in attempts(step) {
             let public_key: PublicKey = text(attempt, "pubkey").parse().unwrap();
             let root: Root = text(attempt, "signing_root").parse().unwrap();
@@ -86,6 +91,7 @@ fn play(file: &Value) -> usize {
             checks += 1;
         }
     }
+
     assert_export_covers(&cluster, &genesis, &signed);
     checks
 }
@@ -108,6 +114,7 @@ fn import(
             return false;
         }
     }
+
     for history in interchange.reduce() {
         let public_key = history.public_key;
         let outcome = cluster.one(Command::ImportHistory(history));
@@ -139,6 +146,7 @@ fn assert_export_covers(
     signed: &[(PublicKey, AgreedDuty, Root)],
 ) {
     let exported = Interchange::minimal(*genesis, cluster.state.histories()).to_json();
+
     let mut other = Checked::initialised(*genesis);
     let interchange = Interchange::parse(&exported).unwrap();
     for history in interchange.reduce() {
@@ -151,6 +159,7 @@ fn assert_export_covers(
     {
         other.import_key(public_key);
     }
+
     for (public_key, duty, root) in signed {
         assert!(
             !sign(&mut other, *public_key, *duty, *root),

@@ -282,6 +282,7 @@ fn commands_of_version_1() -> Vec<(Command, String)> {
             variant("AnchorAudit", &anchor().1),
         ),
     ];
+
     for (duty, encoded) in duties() {
         let expected = fields(&[
             &bytes(9, 16),
@@ -398,6 +399,7 @@ fn every_command_is_pinned() {
     for (command, expected) in &commands {
         assert_bytes(command, expected);
     }
+
     let (commands, encoded): (Vec<_>, Vec<_>) = commands.into_iter().unzip();
     let whole = CommandBatch {
         proposed_at_ms: 300,
@@ -412,6 +414,7 @@ fn every_command_is_pinned() {
             &format!("dc{:04x}{}", encoded.len(), encoded.concat()),
         ]),
     );
+
     let checkpoint = consigner_rules::command::Checkpoint {
         index: 300,
         digest: root(3),
@@ -454,6 +457,7 @@ fn every_change_is_pinned() {
         violation: Violation::DoubleBlock { slot: 300 },
     };
     let violation = variant("DoubleBlock", &fields(&["cd012c"]));
+
     let mut changes = vec![
         (
             Change::ClusterInitialised(identity().0),
@@ -521,11 +525,13 @@ fn every_change_is_pinned() {
             variant("DataKeyAdded", &format!("dc0010{}", "02".repeat(16))),
         ),
     ];
+
     changes.extend(
         duties()
             .into_iter()
             .map(|(duty, encoded)| signed(duty, &encoded)),
     );
+
     for (change, expected) in changes {
         assert_bytes(&change, &expected);
     }
@@ -540,6 +546,7 @@ fn every_newer_change_is_pinned() {
     let of_violation = variant("DoubleBlock", &fields(&["cd012c"]));
     let (name, incarnation) = ("n".to_owned(), [5; 16]);
     let common = [bytes(1, 48), of_duty, bytes(6, 32), text("vc")].concat();
+
     let changes = [
         (Change::RulesRaised(3), variant("RulesRaised", "03")),
         (
@@ -595,6 +602,7 @@ fn every_newer_change_is_pinned() {
             variant("RefusedVia", &format!("96{common}{of_violation}cd012c")),
         ),
     ];
+
     for (change, expected) in changes {
         assert_bytes(&change, &expected);
     }
@@ -667,7 +675,9 @@ fn every_record_of_version_1_and_its_digest_are_pinned() {
         Command::Sign(policy_version(block, 2)),
         Command::Sign(policy_version(vote, 2)),
     ];
+
     state.apply(&batch(commands));
+
     let key = "01".repeat(48);
     let marks = fields(&[
         &fields(&["cd012c", &bytes(6, 32)]),
@@ -689,8 +699,10 @@ fn every_record_of_version_1_and_its_digest_are_pinned() {
     .into_iter()
     .map(|(name, value)| (name, format!("01{value}")))
     .collect();
+
     assert_eq!(records(&state), expected);
     assert_eq!(hex::encode(state.digest().0), DIGEST_OF_VERSION_1);
+
     let old = expected
         .into_iter()
         .map(|(name, value)| (hex::decode(name).unwrap(), hex::decode(value).unwrap()));
@@ -720,6 +732,7 @@ fn every_record_of_version_2_is_pinned() {
         leader: 2,
         index: 300,
     };
+
     let mut state = State::default().into_restored(RestoreInput {
         identity: identity().0,
         data_keys: vec![],
@@ -727,6 +740,7 @@ fn every_record_of_version_2_is_pinned() {
     });
     let awaited = records(&state).remove(&name('f', ""));
     assert_eq!(awaited, Some(format!("01{}", text("Awaited"))));
+
     let admit = Command::AdmitNode {
         node: 4,
         name: "n".to_owned(),
@@ -745,7 +759,9 @@ fn every_record_of_version_2_is_pinned() {
             target: 10,
         }),
     ];
+
     state.apply(&batch(commands));
+
     let mut found = records(&state);
     let rules = format!("{:02x}", consigner_rules::RULES_VERSION);
     assert_eq!(
@@ -755,6 +771,7 @@ fn every_record_of_version_2_is_pinned() {
             fields(&[&identity().1, &rules, "02", "c0"])
         ))
     );
+
     let expected: BTreeMap<String, String> = [
         (
             name('f', ""),
@@ -791,6 +808,7 @@ fn every_record_of_version_2_is_pinned() {
     .into_iter()
     .map(|(name, value)| (name, format!("01{value}")))
     .collect();
+
     assert_eq!(found, expected);
 }
 
@@ -804,10 +822,12 @@ fn the_record_of_version_3_is_pinned() {
     ]));
     let before = records(&state);
     assert_eq!(before.keys().collect::<Vec<_>>(), [&name('c', "")]);
+
     state.apply(&batch(vec![Command::AdvanceArchive {
         after: 0,
         mark: mark().0,
     }]));
+
     let mut found = records(&state);
     assert_eq!(
         found.remove(&name('m', "")),
@@ -824,7 +844,9 @@ fn the_record_of_version_4_is_pinned() {
         Command::RaiseRules { version: 4 },
     ]));
     let before = records(&state);
+
     state.apply(&batch(vec![command_of_version_4().0]));
+
     let mut found = records(&state);
     assert_eq!(
         found.remove(&name('i', "")),
@@ -943,6 +965,7 @@ fn the_commands_changes_and_timeline_of_version_5_are_pinned() {
         proposed_at_ms: 9,
         ..batch(vec![note, Command::RaiseFloor(marks)])
     });
+
     let lineage = fields(&["01", &fields(&[&fields(&["01", "09"])]), "02"]);
     let timeline = fields(&[
         &rules_bytes,

@@ -103,12 +103,14 @@ fn web3signer(known: &mut Known, records: &Records) {
         .attestations
         .iter()
         .map(|vote| (vote.target_epoch, vote.signing_root));
+
     if !blocks.into_iter().all(|row| insert(&mut after.blocks, row)) {
         return;
     }
     if !votes.into_iter().all(|row| insert(&mut after.votes, row)) {
         return;
     }
+
     maxima(&mut after, records);
     *known = after;
 }
@@ -143,6 +145,7 @@ fn histories() -> Vec<HistoryImport> {
         (3, 9, Some((2, ROOT))),
         (0, 0, None),
     ];
+
     let mut all = Vec::new();
     for block in blocks {
         let block = block.map(|signing_root| ImportedBlock {
@@ -182,6 +185,7 @@ fn before(history: &HistoryImport) -> Known {
         known.slot = Some(slot);
         known.blocks.insert(slot, Some(ROOT));
     }
+
     if let Some(votes) = history.attestation {
         let ImportedAttestation {
             max_source_epoch: source,
@@ -210,6 +214,7 @@ fn every_importer_knows_afterwards_what_was_signed() {
             assert_eq!((history.block, history.attestation), (None, None));
             continue;
         };
+
         for (name, import) in IMPORTERS {
             // The validator may return to its previous signer.
             for mut known in [Known::default(), before(&history)] {

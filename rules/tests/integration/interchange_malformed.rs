@@ -113,6 +113,7 @@ fn every_file_is_refused_or_tolerated_for_a_reason() {
     let folder = need::vectors("interchange-malformed");
     let present = std::fs::read_dir(&folder).unwrap().count();
     assert_eq!(present, FILES.len(), "a file without an expectation");
+
     for (name, expected) in &FILES {
         let text = std::fs::read(folder.join(name).with_extension("json")).unwrap();
         match (Interchange::parse(&text), expected) {
@@ -140,6 +141,7 @@ fn every_file_is_refused_or_tolerated_for_a_reason() {
             }
         }
     }
+
     println!(
         "malformed interchange files: {} of {} as expected",
         FILES.len(),

@@ -71,6 +71,7 @@ fn damaged_bodies_are_answered() {
         .iter()
         .map(|kat| serde_json::to_vec(&kat.request).unwrap())
         .collect();
+
     let (accepted, refused) = (Cell::new(0), Cell::new(0));
     let mut runner = TestRunner::new(seed::cases(20_000));
     let strategy = (
@@ -78,6 +79,7 @@ fn damaged_bodies_are_answered() {
         0..networks.len(),
         prop::collection::vec(damage(), 1..6),
     );
+
     runner
         .run(&strategy, |(body, network, damages)| {
             let mut body = bodies[body].clone();
@@ -102,6 +104,7 @@ fn damaged_bodies_are_answered() {
             Ok(())
         })
         .unwrap();
+
     // Both outcomes occurred, so both were tested.
     assert!(
         accepted.get() > 10 && refused.get() > 1000,
@@ -121,6 +124,7 @@ fn bodies_with_values_of_other_bodies_are_answered() {
         .iter()
         .map(|kat| message_support::places(&kat.request))
         .collect();
+
     let (accepted, refused) = (Cell::new(0), Cell::new(0));
     let mut runner = TestRunner::new(seed::cases(20_000));
     let index = any::<prop::sample::Index>;
@@ -129,6 +133,7 @@ fn bodies_with_values_of_other_bodies_are_answered() {
         index(),
         prop::collection::vec((index(), index(), index()), 1..4),
     );
+
     runner
         .run(&strategy, |(body, network, moves)| {
             let body = body.index(kats.len());
@@ -146,6 +151,7 @@ fn bodies_with_values_of_other_bodies_are_answered() {
                     *place = value;
                 }
             }
+
             match message_support::parse(&request, network) {
                 Err(error) => {
                     refused.set(refused.get() + 1);
@@ -159,6 +165,7 @@ fn bodies_with_values_of_other_bodies_are_answered() {
             Ok(())
         })
         .unwrap();
+
     // Both outcomes occurred, so both were tested.
     assert!(
         accepted.get() > 10 && refused.get() > 1000,

@@ -51,6 +51,7 @@ fn one_of_each(vectors: Vec<Kat>) -> Vec<Kat> {
             request,
         }
     });
+
     let mut seen = std::collections::BTreeSet::new();
     let all = known.chain(vectors);
     all.filter(|kat| seen.insert((field(&kat.request, "type"), places(&kat.request))))
@@ -73,6 +74,7 @@ fn every_required_field_is_named_when_it_is_missing_or_null_in_every_fork() {
 fn remove_each_field(kats: Vec<Kat>) -> usize {
     let network = mainnet();
     let mut removed = 0;
+
     for kat in &kats {
         for pointer in places(&kat.request) {
             let (parent, name) = pointer.rsplit_once('/').unwrap();
@@ -82,6 +84,7 @@ fn remove_each_field(kats: Vec<Kat>) -> usize {
             if optional || (name == "version" && pointer != "/beacon_block/version") {
                 continue;
             }
+
             let mut without = kat.request.clone();
             without
                 .pointer_mut(parent)
@@ -100,6 +103,7 @@ fn remove_each_field(kats: Vec<Kat>) -> usize {
                 "{} without {pointer}",
                 kat.name
             );
+
             let mut null = kat.request.clone();
             *null.pointer_mut(&pointer).unwrap() = Value::Null;
             assert_eq!(
@@ -111,6 +115,7 @@ fn remove_each_field(kats: Vec<Kat>) -> usize {
             removed += 1;
         }
     }
+
     removed
 }
 
@@ -130,6 +135,7 @@ fn every_wrong_value_is_named_with_its_field_in_every_fork() {
 fn replace_each_value(kats: Vec<Kat>) -> usize {
     let network = mainnet();
     let mut replaced = 0;
+
     for kat in &kats {
         let pointers = places(&kat.request);
         for pointer in pointers.iter().filter(|pointer| *pointer != "/type") {
@@ -161,6 +167,7 @@ fn replace_each_value(kats: Vec<Kat>) -> usize {
                 }
                 _ => vec![json!(17), json!("text")],
             };
+
             for wrong in wrong {
                 let mut body = kat.request.clone();
                 *body.pointer_mut(pointer).unwrap() = wrong.clone();
@@ -178,6 +185,7 @@ fn replace_each_value(kats: Vec<Kat>) -> usize {
             }
         }
     }
+
     replaced
 }
 
@@ -264,6 +272,7 @@ fn the_particulars_of_a_request_are_those_of_its_body() {
     let network = mainnet();
     let slots = network.slots_per_epoch();
     let mut seen = std::collections::BTreeSet::new();
+
     for kat in &kats {
         let number = |pointer: &str| {
             let value = kat.request.pointer(pointer)?;
@@ -271,6 +280,7 @@ fn the_particulars_of_a_request_are_those_of_its_body() {
                 .as_str()
                 .map_or_else(|| value.as_u64(), |text| text.parse().ok())
         };
+
         let parsed = parse(&kat.request, &network).unwrap();
         let kind = parsed.signing_type.name();
         let at_epoch = |epoch: u64| {
@@ -279,6 +289,7 @@ fn the_particulars_of_a_request_are_those_of_its_body() {
                 first_slot: epoch * slots,
             })
         };
+
         let expected = match kind {
             "ATTESTATION" => {
                 let named = ["source", "target"]
@@ -306,6 +317,7 @@ fn the_particulars_of_a_request_are_those_of_its_body() {
             }
         };
         assert_eq!(parsed.particulars.moment, expected, "{}", kat.name);
+
         let recipient = [
             "/validator_registration/fee_recipient",
             "/proposer_preferences/data/fee_recipient",
@@ -320,6 +332,7 @@ fn the_particulars_of_a_request_are_those_of_its_body() {
         );
         seen.insert(kind);
     }
+
     assert!(seen.len() >= 19, "{seen:?}");
 }
 
@@ -333,6 +346,7 @@ fn the_furthest_number_of_an_attestation_counts() {
         .iter()
         .find(|kat| field(&kat.request, "type") == "ATTESTATION")
         .unwrap();
+
     for (place, value, slot) in [
         ("/attestation/target/epoch", "9000000", 9_000_000 * 32),
         ("/attestation/source/epoch", "9000000", 9_000_000 * 32),
@@ -381,6 +395,7 @@ fn check_spellings(kats: Vec<Kat>) {
             _ => &[],
         };
         let lower = name.to_lowercase();
+
         for spelling in aliases.iter().copied().chain([lower.as_str()]) {
             kat.request["type"] = json!(spelling);
             let request = parse(&kat.request, &network).unwrap();
@@ -405,8 +420,10 @@ fn unknown_types_and_the_withdrawal_keys_type_are_refused() {
         );
         assert!(text.len() < 1000);
     }
+
     let change = parse(&json!({ "type": "bls_to_execution_change" }), &mainnet()).unwrap_err();
     assert_eq!(change, ParseError::BlsToExecutionChange);
+
     assert_eq!(
         parse(&json!({}), &mainnet()).unwrap_err().to_string(),
         "type: missing"
@@ -478,6 +495,7 @@ fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
         error.starts_with("beacon_block.version: unknown version \"fulu\""),
         "{error}"
     );
+
     for name in [
         "fulu_aggregate_and_proof_v2",
         "deneb_aggregate_and_proof_v2",
@@ -487,6 +505,7 @@ fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
         aggregate.request["aggregate_and_proof"]["version"] = json!(version);
         assert!(parse(&aggregate.request, &mainnet()).is_ok());
     }
+
     let mut bid = kat("gloas_execution_payload_bid");
     bid.request["execution_payload_bid"]["version"] = json!("FULU");
     let error = parse(&bid.request, &mainnet()).unwrap_err().to_string();
@@ -507,6 +526,7 @@ fn the_version_of_an_aggregate_must_fit_its_fork_info_whatever_our_calendar_says
         error.starts_with("aggregate_and_proof.version: DENEB does not fit slot"),
         "{error}"
     );
+
     // Electra and Fulu share a shape: the name alone may differ.
     let mut same_shape = electra.request.clone();
     same_shape["aggregate_and_proof"]["version"] = json!("FULU");
@@ -552,9 +572,11 @@ fn mainnet_with_gloas(epoch: u64) -> Network {
 fn a_block_is_a_header_or_for_the_first_two_forks_whole_but_not_both() {
     let altair = kat("altair_block_v2");
     let fulu = kat("fulu_block_v2");
+
     let mut header_of_altair = fulu.request.clone();
     header_of_altair["beacon_block"]["version"] = json!("ALTAIR");
     assert!(parse(&header_of_altair, &mainnet()).is_ok());
+
     let mut both = altair.request.clone();
     both["beacon_block"]["block_header"] = fulu.request["beacon_block"]["block_header"].clone();
     let error = parse(&both, &mainnet()).unwrap_err().to_string();
@@ -562,6 +584,7 @@ fn a_block_is_a_header_or_for_the_first_two_forks_whole_but_not_both() {
         error,
         "beacon_block.block_header: given together with \"block\"; give one of them"
     );
+
     let mut whole_later = altair.request;
     whole_later["beacon_block"]["version"] = json!("CAPELLA");
     assert_eq!(
@@ -590,6 +613,7 @@ fn fork_info_is_not_read_where_no_chain_is_meant_and_must_be_whole_elsewhere() {
             assert_eq!(request.genesis_validators_root, None);
         }
     }
+
     let mut attestation = kat("fulu_attestation");
     attestation.request["fork_info"]["fork"] = Value::Null;
     assert_eq!(
@@ -611,6 +635,7 @@ fn an_old_exit_has_the_capella_domain_when_the_chain_is_past_deneb() {
         body["voluntary_exit"] = exit.clone();
         parse(&body, &mainnet()).unwrap().signing_root
     };
+
     let current = request(kat.request.clone());
     let capella =
         json!({ "previous_version": "0x03000000", "current_version": "0x03000000", "epoch": "0" });
@@ -631,6 +656,7 @@ fn plain_numbers_unknown_fields_and_missing_prefixes_are_taken() {
         let value = body.pointer_mut(pointer).unwrap();
         *value = json!(value.as_str().unwrap().parse::<u64>().unwrap());
     }
+
     body["attestation"]["extra"] = json!({ "anything": [1, -2, 3.5, "text", null, true] });
     body["proofs"] = json!([]);
     let root = body["attestation"]["beacon_block_root"]
@@ -639,6 +665,7 @@ fn plain_numbers_unknown_fields_and_missing_prefixes_are_taken() {
         .trim_start_matches("0x")
         .to_owned();
     body["attestation"]["beacon_block_root"] = json!(root);
+
     assert_eq!(
         parse(&body, &mainnet()).unwrap().signing_root.to_string(),
         kat.signing_root
@@ -652,6 +679,7 @@ fn plain_numbers_unknown_fields_and_missing_prefixes_are_taken() {
 fn a_field_given_twice_is_refused_wherever_it_stands() {
     let kat = kat("fulu_attestation");
     let text = kat.request.to_string();
+
     for (once, twice) in [
         ("\"target\":{", "\"target\":{\"epoch\":\"1\","),
         ("\"type\":", "\"type\":\"RANDAO_REVEAL\",\"type\":"),
@@ -674,6 +702,7 @@ fn both_spellings_of_the_signing_root_must_be_right() {
     let mut kat = kat("fulu_attestation");
     kat.request["signing_root"] = json!(kat.signing_root);
     assert!(parse(&kat.request, &mainnet()).is_ok());
+
     kat.request["signing_root"] = json!(message_support::flip_last_digit(&kat.signing_root));
     assert!(matches!(
         parse(&kat.request, &mainnet()).unwrap_err(),
@@ -684,12 +713,13 @@ fn both_spellings_of_the_signing_root_must_be_right() {
 #[test]
 fn bodies_made_to_exhaust_are_refused_early() {
     let network = mainnet();
-    let refused = |body: String, why: &str| {
+    let refused = |body: String, reason: &str| {
         let error = SignRequest::parse(PUBLIC_KEY, body.as_bytes(), &network)
             .unwrap_err()
             .to_string();
-        assert!(error.contains(why), "{error}");
+        assert!(error.contains(reason), "{error}");
     };
+
     refused("[".repeat(1 << 20), "recursion limit");
     refused("{\"a\":".repeat(1 << 20), "recursion limit");
     refused(format!("[{}0]", "0,".repeat(8 << 20)), "values in one body");
@@ -711,6 +741,7 @@ fn lists_longer_than_their_limit_are_refused() {
         error,
         "beacon_block.block.body.proposer_slashings: expected at most 16 elements, found 17"
     );
+
     let mut aggregate = self::kat("deneb_aggregate_and_proof_v2");
     let bits = aggregate
         .request

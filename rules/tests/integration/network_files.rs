@@ -21,6 +21,7 @@ fn the_table_equals_the_files() {
         assert_eq!(file.name(), builtin.name());
         assert_eq!(file.preset(), builtin.preset());
         assert_eq!(file.slot_duration_ms(), builtin.slot_duration_ms());
+
         for fork in Fork::ALL
             .iter()
             .filter(|fork| !NEWER.contains(&(name, **fork)))
@@ -71,6 +72,7 @@ fn presets_equal_the_specifications() {
                 .unwrap();
             line.split_once(':').unwrap().1.trim().parse().unwrap()
         };
+
         assert_eq!(preset.slots_per_epoch, value("phase0", "SLOTS_PER_EPOCH"));
         assert_eq!(
             preset.max_committees_per_slot,
@@ -84,6 +86,7 @@ fn presets_equal_the_specifications() {
             preset.sync_committee_size,
             value("altair", "SYNC_COMMITTEE_SIZE")
         );
+
         for (file, key, fixed) in [
             ("phase0", "MAX_PROPOSER_SLASHINGS", 16),
             ("phase0", "MAX_ATTESTER_SLASHINGS", 2),

@@ -87,6 +87,7 @@ fn commands() -> impl Strategy<Value = Command> {
         sealed,
     });
     let limits = (2_u64..12, 2_u64..12).prop_map(|(epoch, slot)| HighWatermark { epoch, slot });
+
     prop_oneof![
         1 => (1_u8..3).prop_map(|number| {
             Command::Initialise(ClusterIdentity { cluster_id: ClusterId([number; 16]), ..identity(root(9)) })
@@ -126,6 +127,7 @@ fn lifecycle() -> impl Strategy<Value = Command> {
         leader,
         index,
     });
+
     prop_oneof![
         2 => (0_u32..=4).prop_map(|version| Command::RaiseRules { version }),
         4 => tokens.prop_map(Command::AddJoinToken),
@@ -188,6 +190,7 @@ fn access() -> impl Strategy<Value = Command> {
             hash: [hash; 32],
         }
     });
+
     prop_oneof![
         2 => (policies, 1_u64..5)
             .prop_map(|(policy, replaces)| Command::SetPolicy { policy: Box::new(policy), replaces }),
@@ -283,6 +286,7 @@ proptest! {
     #[test]
     fn random_batches_keep_every_promise(batches in vec(batches(), 1..12)) {
         busy_cluster(&batches);
+
         // And from nothing, where most commands are rejected.
         let mut empty = Checked::default();
         for batch in &batches {
@@ -306,6 +310,7 @@ proptest! {
         let mut plain = Checked::initialised(root(9));
         let mut sprinkled = Checked::initialised(root(9));
         let raises = |command: &Command| matches!(command, Command::RaiseRules { .. });
+
         for pairs in batches {
             let old: Vec<Command> =
                 pairs.iter().map(|(old, _)| old.clone()).filter(|old| old.rules_needed() == 1 && !raises(old)).collect();
@@ -314,6 +319,7 @@ proptest! {
                 Outcome::Rejected(Rejection::NeedsRules { needed: command.rules_needed() })
             };
             let needs: Vec<Outcome> = new.iter().map(needs).collect();
+
             plain.apply(&batch(old.clone()));
             let applied = sprinkled.apply(&batch([new, old].concat()));
             prop_assert_eq!(&applied.outcomes[..needs.len()], &needs[..]);
@@ -337,6 +343,7 @@ proptest! {
         let signed = |state: &State| -> Vec<HistoryImport> {
             state.histories().filter(|history| history.block.is_some() || history.attestation.is_some()).collect()
         };
+
         prop_assert_eq!(signed(&cluster.state), signed(&old));
         let resumes = |command: &Command| matches!(command, Command::Resume(_));
         for mut batch in waiting {
@@ -344,16 +351,19 @@ proptest! {
             let applied = cluster.apply(&batch);
             prop_assert!(!applied.changes.iter().any(|change| change.signed().is_some()));
         }
+
         cluster.one(Command::Resume(floor));
         prop_assert_eq!(cluster.state.floor(), Some(floor));
         for batch in &after {
             cluster.apply(batch);
         }
         let Some(floor) = cluster.state.floor() else { return Ok(()) };
+
         for (public_key, duty, root) in tries {
             let policy_version = cluster.state.cluster().policy_version;
             let asked = consigner_rules::SignIntent { policy_version, ..intent(public_key, duty, root) };
             let Outcome::Judged(verdict) = cluster.one(Command::Sign(asked)) else { panic!("not judged") };
+
             let below = match duty {
                 AgreedDuty::Block { slot } => slot <= floor.slot,
                 AgreedDuty::Attestation { source_epoch, target_epoch } => {
@@ -373,6 +383,7 @@ proptest! {
         let mut governed = Checked::initialised(root(9));
         plain.import_key(key(1));
         governed.import_key(key(1));
+
         for (step, right) in steps.into_iter().zip(rights) {
             governed.one(right);
             let Step::Sign(message) = step else { continue };
@@ -389,6 +400,7 @@ proptest! {
         let mut cluster = Checked::initialised(root(9));
         cluster.import_key(key(1));
         let mut oracle = Oracle::default();
+
         for step in steps {
             match step {
                 Step::Import(messages) => {
@@ -438,6 +450,7 @@ proptest! {
         prop_assert!(file.check_genesis(&root(9)).is_ok());
         prop_assert!(file.report().iter().all(|report| report.warnings.is_empty()), "{}", text);
         prop_assert_eq!(&file.to_json(), &text);
+
         let imported: BTreeMap<_, _> = file.reduce().into_iter().map(|import| (import.public_key, import)).collect();
         for (public_key, validator) in cluster.state.validators() {
             let mut fresh = History::default();
@@ -450,12 +463,14 @@ proptest! {
             let covering = old.map(|mark| mark.max_target.max(mark.max_source));
             prop_assert_eq!(covering, new.map(|mark| mark.max_target));
         }
+
         for (public_key, duty, root) in tries {
             let here = cluster.state.validator(&public_key).map_or_else(History::default, |known| known.history);
             let mut there = History::default();
             if let Some(import) = imported.get(&public_key) {
                 there.merge(import);
             }
+
             let (mut first, mut second) = (here, there);
             let exit = matches!(duty, AgreedDuty::VoluntaryExit { .. });
             let refused_here = matches!(Ruling::from(first.judge(&duty, &root, None)), Ruling::Refused(_) | Ruling::Repeat);
@@ -496,6 +511,7 @@ proptest! {
         bytes[at] ^= bits;
         let damaged = codec::decode::<CommandBatch>(&bytes);
         prop_assert!(at > 0 || damaged.is_err());
+
         bytes[at] ^= bits;
         prop_assert!(codec::decode::<CommandBatch>(&bytes[..bytes.len() - 1]).is_err());
         bytes.push(0xc0);
@@ -507,12 +523,14 @@ proptest! {
         if let Some(version) = bytes.first_mut() {
             *version = codec::FORMAT_VERSION;
         }
+
         let _ = codec::decode::<CommandBatch>(&bytes);
         let _ = codec::decode::<History>(&bytes);
         let _ = codec::decode::<Cluster>(&bytes);
         let _ = codec::decode::<Outcome>(&bytes);
         let _ = codec::decode::<Policy>(&bytes);
         let _ = Interchange::parse(&bytes);
+
         for kind in [b'a', b'c', b'd', b'f', b'h', b'j', b'k', b'n', b'p', b'q', b't', b'x'] {
             let mut name = vec![kind];
             name.extend_from_slice(bytes.get(..48).unwrap_or(&bytes));

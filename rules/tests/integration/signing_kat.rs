@@ -24,6 +24,7 @@ use serde_json::{Value, json};
 fn every_type_has_a_known_root() {
     let network = Network::by_name("mainnet").unwrap();
     let mut missing = SigningType::ALL.to_vec();
+
     for (name, known) in known_roots() {
         let body = &known["request"];
         let request = parse(body, &network).unwrap_or_else(|error| panic!("{name}: {error}"));
@@ -37,6 +38,7 @@ fn every_type_has_a_known_root() {
             expected_duty(body, request.signing_type),
             "{name}"
         );
+
         let epoch = known["epoch"].as_u64().map(|epoch| Moment::Epoch {
             epoch,
             first_slot: epoch * 32,
@@ -46,6 +48,7 @@ fn every_type_has_a_known_root() {
             known["slot"].as_u64().map(Moment::Slot).or(epoch),
             "{name}"
         );
+
         let fee_recipient = known["fee_recipient"]
             .as_str()
             .map(|address| address.parse().unwrap());
@@ -57,6 +60,7 @@ fn every_type_has_a_known_root() {
         );
         missing.retain(|signing_type| *signing_type != request.signing_type);
     }
+
     assert!(
         missing.is_empty(),
         "rules/tests/known-roots has no request of {missing:?}"
@@ -68,6 +72,7 @@ fn every_type_has_a_known_root() {
 fn every_known_answer_is_met() {
     let kats = kats();
     assert!(kats.len() >= 118, "only {} vectors", kats.len());
+
     let network = Network::by_name("mainnet").unwrap();
     for kat in &kats {
         let request =
@@ -90,6 +95,7 @@ fn every_known_answer_is_met() {
             "{}",
             kat.name
         );
+
         let claimed = kat
             .request
             .pointer("/fork_info/genesis_validators_root")
@@ -136,6 +142,7 @@ fn another_root_than_the_payloads_is_refused_with_both() {
             let body = kat.request.as_object_mut().unwrap();
             body.remove("signingRoot");
             body.insert(name.to_owned(), json!(flipped));
+
             let error = parse(&kat.request, &network).unwrap_err();
             assert!(
                 matches!(error, ParseError::SigningRootMismatch { .. }),
@@ -156,7 +163,8 @@ fn another_root_than_the_payloads_is_refused_with_both() {
 #[ignore = "needs the test vectors"]
 fn requests_that_lodestar_sent_have_its_roots() {
     let minimal = std::fs::read_to_string(need::vectors("networks/minimal.yaml")).unwrap();
-    let mut seen = 0;
+    let mut checked = 0;
+
     for (file, epochs) in [
         (
             "lodestar-1.5.1-phase0-altair-bellatrix.samples.jsonl",
@@ -172,6 +180,7 @@ fn requests_that_lodestar_sent_have_its_roots() {
             );
         }
         let network = Network::from_yaml(&text, "lodestar").unwrap();
+
         for line in std::fs::read_to_string(need::vectors("clients/lodestar").join(file))
             .unwrap()
             .lines()
@@ -182,16 +191,19 @@ fn requests_that_lodestar_sent_have_its_roots() {
                 // GET /api/v1/eth2/publicKeys
                 continue;
             }
+
             let request =
                 parse(body, &network).unwrap_or_else(|error| panic!("{}: {error}", sample["kind"]));
             assert_eq!(request.signing_root.to_string(), field(body, "signingRoot"));
+
             let mut rootless = body.clone();
             rootless.as_object_mut().unwrap().remove("signingRoot");
             assert_eq!(parse(&rootless, &network).unwrap(), request);
-            seen += 1;
+            checked += 1;
         }
     }
-    assert!(seen > 20, "only {seen} samples");
+
+    assert!(checked > 20, "only {checked} samples");
 }
 
 /// Uses the examples of Web3Signer's OpenAPI file that are internally consistent.
@@ -203,6 +215,7 @@ fn openapi_examples_have_their_roots() {
         serde_saphyr::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
     let examples = &description["post"]["requestBody"]["content"]["application/json"]["examples"];
     let network = network_file("minimal");
+
     let mut equal = 0;
     let mut different = Vec::new();
     for (name, example) in examples.as_object().unwrap() {
@@ -221,6 +234,7 @@ fn openapi_examples_have_their_roots() {
                 }
             }
         }
+
         match parse(&body, &network) {
             Ok(request) => {
                 assert_eq!(
@@ -233,7 +247,9 @@ fn openapi_examples_have_their_roots() {
             Err(error) => different.push((name.as_str(), error.to_string())),
         }
     }
+
     assert_eq!(equal, 22);
+
     // Two examples fit no preset, and one is in camel case throughout.
     let committee_bits =
         "aggregate_and_proof.data.aggregate.committee_bits: expected 1 bytes, found 8";
@@ -268,6 +284,7 @@ fn bodies_of_teku_have_a_known_shape() {
                 *version = json!(network.genesis_fork_version().to_string());
             }
         }
+
         let expected_missing = match name.as_str() {
             // Teku's mocks of these two were stored without their payload.
             "altairSyncCommitteeContributionAndProofExternalSignerMessage" => {
@@ -278,6 +295,7 @@ fn bodies_of_teku_have_a_known_shape() {
             }
             _ => None,
         };
+
         match (parse(&body, &network), expected_missing) {
             (Err(error), Some(missing)) => assert_eq!(error.to_string(), missing, "{name}"),
             (Err(ParseError::SigningRootMismatch { .. }) | Ok(_), None) => {}
@@ -300,10 +318,12 @@ fn an_attestation_is_understood_quickly() {
     let body = serde_json::to_vec(&kat.request).unwrap();
     let key = message_support::PUBLIC_KEY;
     let rounds = 2000;
+
     let start = std::time::Instant::now();
     for _ in 0..rounds {
         SignRequest::parse(key, std::hint::black_box(&body), &network).unwrap();
     }
+
     let each = start.elapsed() / rounds;
     eprintln!("one attestation: {each:?}");
     assert!(each < std::time::Duration::from_millis(2), "{each:?}");
@@ -339,6 +359,7 @@ fn expected_duty(body: &Value, signing_type: SigningType) -> Option<AgreedDuty> 
             .parse()
             .unwrap()
     };
+
     match signing_type {
         SigningType::Block | SigningType::BlockV2 => Some(AgreedDuty::Block {
             slot: block("/beacon_block"),

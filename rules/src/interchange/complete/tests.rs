@@ -73,6 +73,7 @@ fn every_record_is_there_in_either_form() {
         signed(KEY, vote(1, 2)),
         signed_via(KEY, vote(2, 3)),
     ];
+
     assert_eq!(
         changes
             .iter()
@@ -80,6 +81,7 @@ fn every_record_is_there_in_either_form() {
             .sum::<usize>(),
         4
     );
+
     let file = complete.finish(None);
     assert_eq!(blocks(&file, KEY), [(5, Some(A)), (6, Some(A))]);
     assert_eq!(votes(&file, KEY), [(1, 2, Some(A)), (2, 3, Some(A))]);
@@ -122,6 +124,7 @@ fn what_is_no_signature_is_no_record() {
         signed(KEY, exit),
         signed_via(KEY, exit),
     ];
+
     let mut complete = Complete::new(GENESIS);
     assert_eq!(
         changes
@@ -154,6 +157,7 @@ fn imports_and_baselines_are_their_maxima() {
         block: None,
         attestation: Some(maxima),
     };
+
     let mut complete = Complete::new(GENESIS);
     assert_eq!(
         (
@@ -162,6 +166,7 @@ fn imports_and_baselines_are_their_maxima() {
         ),
         (1, 1)
     );
+
     let file = complete.finish(None);
     assert_eq!(
         (blocks(&file, KEY), votes(&file, OTHER)),
@@ -180,6 +185,7 @@ fn a_floor_speaks_for_whoever_was_named_before_it_or_after_it() {
     ] {
         complete.add(&change);
     }
+
     let file = complete.finish(None);
     assert_eq!(blocks(&file, KEY), [(5, Some(A)), (50, None)]);
     assert_eq!(blocks(&file, OTHER), [(60, Some(A)), (50, None)]);
@@ -204,6 +210,7 @@ fn of_several_floors_the_maxima_hold() {
         complete.add(&Change::Resumed(floor));
     }
     complete.add(&signed(KEY, block(5)));
+
     let file = complete.finish(None);
     assert_eq!(
         (blocks(&file, KEY)[1], votes(&file, KEY)),
@@ -221,6 +228,7 @@ fn only_the_chosen_validators_are_in_the_file() {
     ] {
         complete.add(&change);
     }
+
     let file = complete.finish(Some(&[OTHER, IDLE].into()));
     assert_eq!(file.validators().keys().collect::<Vec<_>>(), [&OTHER]);
 }

@@ -77,12 +77,13 @@ fn aggregation(object: &Value, versions: [&str; 2]) -> Value {
 fn a_bare_aggregate_on_sepolia_has_the_shape_of_gloas_from_its_first_slot() {
     // Computed from the definitions of EIP-7495 and EIP-7916 by another program.
     let expected = "0xe4505ff4884f7a1155cecafa5da0e0a2a1aa5e70225a9efda610e7d402f9263a";
-    let of = |object: Value| root(&aggregation(&object, [FULU, GLOAS])).unwrap();
-    assert_eq!(of(aggregate(GLOAS_EPOCH)).to_string(), expected);
+    let root_of = |object: Value| root(&aggregation(&object, [FULU, GLOAS])).unwrap();
+
+    assert_eq!(root_of(aggregate(GLOAS_EPOCH)).to_string(), expected);
     for (version, epoch) in [("GLOAS", GLOAS_EPOCH), ("FULU", GLOAS_EPOCH - 1)] {
         assert_eq!(
-            of(aggregate(epoch)),
-            of(json!({"version": version, "data": aggregate(epoch)}))
+            root_of(aggregate(epoch)),
+            root_of(json!({"version": version, "data": aggregate(epoch)}))
         );
     }
 }
@@ -120,6 +121,7 @@ fn other_duties_of_an_unknown_fork_need_the_clients_root() {
         assert_eq!(root(&claiming(&body, Root([9; 32]))), unknown(), "{kind}");
         assert_eq!(root(&claiming(&body, expected)), Ok(expected), "{kind}");
     }
+
     let block = request(
         "BLOCK_V2",
         "beacon_block",
@@ -140,6 +142,7 @@ fn only_the_version_that_is_signed_under_must_be_known() {
         ))
     };
     let before = GLOAS_EPOCH - 1;
+
     assert_eq!(
         attestation(before, [FULU, UNKNOWN]),
         Ok(attestation(before, [FULU, GLOAS]).unwrap())
@@ -162,6 +165,7 @@ fn an_exit_keeps_the_capella_domain_or_is_refused() {
         ))
     };
     let capella = ["0x90000072"; 2];
+
     assert_eq!(
         exit(GLOAS_EPOCH, [GLOAS, UNKNOWN]),
         Ok(exit(GLOAS_EPOCH, capella).unwrap())
@@ -176,6 +180,7 @@ fn a_payload_vote_is_found_under_each_of_its_keys() {
         "blob_data_available": false});
     let under = |key| root(&request("PAYLOAD_ATTESTATION", key, &vote, [FULU, GLOAS]));
     let expected = under("payload_attestation_message").unwrap();
+
     assert_eq!(under("payload_attestation"), Ok(expected));
     assert_eq!(under("payload_attestation_data"), Ok(expected));
     assert_eq!(
@@ -191,6 +196,7 @@ fn a_request_to_a_builder_has_data() {
             &json!({"type": "BUILDER_REQUEST_AUTH", "builder_request_auth": {"data": data, "slot": 1}}),
         )
     };
+
     assert!(auth("0x00").is_ok());
     assert_eq!(
         auth("0x").unwrap_err().to_string(),

@@ -48,6 +48,7 @@ clients:
 #[test]
 fn a_full_document_says_what_it_says() {
     let policy = Policy::parse(&full()).unwrap();
+
     assert_eq!(
         policy.hosts.as_deref(),
         Some(&["signer.example", "127.0.0.1", "::1"].map(str::to_owned)[..])
@@ -64,6 +65,7 @@ fn a_full_document_says_what_it_says() {
         (None, None)
     );
     assert_eq!(policy.future_slots, Some(64));
+
     assert_eq!(
         policy.tags["pool-a"],
         [PublicKey([1; 48]), PublicKey([2; 48])].into()
@@ -72,6 +74,7 @@ fn a_full_document_says_what_it_says() {
         policy.tags["pool-b"].is_empty(),
         "a tag may wait for its keys"
     );
+
     let validator = &policy.roles["validator"];
     assert_eq!(
         validator.keys,
@@ -89,9 +92,11 @@ fn a_full_document_says_what_it_says() {
             .operations
             .contains(&Grant::AnyAdmin)
     );
+
     let [one, two, ops] = &policy.clients[..] else {
         panic!("three clients")
     };
+
     let certificate = one.certificate.as_ref().unwrap();
     assert_eq!(
         certificate.common_name.as_deref(),
@@ -106,6 +111,7 @@ fn a_full_document_says_what_it_says() {
             burst: 500
         })
     );
+
     assert_eq!(
         two.certificate.as_ref().unwrap().fingerprint,
         Some([0xab; 32])
@@ -117,6 +123,7 @@ fn a_full_document_says_what_it_says() {
             burst: 20
         })
     );
+
     let jwt = ops.jwt.as_ref().unwrap();
     assert_eq!(
         (jwt.issuer.as_str(), jwt.subject.as_deref()),
@@ -127,6 +134,7 @@ fn a_full_document_says_what_it_says() {
         ["a".to_owned(), "b".to_owned()].into()
     );
     assert_eq!(jwt.claims["team"], ["c".to_owned()].into());
+
     assert_eq!(Policy::parse(&policy.to_yaml()).unwrap(), policy);
 }
 
@@ -139,6 +147,7 @@ fn the_least_document_grants_nothing() {
     ] {
         assert_eq!(Policy::parse(text).unwrap(), Policy::default(), "{text:?}");
     }
+
     assert_eq!(Policy::default().to_yaml(), "version: 1\n");
 }
 
@@ -148,12 +157,14 @@ fn every_operation_has_one_name() {
         assert_eq!(Operation::parse(operation.name()), Some(operation));
         assert_eq!(Grant::parse(operation.name()), Some(Grant::One(operation)));
     }
+
     let names: std::collections::BTreeSet<_> = Grant::names().collect();
     assert_eq!(names.len(), Grant::names().count());
     assert_eq!(
         Operation::parse("admin.policy-write"),
         Some(Operation::Admin(AdminVerb::PolicyWrite))
     );
+
     for unknown in [
         "",
         "attestation",
@@ -274,6 +285,7 @@ fn what_is_no_policy_is_refused_with_its_place() {
         ("version: 1\n\thosts: [a]", 1, 10, "not YAML"),
         ("version: 1\nhosts: [a", 2, 8, "unclosed bracket"),
     ];
+
     for (text, line, column, words) in cases {
         refused(text, *line, *column, words);
     }
@@ -348,9 +360,11 @@ fn roles_name_what_there_is() {
         ("{}", 6, "needs the field"),
         ("validator", 6, "a role must be a mapping"),
     ];
+
     for (role, column, words) in cases {
         refused(&roles(role), 4, *column, words);
     }
+
     let twice = format!("{{operations: [BLOCK], keys: [\"{0}\", \"{0}\"]}}", key(1));
     refused(&roles(&twice), 4, 137, "already");
 }
@@ -360,6 +374,7 @@ fn clients_are_proved_and_named_once() {
     let document = |clients: &str| {
         format!("version: 1\nroles: {{r: {{operations: [\"admin.*\"]}}}}\nclients:\n{clients}")
     };
+
     let one: &[(&str, usize, &str)] = &[
         (
             "{roles: [r], certificate: {common-name: a}}",
@@ -513,9 +528,11 @@ fn clients_are_proved_and_named_once() {
             "unknown field of a client",
         ),
     ];
+
     for (client, column, words) in one {
         refused(&document(&format!("  - {client}\n")), 4, *column, words);
     }
+
     let same_name = "  - {name: a, certificate: {common-name: a}, roles: [r]}
   - {name: a, certificate: {common-name: b}, roles: [r]}\n";
     refused(
@@ -524,6 +541,7 @@ fn clients_are_proved_and_named_once() {
         5,
         "client a is already defined in line 4",
     );
+
     let same_proof =
         same_name
             .replace("name: b", "name: a")
@@ -544,6 +562,7 @@ fn sizes_and_counts_are_bounded() {
         1,
         "more than 196608",
     );
+
     let many = |name: &str, count: usize, item: fn(usize) -> String| {
         let items: Vec<String> = (0..count).map(item).collect();
         format!("version: 1\n{name}: [{}]", items.join(", "))
@@ -555,6 +574,7 @@ fn sizes_and_counts_are_bounded() {
             .what
             .contains("the limit is 256")
     );
+
     let nested = |depth: usize| {
         format!(
             "version: 1\nhosts: {}{}",
@@ -564,16 +584,19 @@ fn sizes_and_counts_are_bounded() {
     };
     refused(&nested(9), 2, 16, "nested too deeply");
     assert!(Policy::parse(&nested(50_000)).is_err());
+
     // Short in flow style, too long when written out.
     let flow =
         many("hosts", 256, |number| format!("h{number}")).replace("hosts", "tags: {t: []}\nhosts");
     assert!(Policy::parse(&flow).is_ok());
+
     let keys: Vec<String> = (0..1_870_u32)
         .map(|number| format!("0x{number:096x}"))
         .collect();
     let keys = format!("version: 1\ntags: {{t: [{}]}}", keys.join(","));
     assert!(keys.len() < POLICY_TEXT_BYTES_MAX);
     refused(&keys, 1, 1, "written out, the policy has");
+
     let long = format!("version: 1\n{}: 1", "x".repeat(10_000));
     assert!(
         Policy::parse(&long).unwrap_err().to_string().len() < 300,

@@ -33,6 +33,7 @@ fn json_files(folder: &Path) -> Vec<(String, Value)> {
         .map(|entry| entry.unwrap().path())
         .collect();
     paths.sort();
+
     let read = |path: PathBuf| {
         let name = path.file_stem().unwrap().to_str().unwrap().to_owned();
         (
@@ -92,12 +93,14 @@ pub fn places(value: &Value) -> Vec<String> {
                 .collect(),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Vec::new(),
         };
+
         for (name, value) in inner {
             let place = format!("{here}/{name}");
             found.push(place.clone());
             walk(value, &place, found);
         }
     }
+
     let mut found = Vec::new();
     walk(value, "", &mut found);
     found

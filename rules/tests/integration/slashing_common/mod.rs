@@ -125,6 +125,7 @@ impl Checked {
     pub fn apply(&mut self, batch: &CommandBatch) -> Applied {
         let before = self.state.clone();
         let applied = self.state.apply(batch);
+
         assert_eq!(
             applied.outcomes.len(),
             batch.commands.len(),
@@ -144,6 +145,7 @@ impl Checked {
             .map(|Record { key, value }| (key, value))
             .collect();
         assert_eq!(self.state.digest(), self.state.recomputed_digest());
+
         let loaded = State::from_records(&records).expect("own records load");
         assert_eq!(loaded.digest(), self.state.digest());
         assert_eq!(loaded.cluster(), self.state.cluster());
@@ -177,6 +179,7 @@ fn assert_watermarks_kept(before: &State, after: &State) {
     assert!(after.rules_version() >= before.rules_version());
     assert_rights_kept(before, after);
     assert_ids_used_once(before, after);
+
     let archived = |state: &State| state.archive_cursor().map_or(0, |mark| mark.index);
     assert!(
         archived(after) >= archived(before),
@@ -185,8 +188,10 @@ fn assert_watermarks_kept(before: &State, after: &State) {
     assert!(
         archived(after) > archived(before) || before.archive_cursor() == after.archive_cursor()
     );
+
     assert!(before.identity().is_none() || before.identity() == after.identity());
     assert!(before.instance().is_none() || before.instance() == after.instance());
+
     for (public_key, old) in before.validators() {
         let new = after.validator(public_key).cloned().unwrap_or_default();
         if let Some(old) = old.history.block {
@@ -217,6 +222,7 @@ fn assert_rights_kept(before: &State, after: &State) {
     if before.policy() != after.policy() || revoked {
         assert!(after.cluster().policy_version > before.cluster().policy_version);
     }
+
     for old in before.audit_anchors() {
         let new = after
             .audit_anchors()
@@ -232,6 +238,7 @@ fn assert_ids_used_once(before: &State, after: &State) {
         let new = after.node_record(node).expect("a used id stays used");
         assert!(new.incarnation == old.incarnation && new.retired >= old.retired);
     }
+
     for (node, old) in before.positions() {
         match after.position_of(*node) {
             Some(new) => assert!(new >= *old),
@@ -242,6 +249,7 @@ fn assert_ids_used_once(before: &State, after: &State) {
             ),
         }
     }
+
     assert!(
         after
             .nodes()
@@ -270,6 +278,7 @@ fn assert_keys_follow(before: &State, batch: &CommandBatch, applied: &Applied, a
             .collect()
     };
     let (old, new) = (sealed(before), sealed(after));
+
     for public_key in old
         .keys()
         .chain(new.keys())
@@ -279,6 +288,7 @@ fn assert_keys_follow(before: &State, batch: &CommandBatch, applied: &Applied, a
             applied.touched.keys.contains(public_key),
             "the keyrings are told of {public_key}"
         );
+
         let named = |command: &Command| match command {
             Command::DeleteKey {
                 public_key: deleted,
@@ -321,6 +331,7 @@ fn assert_keys_follow(before: &State, batch: &CommandBatch, applied: &Applied, a
             "{public_key} moved by itself"
         );
     }
+
     for data_key in before
         .data_keys()
         .filter(|data_key| after.data_key(&data_key.id).is_none())
@@ -333,11 +344,13 @@ fn assert_keys_follow(before: &State, batch: &CommandBatch, applied: &Applied, a
     {
         assert!(applied.touched.data_keys.contains(&data_key.id));
     }
+
     assert!(
         new.values()
             .all(|sealed| after.data_key(&sealed.data_key).is_some()),
         "a key that nobody can open"
     );
+
     let counts = after.keys_by_data_key();
     let under = |id: &[u8; 16]| new.values().filter(|sealed| sealed.data_key == *id).count() as u64;
     assert!(counts.iter().all(|(id, keys)| under(id) == *keys));
@@ -362,6 +375,7 @@ fn assert_same_on_another_node(
     let mut changes: Vec<Change> = Vec::new();
     let mut touched = TouchedKeys::default();
     let mut admission_changed = false;
+
     for command in &batch_applied.commands {
         let mut step = single.apply(&batch(vec![command.clone()]));
         outcomes.append(&mut step.outcomes);
@@ -370,10 +384,12 @@ fn assert_same_on_another_node(
         touched.keys.append(&mut step.touched.keys);
         touched.data_keys.append(&mut step.touched.data_keys);
     }
+
     assert_eq!(outcomes, applied.outcomes);
     assert_eq!(changes, applied.changes);
     assert_eq!(touched, applied.touched);
     assert_eq!(admission_changed, applied.admission_changed);
+
     let version = |state: &State| {
         (
             state.cluster().policy_version,

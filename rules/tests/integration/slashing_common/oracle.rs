@@ -116,6 +116,7 @@ impl Oracle {
         if others().any(|other| message.slashable_with(other)) {
             return Demand::Refuse;
         }
+
         if !self.signed.contains(message) {
             if self.imported.contains(message) || !is_sound(message) {
                 return Demand::Refuse;
@@ -126,6 +127,7 @@ impl Oracle {
                 Demand::Either
             };
         }
+
         let newest = self.signed.iter().rfind(|other| same_kind(other, message)) == Some(message);
         if newest
             && self
