@@ -80,6 +80,7 @@ async fn a_refusal_is_reported_in_either_order() {
     for ports in [[REFUSES, UNREACHABLE], [UNREACHABLE, REFUSES]] {
         let (name, answers) = name();
         answers.send(ports.to_vec()).unwrap();
+
         assert_eq!(
             connect(&name).await.unwrap_err().kind(),
             io::ErrorKind::ConnectionRefused
@@ -121,5 +122,6 @@ async fn the_first_lookup_does_not_count_towards_a_timeout() {
         timeout_without_lookups(Duration::ZERO, connect(&name)),
         answer_late
     );
+
     assert_eq!(connected.unwrap().unwrap(), LIVE);
 }

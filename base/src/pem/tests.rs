@@ -65,6 +65,7 @@ fn saved(text: &str) -> Vec<Vec<u8>> {
             "\n# from -----BEGIN CERTIFICATE----- on\n--- BEGIN OF OURS ---\n{text}--- END OF OURS ---\n"
         ),
     ];
+
     let mut all: Vec<Vec<u8>> = texts.into_iter().map(String::into_bytes).collect();
     all.push(
         [
@@ -73,10 +74,12 @@ fn saved(text: &str) -> Vec<Vec<u8>> {
         ]
         .concat(),
     );
+
     for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
         all.push(utf16(&text.replace('\n', "\r\n"), bytes));
         all.push(utf16(&text.replace("-----", "\u{2014}\u{2013}"), bytes));
     }
+
     all
 }
 
@@ -99,6 +102,7 @@ fn any_two_files_can_be_joined() {
 fn keys_and_lists_are_read_in_the_same_forms_and_beside_each_other() {
     let path = Path::new("all.pem");
     let others = section("EC PARAMETERS", &[6, 1, 1]) + &section("CERTIFICATE", &item(1));
+
     for bytes in
         saved(&(others + &section("EC PRIVATE KEY", &item(2)) + &section("X509 CRL", &item(3))))
     {
@@ -123,10 +127,12 @@ fn other_labels_count_unless_the_certificate_is_marked_as_not_for_tls() {
             .concat(),
         )
     };
+
     let text = section("X509 CERTIFICATE", &item(1))
         + &with_settings(0x30, 2)
         + &section(TRUSTED, &item(3));
     assert_eq!(found(text.as_bytes()), Ok(vec![item(1), item(2), item(3)]));
+
     // Rejected for clients; trusted for e-mail alone.
     for marked in [with_settings(0xa0, 2), with_settings(0x30, 4)] {
         assert!(
@@ -141,6 +147,7 @@ fn other_labels_count_unless_the_certificate_is_marked_as_not_for_tls() {
 fn what_is_commented_out_stays_out() {
     let out = section("CERTIFICATE", &item(1));
     let on_one_line = format!("# {}\n", out.repeat(2).replace('\n', "\\n"));
+
     for text in [
         prefixed("# ", &out),
         prefixed("  ;", &out),
@@ -163,6 +170,7 @@ fn what_would_be_lost_is_refused_with_its_line() {
             .filter(|(number, _)| !lost.contains(number));
         kept.flat_map(|(_, line)| line.bytes()).collect()
     };
+
     for (middle, words) in [
         (without(&[0]), "line 11: END CERTIFICATE has no -----BEGIN"),
         (without(&[0, 5]), "line 7: base64 outside of a section"),
@@ -207,6 +215,7 @@ fn what_would_be_lost_is_refused_with_its_line() {
             "{words}: {error}"
         );
     }
+
     for length in "-----B".len()..whole.len() - "-----\n".len() {
         let error = found(format!("{whole}{}", &whole[..length]).as_bytes()).unwrap_err();
         assert!(error.contains("line 7: "), "{length}: {error}");
@@ -217,6 +226,7 @@ fn what_would_be_lost_is_refused_with_its_line() {
 fn a_file_without_a_usable_key_says_what_it_is() {
     let with_header =
         section("RSA PRIVATE KEY", &item(1)).replacen('\n', "\nProc-Type: 4,ENCRYPTED\n", 1);
+
     for (bytes, words) in [
         (
             section("ENCRYPTED PRIVATE KEY", &item(1)).into_bytes(),

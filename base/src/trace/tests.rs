@@ -28,9 +28,11 @@ async fn spans_are_recorded_once_a_tracer_is_installed() {
             .await
             .unwrap_err();
     };
+
     Span::server("outer", Some(CALLER))
         .around(work, |record, ()| record.text("outcome", "€".repeat(100)))
         .await;
+
     let [inner, outer] = ended.try_iter().collect::<Vec<_>>().try_into().unwrap();
     assert_eq!(
         (outer.context.trace_id, outer.parent, outer.error),
@@ -47,6 +49,7 @@ async fn spans_are_recorded_once_a_tracer_is_installed() {
     assert_eq!(inner.error.as_deref(), Some(ABANDONED));
 
     assert_eq!(Span::child("no parent", Kind::Internal).context(), None);
+
     fastrand::seed(1);
     let sampled = |caller| {
         (0..1000)
