@@ -74,6 +74,7 @@ fn silence_hedges_to_another_node_and_never_to_the_silent_one() {
     case.fails(TRY + 10, 1);
     case.tries(TRY + 10, 2, true);
     case.fails(TRY + 20, 2);
+
     // A new round, without the silent one.
     case.waits(TRY + 20, TRY + 70);
     case.tries(TRY + 70, 1, true);
@@ -101,6 +102,7 @@ fn many_nodes_are_not_all_asked_at_one_time() {
     case.tries(TRY, 1, true);
     case.tries(2 * TRY, 2, true);
     case.waits(3 * TRY, DEADLINE);
+
     case.fails(3 * TRY + 1, 1);
     case.tries(3 * TRY + 1, 3, true);
 }
@@ -111,6 +113,7 @@ fn a_redirect_is_followed_at_once() {
     case.tries(0, 0, false);
     assert!(case.redirects(2, 0, 2));
     case.tries(2, 2, false);
+
     // Outside of the list (`--follow-any`).
     assert!(case.redirects(4, 2, 9));
     case.tries(4, 9, false);
@@ -126,6 +129,7 @@ fn a_redirect_to_the_trouble_itself_is_not_followed() {
     assert!(!case.redirects(TRY + 2, 1, 0), "0 is silent");
     case.tries(TRY + 2, 2, true);
     assert!(!case.redirects(TRY + 4, 2, 1), "1 was asked in this round");
+
     case.waits(TRY + 4, TRY + 54);
     case.tries(TRY + 54, 1, true);
     assert!(
@@ -139,6 +143,7 @@ fn a_redirect_to_the_trouble_itself_is_not_followed() {
 fn redirects_without_end_are_given_up() {
     let mut case = Case::new(1, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
+
     let mut node = 0;
     let followed = (1..100).take_while(|to| {
         let follow = case.redirects(1, node, *to);
@@ -148,6 +153,7 @@ fn redirects_without_end_are_given_up() {
         }
         follow
     });
+
     assert_eq!(followed.count(), HOPS_MAX);
 }
 
@@ -158,6 +164,7 @@ fn a_look_asks_everybody_once() {
     case.tries(TRY, 1, true);
     case.fails(TRY + 1, 1);
     case.waits(TRY + 1, DEADLINE);
+
     case.fails(TRY + 2, 0);
     assert_eq!(case.plan.next(case.at(TRY + 2)), NextStep::GiveUp);
 }
@@ -166,6 +173,7 @@ fn a_look_asks_everybody_once() {
 fn rounds_go_on_with_growing_pauses_until_the_deadline() {
     let mut case = Case::new(1, RetryPolicy::UntilDeadline);
     let (mut now, mut pauses) = (case.start, Vec::new());
+
     loop {
         match case.plan.next(now) {
             NextStep::Try { node, .. } => case.plan.failed(node, now),
@@ -176,6 +184,7 @@ fn rounds_go_on_with_growing_pauses_until_the_deadline() {
             NextStep::GiveUp => break,
         }
     }
+
     assert_eq!(pauses, [50, 100, 200, 400, 400, 400, 400, 400, 400, 50]);
     assert_eq!(now, case.at(DEADLINE));
 }
@@ -186,6 +195,7 @@ fn the_only_node_gets_a_second_connection_when_silent() {
     case.tries(0, 0, false);
     case.tries(TRY, 0, true);
     case.waits(2 * TRY, DEADLINE);
+
     case.fails(2 * TRY + 1, 0);
     // Not at once: it refuses.
     case.waits(2 * TRY + 1, 2 * TRY + 51);

@@ -9,10 +9,12 @@ impl CertificateDir {
     pub fn create(dir: &Path) -> Self {
         let ca = Authority::new("test ca");
         ca.write(dir, "ca");
+
         for name in ["node1", "client", "admin"] {
             ca.issue(&Subject::node(&format!("dev-{name}")))
                 .write(dir, name);
         }
+
         Self(dir.to_owned())
     }
 

@@ -92,6 +92,7 @@ impl FakeNode {
             },
         });
         let listener = listener.await.unwrap();
+
         let node = Self {
             url: format!("https://{}", listener.local_addr()),
             manner: Arc::new(Mutex::new(manner)),
@@ -102,6 +103,7 @@ impl FakeNode {
             known: Arc::default(),
             stop: CancellationToken::new(),
         };
+
         let own = node.clone();
         let service = tower::service_fn(move |request| {
             let node = own.clone();
@@ -115,6 +117,7 @@ impl FakeNode {
             }
         });
         tokio::spawn(listener.serve(service, node.stop.clone()));
+
         node
     }
 
@@ -133,6 +136,7 @@ impl FakeNode {
             }
             _ => {}
         }
+
         let peer = head.extensions.get::<Peer>().unwrap();
         let from = peer.addr;
         let caller = peer
@@ -148,11 +152,13 @@ impl FakeNode {
             caller,
         });
         self.arrived.notify_one();
+
         let manner = self.manner.lock().unwrap().clone();
         let is_known = self.known.lock().unwrap().contains(&from);
         if !matches!(manner, Manner::FrozenBehind) {
             self.known.lock().unwrap().insert(from);
         }
+
         let location = match manner {
             Manner::FrozenBehind if is_known => std::future::pending().await,
             Manner::FrozenBehind => {
@@ -171,6 +177,7 @@ impl FakeNode {
             Manner::Redirect(base) => format!("{base}{path}"),
             Manner::RedirectTo(url) => url,
         };
+
         let mut response = response(307, "text/plain", "");
         response
             .headers_mut()
@@ -288,6 +295,7 @@ impl World {
             .iter()
             .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
             .collect();
+
         let url = format!("{}{path}", sidecar.listen);
         self.client
             .request(method, &url, &headers, body.into(), PATIENCE)

@@ -32,11 +32,12 @@ async fn a_leader_of_another_cluster_is_never_asked() {
     );
     stranger.lead();
     let sidecar = sidecar(&world, &[&stranger, &first, &second]).await;
+
     assert!(is_signed(&world.sign(&sidecar).await));
     assert_eq!(first.count() + second.count(), 1);
-    let asked = [first.seen(), second.seen()].concat().remove(0);
+    let request = [first.seen(), second.seen()].concat().remove(0);
     assert_eq!(
-        asked.headers[INSTANCE_HEADER], OURS,
+        request.headers[INSTANCE_HEADER], OURS,
         "a node that changed sides refuses"
     );
     // Not even when no other node can sign, nor after the next probes find it leading.
@@ -54,7 +55,9 @@ async fn among_equals_nobody_is_asked() {
     let world = World::new();
     let (one, other) = (node(&world, OURS).await, node(&world, THEIRS).await);
     let sidecar = sidecar(&world, &[&one, &other]).await;
+
     let answer = world.sign(&sidecar).await;
+
     assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(
         error_of(&answer).contains("do not name the expected cluster"),
@@ -71,6 +74,7 @@ async fn a_signature_of_a_node_that_changed_sides_does_not_get_out() {
     let node = node(&world, OURS).await;
     let sidecar = sidecar(&world, &[&node]).await;
     assert!(is_signed(&world.sign(&sidecar).await));
+
     node.join(THEIRS);
     assert_eq!(
         world.sign(&sidecar).await.status,
@@ -87,8 +91,10 @@ async fn a_cluster_that_gets_its_instance_is_served_on() {
         FakeNode::start(&world, SIGNED).await,
     );
     let sidecar = world.sidecar(&[&first, &second]).await;
+
     assert!(is_signed(&world.sign(&sidecar).await));
     assert!(!first.seen()[0].headers.contains_key(INSTANCE_HEADER));
+
     first.join(OURS);
     second.join(OURS);
     for _ in 0..3 {

@@ -51,6 +51,7 @@ async fn on_one_address_each_side_shows_its_own_credential() {
     let sidecar = sidecar(&world, &node, &[&node.url]).await;
     let nil = [("authorization", "Bearer NIL")];
     let large = vec![b' '; 25 << 20];
+
     assert_eq!(
         world
             .send(&sidecar, Method::POST, KEYSTORES, &nil, large.clone())
@@ -59,6 +60,7 @@ async fn on_one_address_each_side_shows_its_own_credential() {
         StatusCode::OK
     );
     assert!(is_signed(&world.sign(&sidecar).await));
+
     let seen = node.seen();
     assert_eq!(
         (seen[0].caller.as_deref(), seen[0].body.len()),
@@ -103,6 +105,7 @@ async fn on_one_address_each_side_shows_its_own_credential() {
         })
     })
     .await;
+
     std::fs::write(world.dir.path().join("token"), "").unwrap();
     sidecar.reload().await.unwrap_err();
     world.get(&sidecar, KEYSTORES).await;
@@ -114,7 +117,7 @@ async fn on_one_address_each_side_shows_its_own_credential() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_is_sent_once_and_the_callers_repetition_goes_elsewhere() {
-    for (manner, said) in [
+    for (manner, expected_error) in [
         (Manner::Dies, "may or may not have been carried out"),
         (NOT_NOW, "no leader"),
     ] {
@@ -122,12 +125,18 @@ async fn a_change_is_sent_once_and_the_callers_repetition_goes_elsewhere() {
         let first = FakeNode::start(&world, manner).await;
         let second = FakeNode::start(&world, DONE).await;
         let sidecar = sidecar(&world, &second, &[&first.url, &second.url]).await;
+
         let answer = world
             .send(&sidecar, Method::DELETE, KEYSTORES, &[], "{}")
             .await;
         assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
-        assert!(error_of(&answer).contains(said), "{}", error_of(&answer));
+        assert!(
+            error_of(&answer).contains(expected_error),
+            "{}",
+            error_of(&answer)
+        );
         assert_eq!((first.count(), second.count()), (1, 0));
+
         assert_eq!(
             world
                 .send(&sidecar, Method::DELETE, KEYSTORES, &[], "{}")
@@ -148,6 +157,7 @@ async fn keys_go_past_a_node_that_is_gone_and_never_to_another_cluster() {
     theirs.join("0x0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b");
     let gone = super::routing::nobody();
     let sidecar = sidecar(&world, &ours, &[&gone, &theirs.url, &ours.url]).await;
+
     assert_eq!(
         world
             .send(&sidecar, Method::POST, KEYSTORES, &[], "{}")
@@ -168,6 +178,7 @@ async fn a_stop_waits_for_the_answer_of_a_deletion() {
     let go = std::sync::Arc::new(tokio::sync::Notify::new());
     let node = FakeNode::start(&world, Manner::Held(go.clone())).await;
     let mut options = world.impatient_options(&[&node.url], Duration::from_millis(200));
+
     let identity = Some((world.certs.cert("admin"), world.certs.key("admin")));
     let credential = CredentialFiles {
         ca: world.certs.cert("ca"),
@@ -181,11 +192,13 @@ async fn a_stop_waits_for_the_answer_of_a_deletion() {
         endpoints,
         credential,
     });
+
     let sidecar = Sidecar::start(options).await.unwrap();
     let url = format!(
         "{}{KEYSTORES}",
         sidecar.key_manager_listen.as_ref().unwrap()
     );
+
     let stop = async {
         node.asked().await;
         let stopping = tokio::spawn(sidecar.stop());
@@ -194,6 +207,7 @@ async fn a_stop_waits_for_the_answer_of_a_deletion() {
         go.notify_one();
         stopping.await.unwrap();
     };
+
     assert_eq!(
         tokio::join!(world.call(Method::DELETE, &url), stop).0,
         "signed"

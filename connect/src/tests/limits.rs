@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 fn is_usage(error: &ConnectError, words: &str) -> bool {
-    matches!(error, ConnectError::Usage(said) if said.contains(words))
+    matches!(error, ConnectError::Usage(message) if message.contains(words))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -15,8 +15,10 @@ async fn other_machines_stay_out_unless_said_otherwise() {
     let world = World::new();
     let mut options = world.options(&["https://127.0.0.1:1"]);
     options.listen = Listen::Tcp("0.0.0.0:0".parse().unwrap());
+
     let refused = Sidecar::start(options.clone()).await.err().unwrap();
     assert!(is_usage(&refused, "other machines"), "{refused}");
+
     options.allow_non_loopback = true;
     Sidecar::start(options.clone()).await.unwrap().stop().await;
 
@@ -44,10 +46,12 @@ async fn senseless_options_are_usage_errors() {
             .unwrap();
         assert!(is_usage(&error, "is not https://HOST"), "{error}");
     }
+
     let mut options = world.options(&["https://127.0.0.1:1"]);
     options.try_timeout = options.deadline;
     let error = Sidecar::start(options).await.err().unwrap();
     assert!(is_usage(&error, "shorter than --deadline"));
+
     let mut options = world.options(&["https://127.0.0.1:1"]);
     options.tls.key = world.dir.path().join("nothing.pem");
     let error = Sidecar::start(options).await.err().unwrap();
@@ -62,6 +66,7 @@ async fn a_body_longer_than_a_node_takes_is_refused_here() {
     let world = World::new();
     let node = FakeNode::start(&world, SIGNED).await;
     let sidecar = world.sidecar(&[&node]).await;
+
     let largest = vec![b' '; 24 << 20];
     let answer = world
         .send(
@@ -74,6 +79,7 @@ async fn a_body_longer_than_a_node_takes_is_refused_here() {
         .await;
     assert!(is_signed(&answer));
     assert_eq!(node.seen()[0].body.len(), largest.len());
+
     // By its announced length, before its bytes.
     let mut head = format!(
         "POST {} HTTP/1.1\r\nHost: localhost\r\n",
@@ -93,6 +99,7 @@ async fn raw(sidecar: &Sidecar, bytes: &[u8]) -> String {
     };
     let mut stream = tokio::net::TcpStream::connect(addr).await.unwrap();
     stream.write_all(bytes).await.unwrap();
+
     let mut answer = vec![0; 4096];
     let read = tokio::time::timeout(PATIENCE, stream.read(&mut answer))
         .await
@@ -110,13 +117,16 @@ async fn a_stop_waits_for_requests_under_way() {
     let Listen::Tcp(addr) = sidecar.listen else {
         panic!("not TCP")
     };
+
     let client = world.send_later(&sidecar);
     node.asked().await;
     let stopping = tokio::spawn(sidecar.stop());
+
     // It no longer takes connections, and still answers.
     while tokio::net::TcpStream::connect(addr).await.is_ok() {
         tokio::task::yield_now().await;
     }
+
     go.notify_waiters();
     go.notify_one();
     assert_eq!(client.await.unwrap().status, StatusCode::OK);
@@ -135,10 +145,13 @@ async fn certificates_are_read_again_and_bad_ones_are_not_taken() {
     std::fs::copy(&options.tls.cert, &cert).unwrap();
     options.tls.cert = cert.clone();
     let sidecar = Sidecar::start(options).await.unwrap();
+
     assert!(is_signed(&world.sign(&sidecar).await));
+
     std::fs::write(&cert, "no certificate").unwrap();
     assert!(sidecar.reload().await.is_err());
     assert!(is_signed(&world.sign(&sidecar).await), "with the old ones");
+
     std::fs::copy(world.certs.cert("client"), &cert).unwrap();
     sidecar.reload().await.unwrap();
     assert!(is_signed(&world.sign(&sidecar).await));
@@ -152,9 +165,11 @@ async fn metrics_tell_of_requests_and_nodes() {
     options.metrics = Some("127.0.0.1:0".parse().unwrap());
     let sidecar = Sidecar::start(options).await.unwrap();
     assert!(is_signed(&world.sign(&sidecar).await));
+
     let text = world
         .absolute(&format!("http://{}/metrics", sidecar.metrics.unwrap()))
         .await;
+
     let server = node.url.strip_prefix("https://").unwrap();
     for line in [
         r#"consigner_connect_requests_total{outcome="answered"} "#.to_owned(),
@@ -173,13 +188,15 @@ async fn a_burst_gets_past_a_frozen_node() {
     const BURST: usize = 200;
     let world = World::new();
     let frozen = FakeNode::start(&world, Manner::Frozen).await;
-    let well = FakeNode::start(&world, SIGNED).await;
-    let sidecar = world.hedging_sidecar(&[&frozen, &well]).await;
+    let healthy = FakeNode::start(&world, SIGNED).await;
+    let sidecar = world.hedging_sidecar(&[&frozen, &healthy]).await;
+
     let burst: Vec<_> = (0..BURST).map(|_| world.send_later(&sidecar)).collect();
     for answer in burst {
         assert!(is_signed(&answer.await.unwrap()));
     }
-    assert_eq!(well.count(), BURST, "each was signed once");
+
+    assert_eq!(healthy.count(), BURST, "each was signed once");
     assert!(frozen.count() > 0);
 }
 
@@ -193,6 +210,7 @@ async fn behind_a_balancer_a_frozen_machine_is_left_with_its_connections() {
     for answer in burst {
         assert!(is_signed(&answer.await.unwrap()));
     }
+
     balancer.behave(Manner::FrozenBehind);
     assert!(is_signed(&world.sign(&sidecar).await));
 }

@@ -30,6 +30,7 @@ async fn what_passes_arrives_as_the_cluster_expects_it() {
         ("connection", "keep-alive"),
         ("host", "localhost:9900"),
     ];
+
     let answer = world
         .send(
             &sidecar,
@@ -39,8 +40,10 @@ async fn what_passes_arrives_as_the_cluster_expects_it() {
             "{\"a\":1}",
         )
         .await;
+
     assert!(is_signed(&answer));
     assert_eq!(answer.headers[CONTENT_TYPE], "application/json");
+
     let seen = node.seen().remove(0);
     assert_eq!(
         (seen.method, seen.path.as_str(), &seen.body[..]),
@@ -50,6 +53,7 @@ async fn what_passes_arrives_as_the_cluster_expects_it() {
             &b"{\"a\":1}"[..]
         )
     );
+
     let text = |name: &str| {
         seen.headers
             .get(name)
@@ -85,6 +89,7 @@ async fn verdicts_pass_unchanged_and_are_asked_for_once() {
         FakeNode::start(&world, SIGNED).await,
     );
     let sidecar = world.sidecar(&[&first, &second]).await;
+
     for (round, status) in [200, 400, 401, 403, 404, 412, 413, 429]
         .into_iter()
         .enumerate()
@@ -106,6 +111,7 @@ async fn a_batch_passes_a_node_of_an_earlier_release() {
     let earlier = FakeNode::start(&world, Manner::Answer(404, "text/plain", "no such path")).await;
     let upgraded = FakeNode::start(&world, SIGNED).await;
     let sidecar = world.sidecar(&[&earlier, &upgraded]).await;
+
     assert!(is_signed(
         &world
             .send(&sidecar, Method::POST, "/api/v1/eth2/sign", &[], "{}")
@@ -121,8 +127,10 @@ async fn what_a_node_cannot_now_another_one_does() {
         let first = FakeNode::start(&world, Manner::Answer(status, "text/plain", "no")).await;
         let second = FakeNode::start(&world, SIGNED).await;
         let sidecar = world.sidecar(&[&first, &second]).await;
+
         assert!(is_signed(&world.sign(&sidecar).await), "{status}");
         assert_eq!((first.count(), second.count()), (1, 1), "{status}");
+
         // The node that responded is asked first from now on.
         assert!(is_signed(&world.sign(&sidecar).await));
         assert_eq!((first.count(), second.count()), (1, 2), "{status}");
@@ -135,10 +143,12 @@ async fn a_redirect_is_followed_and_remembered() {
     let leader = FakeNode::start(&world, SIGNED).await;
     let follower = FakeNode::start(&world, Manner::Redirect(leader.url.clone())).await;
     let sidecar = world.sidecar(&[&follower, &leader]).await;
+
     for round in 1..=3 {
         assert!(is_signed(&world.sign(&sidecar).await));
         assert_eq!((follower.count(), leader.count()), (1, round));
     }
+
     assert_eq!(leader.seen()[0].body, "{}", "with its body");
 }
 
@@ -149,6 +159,7 @@ async fn a_redirect_leaves_the_endpoints_only_where_that_is_allowed() {
     let follower = FakeNode::start(&world, Manner::Redirect(stranger.url.clone())).await;
     let mut options = world.impatient_options(&[&follower.url], Duration::from_secs(2));
     let sidecar = Sidecar::start(options.clone()).await.unwrap();
+
     let answer = world.sign(&sidecar).await;
     assert_eq!(
         (answer.status, stranger.count()),
@@ -172,6 +183,7 @@ async fn a_redirect_to_another_path_or_without_tls_is_not_followed() {
     let follower = FakeNode::start(&world, SIGNED).await;
     let mut options = world.options(&[&follower.url, &other.url]);
     options.follow_any = true;
+
     for location in [
         format!("{}/admin/v1/keys", other.url),
         SIGN.to_owned(),
@@ -184,6 +196,7 @@ async fn a_redirect_to_another_path_or_without_tls_is_not_followed() {
         follower.behave(Manner::RedirectTo(location.clone()));
         let before = other.count();
         let sidecar = Sidecar::start(options.clone()).await.unwrap();
+
         assert!(is_signed(&world.sign(&sidecar).await), "{location}");
         // By the ordinary way to the next node, with the path that was asked.
         assert_eq!(other.count(), before + 1, "{location}");
@@ -195,13 +208,15 @@ async fn a_redirect_to_another_path_or_without_tls_is_not_followed() {
 async fn behind_a_silent_node_another_one_is_asked() {
     let world = World::new();
     let frozen = FakeNode::start(&world, Manner::Frozen).await;
-    let well = FakeNode::start(&world, SIGNED).await;
-    let sidecar = world.hedging_sidecar(&[&frozen, &well]).await;
+    let healthy = FakeNode::start(&world, SIGNED).await;
+    let sidecar = world.hedging_sidecar(&[&frozen, &healthy]).await;
+
     assert!(is_signed(&world.sign(&sidecar).await));
-    assert_eq!((frozen.count(), well.count()), (1, 1));
+    assert_eq!((frozen.count(), healthy.count()), (1, 1));
+
     assert!(is_signed(&world.sign(&sidecar).await));
     assert_eq!(
-        (frozen.count(), well.count()),
+        (frozen.count(), healthy.count()),
         (1, 2),
         "the silent one is asked last from now on"
     );
@@ -214,11 +229,13 @@ async fn the_first_answer_wins_even_if_it_is_the_slow_ones() {
     let slow = FakeNode::start(&world, Manner::Held(go.clone())).await;
     let frozen = FakeNode::start(&world, Manner::Frozen).await;
     let sidecar = world.hedging_sidecar(&[&slow, &frozen]).await;
+
     let release = async {
         frozen.asked().await;
         go.notify_one();
     };
     let (answer, ()) = tokio::join!(world.sign(&sidecar), release);
+
     assert_eq!(
         (answer.status, &answer.body[..]),
         (StatusCode::OK, &b"signed"[..])
@@ -233,11 +250,13 @@ async fn a_redirect_to_the_frozen_node_does_not_stop_the_search() {
     let stale = FakeNode::start(&world, Manner::Redirect(frozen.url.clone())).await;
     let next = FakeNode::start(&world, NOT_NOW).await;
     let sidecar = world.hedging_sidecar(&[&frozen, &stale, &next]).await;
+
     let elect = async {
         next.asked().await;
         next.behave(SIGNED);
     };
     let (answer, ()) = tokio::join!(world.sign(&sidecar), elect);
+
     assert!(is_signed(&answer));
     assert_eq!(frozen.count(), 1);
 }
@@ -245,11 +264,12 @@ async fn a_redirect_to_the_frozen_node_does_not_stop_the_search() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_are_gone_are_passed_over_and_said_when_all_are() {
     let world = World::new();
-    let well = FakeNode::start(&world, SIGNED).await;
+    let healthy = FakeNode::start(&world, SIGNED).await;
     let gone = nobody();
-    let sidecar = Sidecar::start(world.options(&[&gone, &well.url]))
+    let sidecar = Sidecar::start(world.options(&[&gone, &healthy.url]))
         .await
         .unwrap();
+
     assert!(is_signed(&world.sign(&sidecar).await));
 
     let options = world.impatient_options(&[&gone], Duration::from_millis(300));
@@ -263,6 +283,7 @@ async fn nodes_that_are_gone_are_passed_over_and_said_when_all_are() {
         error.contains("no node answered within 300ms") && error.contains(&gone),
         "{error}"
     );
+
     let answer = world.get(&sidecar, "/upcheck").await;
     assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
 }
@@ -276,6 +297,7 @@ async fn when_no_node_can_the_last_ones_own_words_are_passed_on() {
     );
     let options = world.impatient_options(&[&first.url, &second.url], Duration::from_secs(2));
     let sidecar = Sidecar::start(options).await.unwrap();
+
     let answer = world.sign(&sidecar).await;
     assert_eq!(
         (answer.status, error_of(&answer).as_str()),
@@ -302,6 +324,7 @@ async fn what_administers_never_reaches_a_node() {
     let world = World::new();
     let node = FakeNode::start(&world, SIGNED).await;
     let sidecar = world.sidecar(&[&node]).await;
+
     for path in [
         "/admin/v1/keys",
         "/eth/v1/keystores",
@@ -317,9 +340,11 @@ async fn what_administers_never_reaches_a_node() {
             "{path}"
         );
     }
+
     let answer = world.send(&sidecar, Method::POST, "/reload", &[], "").await;
     assert_eq!(answer.status, StatusCode::METHOD_NOT_ALLOWED);
     assert_eq!(answer.headers[ALLOW], "GET, HEAD");
+
     let page = [("origin", "https://evil.example")];
     assert_eq!(
         world
@@ -328,6 +353,7 @@ async fn what_administers_never_reaches_a_node() {
             .status,
         StatusCode::FORBIDDEN
     );
+
     let rebound = [("host", "evil.example:9900")];
     assert_eq!(
         world
@@ -336,7 +362,9 @@ async fn what_administers_never_reaches_a_node() {
             .status,
         StatusCode::FORBIDDEN
     );
+
     assert_eq!(node.count(), 0);
+
     let answer = world.get(&sidecar, "/upcheck").await;
     assert_eq!(
         (answer.status, &answer.body[..]),

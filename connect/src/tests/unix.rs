@@ -10,6 +10,7 @@ use tokio::net::UnixStream;
 async fn ask(path: &Path, request: String) -> String {
     let mut stream = UnixStream::connect(path).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
+
     let mut answer = Vec::new();
     tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer))
         .await
@@ -39,6 +40,7 @@ async fn a_socket_file_serves_its_owner_and_goes_with_the_sidecar() {
         std::fs::metadata(&path).unwrap().permissions().mode() & 0o777,
         0o600
     );
+
     let answer = ask(&path, post(SIGN)).await;
     assert!(
         answer.starts_with("HTTP/1.1 200 OK") && answer.ends_with(r#"{"signature":"0x01"}"#),
@@ -57,6 +59,7 @@ async fn a_socket_file_serves_its_owner_and_goes_with_the_sidecar() {
             && second.to_string().contains("cannot listen on unix:"),
         "{second}"
     );
+
     sidecar.stop().await;
     assert!(!path.exists());
 
