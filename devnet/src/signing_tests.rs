@@ -23,6 +23,7 @@ fn every_body_is_a_request_on_every_network() {
             target,
             head: 1,
         };
+
         let mut bodies = vec![
             (SigningType::Attestation, chain.attestation(&vote)),
             (SigningType::RandaoReveal, chain.randao(slot)),
@@ -39,6 +40,7 @@ fn every_body_is_a_request_on_every_network() {
         if chain.signs_headers(slot) {
             bodies.push((SigningType::BlockV2, chain.block(slot, 1)));
         }
+
         for (kind, body) in bodies {
             let request = SignRequest::parse(PublicKey([1; 48]), &body, chain.network());
             let request = request
@@ -69,6 +71,7 @@ fn votes_differ_by_head_and_only_by_head() {
             .unwrap()
             .signing_root
     };
+
     assert_eq!(root(1), root(1));
     assert_ne!(root(1), root(2));
 }
@@ -81,12 +84,15 @@ fn a_signature_of_another_key_or_message_does_not_verify() {
         public_key: yardstick.public_key(),
         body: chain.selection_proof(slot),
     };
+
     let slot = chain.first_slot(chain.newest_fork_epoch());
     let request =
         SignRequest::parse(yardstick.public_key(), &duty(slot).body, chain.network()).unwrap();
     let signature = yardstick.sign_plain(&request.signing_root);
+
     assert!(chain.verify(&duty(slot), &signature).unwrap());
     assert!(!chain.verify(&duty(slot + 1), &signature).unwrap());
+
     let other = consigner_keys::development::interop_secret(1).public_key();
     assert!(
         !chain

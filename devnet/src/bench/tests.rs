@@ -36,6 +36,7 @@ fn counters_are_differences_and_heartbeats_do_not_count() {
              consigner_raft_append_rpcs_total{{kind=\"heartbeat\"}} 99999\n"
         )
     };
+
     let before = Scraped::from([
         (1, samples(&text(10, 5))),
         (2, samples("consigner_log_fsyncs_total 7\n")),
@@ -44,6 +45,7 @@ fn counters_are_differences_and_heartbeats_do_not_count() {
         (1, samples(&text(30, 45))),
         (2, samples("consigner_log_fsyncs_total 9\n")),
     ]);
+
     let expected = Counters {
         leader_fsyncs: 20.0,
         leader_entries: 20.0,
@@ -61,9 +63,11 @@ fn counters_are_differences_and_heartbeats_do_not_count() {
 fn the_cpu_time_of_a_thread_that_has_exited_is_counted() {
     const WORK: Duration = Duration::from_millis(300);
     let mut meter = Meter::start(std::process::id(), false).unwrap();
+
     let work =
         || while Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap() < WORK {};
     std::thread::spawn(work).join().unwrap();
+
     // Rounding to ticks may hide 40 ms at either end.
     let counted = meter.lap().unwrap();
     assert!(counted >= WORK - Duration::from_millis(80), "{counted:?}");
@@ -79,12 +83,14 @@ fn flushing_is_counted_whenever_it_happens() {
         meter.lap().unwrap();
         meter
     };
+
     let mut meter = std::thread::Builder::new()
         .name("sled-io-0".into())
         .spawn(flush)
         .unwrap()
         .join()
         .unwrap();
+
     // The time of a running thread lags by a tick.
     assert!(meter.flushing().unwrap() >= Duration::from_millis(30));
     assert_eq!(meter.flushing().unwrap(), Duration::ZERO);

@@ -45,6 +45,7 @@ fn a_second_start_resumes_and_keeps_certificates() {
     let first = prepare(&options(dir.path())).unwrap();
     let ca = std::fs::read(dir.path().join("certs/ca.pem")).unwrap();
     let plan = first.plan.clone();
+
     let Err(DevError::Failed(busy)) = prepare(&options(dir.path())) else {
         panic!("two supervisors in one directory")
     };
@@ -52,6 +53,7 @@ fn a_second_start_resumes_and_keeps_certificates() {
         busy.to_string().starts_with("another `consigner dev` runs"),
         "{busy}"
     );
+
     drop(first);
     let second = prepare(&options(dir.path())).unwrap();
     assert_eq!(second.plan, plan);
@@ -66,6 +68,7 @@ fn a_second_start_resumes_and_keeps_certificates() {
 fn another_cluster_in_the_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     drop(prepare(&options(dir.path())).unwrap());
+
     for contradiction in [
         DevOptions {
             nodes: Some(5),
@@ -82,6 +85,7 @@ fn another_cluster_in_the_directory_is_refused() {
     ] {
         assert!(usage_error(&contradiction).ends_with("use another --dir"));
     }
+
     assert!(
         prepare(&DevOptions {
             nodes: Some(3),
@@ -105,11 +109,13 @@ fn an_even_cluster_is_a_usage_error() {
 fn secrets_are_readable_by_their_owner_only() {
     let dir = tempfile::tempdir().unwrap();
     let prepared = prepare(&options(dir.path())).unwrap();
+
     let certificates = prepared.layout.certificates();
     let mut secrets: Vec<_> = ["ca", "client", "admin", "node1", "node3"]
         .map(|stem| certificates.key(stem))
         .into();
     secrets.push(prepared.layout.sealing_key());
+
     for secret in secrets {
         let mode = std::fs::metadata(&secret).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode, 0o600, "{}", secret.display());
@@ -128,7 +134,9 @@ fn every_node_has_a_configuration_that_run_accepts() {
         raw_keys: Some(raw_keys.clone()),
         ..options(dir.path())
     };
+
     let prepared = prepare(&options).unwrap();
+
     for id in 1..=3 {
         let file = prepared.layout.config(id);
         let config = consigner_node::config::load(&file, [], &[]).unwrap().config;
@@ -140,6 +148,7 @@ fn every_node_has_a_configuration_that_run_accepts() {
             Some(raw_keys.as_path())
         );
         assert_eq!(config.api.clients, ["dev-client"]);
+
         let data_dir = config
             .node
             .data_dir
@@ -166,6 +175,7 @@ fn an_overlay_that_is_not_yaml_is_named_with_its_line() {
     let dir = tempfile::tempdir().unwrap();
     let overlay = dir.path().join("overlay.yaml");
     std::fs::write(&overlay, "a: 1\na: 2\n").unwrap();
+
     let error = usage_error(&DevOptions {
         config_overlay: Some(overlay),
         ..options(dir.path())
@@ -180,7 +190,9 @@ fn cluster_json_has_the_shape_of_the_contract() {
     let plan = Plan::new(3, 9000, "mainnet".into()).unwrap();
     let mut deployment = layout.deployment(&plan);
     deployment.nodes.reverse();
+
     deployment.write(&layout.dir).unwrap();
+
     let text = std::fs::read(dir.path().join("cluster.json")).unwrap();
     let value: serde_json::Value = serde_json::from_slice(&text).unwrap();
     let nodes = value["nodes"].as_array().unwrap();
@@ -195,6 +207,7 @@ fn cluster_json_has_the_shape_of_the_contract() {
     assert_eq!(nodes[1]["api_url"], "https://127.0.0.1:9010");
     assert_eq!(nodes[1]["peer_addr"], "127.0.0.1:9011");
     assert_eq!(nodes[1]["metrics_url"], "http://127.0.0.1:9012/metrics");
+
     for key in ["ca", "client_cert", "client_key", "admin_cert", "admin_key"] {
         assert!(
             Path::new(value[key].as_str().unwrap()).is_absolute(),
@@ -214,6 +227,7 @@ fn what_every_node_would_refuse_is_said_once() {
         "PRESET_BASE: minimal\nSECONDS_PER_SLOT: 6\nGENESIS_FORK_VERSION: 0x00000001\n",
     )
     .unwrap();
+
     let bad_key = usage_error(&DevOptions {
         raw_keys: Some(raw_keys.clone()),
         ..options(dir.path())
@@ -226,6 +240,7 @@ fn what_every_node_would_refuse_is_said_once() {
         !bad_key.contains("not hexadecimal"),
         "a line may be a secret: {bad_key}"
     );
+
     let other = tempfile::tempdir().unwrap();
     let no_root = DevOptions {
         network: Some(network.display().to_string()),
