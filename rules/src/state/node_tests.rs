@@ -271,12 +271,12 @@ fn positions_only_rise() {
     // A later term has a higher position even at a lower index: what it replaced was never
     // committed.
     apply(&mut state, vec![note(&[(1, 2, 250), (3, 2, 1)])]);
-    let position: Vec<_> = state
+    let positions: Vec<_> = state
         .positions()
         .iter()
         .map(|(node, position)| (*node, position.term, position.index))
         .collect();
-    assert_eq!(position, [(1, 2, 250), (2, 1, 200), (3, 2, 1)]);
+    assert_eq!(positions, [(1, 2, 250), (2, 1, 200), (3, 2, 1)]);
     assert_reloads(&state);
 }
 
