@@ -12,6 +12,7 @@ fn a_hardened_process_leaves_no_core() {
         report.to_string(),
         "core dumps are off, the process cannot be dumped or traced"
     );
+
     let limit = getrlimit(Resource::Core);
     assert_eq!((limit.current, limit.maximum), (Some(0), Some(0)));
     assert_eq!(dumpable_behavior().unwrap(), DumpableBehavior::NotDumpable);

@@ -47,6 +47,7 @@ fn a_flipped_bit_anywhere_in_the_header_is_named_and_nothing_is_read() {
     for bit in 0..HEADER * 8 {
         let mut damaged = file.clone();
         damaged[bit / 8] ^= 1 << (bit % 8);
+
         let error = decrypt(&good(), &damaged).unwrap_err();
         let fits = match bit / 8 {
             0..8 => error
@@ -71,6 +72,7 @@ fn a_wrong_passphrase_is_told_from_damage() {
 fn a_newer_format_is_named() {
     let (_, mut file) = file(100);
     file[8] = 2;
+
     let error = decrypt(&good(), &file).unwrap_err();
     assert!(
         error
@@ -99,6 +101,7 @@ fn every_cut_is_noticed() {
         HEADER + PART,
         HEADER + 2 * PART,
     ];
+
     for cut in cuts.into_iter().chain([file.len() - 17, file.len() - 1]) {
         let error = decrypt(&good(), &file[..cut]).unwrap_err();
         let whole_parts = cut >= HEADER && (cut - HEADER).is_multiple_of(PART);
@@ -108,9 +111,11 @@ fn every_cut_is_noticed() {
             "cut at {cut}: {error}"
         );
     }
+
     let mut longer = file.clone();
     longer.push(0);
     assert!(decrypt(&good(), &longer).is_err());
+
     // Bytes after a full-length last chunk form a chunk of their own.
     let (_, full) = self::file(131_072);
     let longer = [full.as_slice(), &[0; 20]].concat();
@@ -126,12 +131,16 @@ fn parts_keep_their_places() {
     let part = |number: usize| &file[HEADER + number * PART..HEADER + (number + 1) * PART];
     let header = &file[..HEADER];
     let rest = &file[HEADER + 3 * PART..];
+
     let swapped = [header, part(1), part(0), part(2), rest].concat();
     assert_eq!(decrypt(&good(), &swapped).unwrap_err(), altered(1, 5));
+
     let repeated = [header, part(0), part(1), part(1), part(2), rest].concat();
     assert_eq!(decrypt(&good(), &repeated).unwrap_err(), altered(3, 6));
+
     let left_out = [header, part(0), part(2), rest].concat();
     assert_eq!(decrypt(&good(), &left_out).unwrap_err(), altered(2, 4));
+
     // The end of another file of the same passphrase.
     let (_, other) = self::file(300_000);
     let mixed = [&file[..HEADER + 3 * PART], &other[HEADER + 3 * PART..]].concat();
@@ -145,6 +154,7 @@ fn a_header_that_asks_for_too_much_memory_is_refused_before_it_is_taken() {
     file[12] = 40;
     let hash = Sha256::digest(&file[..56]);
     file[56..88].copy_from_slice(&hash);
+
     assert_eq!(
         decrypt(&good(), &file).unwrap_err(),
         Error::new(HEADER_DAMAGED)
@@ -162,6 +172,7 @@ fn a_passphrase_has_a_least_length_and_loses_one_line_end() {
         new(&"x".repeat(1025)).unwrap_err(),
         Error::new(PASSPHRASE_LENGTH)
     );
+
     let file = encrypt_at_cost(&new("sixteen bytes it\r\n").unwrap(), b"plain", LOG_N).unwrap();
     assert_eq!(
         decrypt(&new("sixteen bytes it").unwrap(), &file)
@@ -170,6 +181,7 @@ fn a_passphrase_has_a_least_length_and_loses_one_line_end() {
             .as_slice(),
         b"plain"
     );
+
     assert_eq!(format!("{:?}", good()), "BackupPassphrase");
 }
 
@@ -182,10 +194,11 @@ fn a_new_backup_takes_what_was_typed_and_an_old_one_opens_with_its_bytes() {
             .collect::<Vec<u8>>()
     };
     let of = |bytes: &[u8]| BackupPassphrase::new(&SecretFile::new(bytes.to_vec().into())).unwrap();
-    let made = |passphrase: &BackupPassphrase| encrypt_at_cost(passphrase, b"plain", LOG_N);
-    let held = |passphrase: &BackupPassphrase, file: &[u8]| {
+    let encrypt_with = |passphrase: &BackupPassphrase| encrypt_at_cost(passphrase, b"plain", LOG_N);
+    let variant_of = |passphrase: &BackupPassphrase, file: &[u8]| {
         decrypt(passphrase, file).map(|(_, variant)| variant)
     };
+
     for (saved, without_the_file) in [
         (
             format!("\u{feff}{typed}").into_bytes(),
@@ -201,41 +214,44 @@ fn a_new_backup_takes_what_was_typed_and_an_old_one_opens_with_its_bytes() {
         ),
     ] {
         assert_eq!(
-            held(&good(), &made(&of(&saved)).unwrap()),
+            variant_of(&good(), &encrypt_with(&of(&saved)).unwrap()),
             Ok(SecretVariant::Plain)
         );
-        let old = made(&BackupPassphrase::verbatim(&saved)).unwrap();
-        assert_eq!(held(&of(&saved), &old), Ok(SecretVariant::Saved));
-        assert_eq!(held(&good(), &old), without_the_file);
+
+        let old = encrypt_with(&BackupPassphrase::verbatim(&saved)).unwrap();
+        assert_eq!(variant_of(&of(&saved), &old), Ok(SecretVariant::Saved));
+        assert_eq!(variant_of(&good(), &old), without_the_file);
     }
 
     let two_lines = format!("{typed}\nsince May");
     let unclear = passphrase(&format!("{two_lines}\n"));
     assert!(good().is_as_typed() && !unclear.is_as_typed());
     assert_eq!(
-        held(
+        variant_of(
             &BackupPassphrase::verbatim(two_lines.as_bytes()),
-            &made(&unclear).unwrap()
+            &encrypt_with(&unclear).unwrap()
         ),
         Ok(SecretVariant::Plain)
     );
     assert_eq!(
-        held(&unclear, &made(&good()).unwrap()),
+        variant_of(&unclear, &encrypt_with(&good()).unwrap()),
         Ok(SecretVariant::FirstLine)
     );
-    let old = made(&BackupPassphrase::verbatim(two_lines.as_bytes())).unwrap();
-    assert_eq!(held(&unclear, &old), Ok(SecretVariant::Plain));
+
+    let old = encrypt_with(&BackupPassphrase::verbatim(two_lines.as_bytes())).unwrap();
+    assert_eq!(variant_of(&unclear, &old), Ok(SecretVariant::Plain));
     assert_eq!(
-        held(&passphrase(&two_lines.replace('\n', "\r\n")), &old),
+        variant_of(&passphrase(&two_lines.replace('\n', "\r\n")), &old),
         Ok(SecretVariant::AllLines)
     );
 
     assert!(!of(&utf16("\u{feff}too short".to_owned())).is_as_typed());
+
     let random = b"\x93\xc1\n\xfe random bytes are no text";
     assert_eq!(
-        held(
+        variant_of(
             &BackupPassphrase::verbatim(random),
-            &made(&of(random)).unwrap()
+            &encrypt_with(&of(random)).unwrap()
         ),
         Ok(SecretVariant::Plain)
     );

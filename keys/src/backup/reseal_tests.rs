@@ -48,6 +48,7 @@ async fn keys_move_to_another_cluster_and_the_old_records_open_nowhere_there() {
         sealers: &new,
         cluster,
     };
+
     let resealed = reseal_for(
         side(OLD),
         side(NEW),
@@ -56,6 +57,7 @@ async fn keys_move_to_another_cluster_and_the_old_records_open_nowhere_there() {
     )
     .await
     .unwrap();
+
     assert_eq!((resealed.data_keys.len(), resealed.keys.len()), (1, 3));
     let data_key = new
         .in_use()
@@ -68,6 +70,7 @@ async fn keys_move_to_another_cluster_and_the_old_records_open_nowhere_there() {
             secret.to_bytes()
         );
     }
+
     // The associated data names the cluster, so neither cluster opens the other's data keys or
     // keys.
     let foreign = new.in_use().unwrap(&record, &NEW).await.unwrap_err();
@@ -78,12 +81,14 @@ async fn keys_move_to_another_cluster_and_the_old_records_open_nowhere_there() {
         ),
         "{foreign}"
     );
+
     let open = new.in_use().unwrap(&record, &OLD).await.unwrap();
     assert_fails(unseal(&open, &NEW, &keys[0]), "belongs to cluster");
     assert_fails(
         unseal(&data_key, &OLD, &resealed.keys[0]),
         "belongs to cluster",
     );
+
     let mut moved = SealedKey::clone(&keys[0]);
     moved.data_key = *data_key.id();
     assert_fails(unseal(&data_key, &NEW, &moved), &altered(moved.public_key));
@@ -95,6 +100,7 @@ async fn what_does_not_open_is_named_and_nothing_is_taken_over() {
     let (record, keys) = old_keys(&key_file(&dir, "old"));
     let right = sealers(key_file(&dir, "old"));
     let side = |sealers, cluster| ClusterSealers { sealers, cluster };
+
     let wrong = sealers(key_file(&dir, "other"));
     let refused = reseal_for(
         side(&wrong, OLD),
@@ -104,14 +110,17 @@ async fn what_does_not_open_is_named_and_nothing_is_taken_over() {
     )
     .await;
     assert_fails(refused, "of the old cluster does not open");
+
     let refused = reseal_for(side(&right, OLD), side(&right, NEW), &[], keys.clone()).await;
     assert_fails(refused, "which is missing");
+
     let other = DataKey {
         sealer: "aws-kms".to_owned(),
         ..record.clone()
     };
     let refused = reseal_for(side(&right, OLD), side(&right, NEW), &[other], keys.clone()).await;
     assert_fails(refused, "the sealer aws-kms, which is not configured");
+
     // Another validator's record under this validator's name.
     let swapped = SealedKey {
         public_key: keys[1].public_key,
@@ -135,6 +144,7 @@ async fn a_cluster_without_keys_needs_no_sealer() {
         sealers: &sealers,
         cluster,
     };
+
     let resealed = reseal_for(side(OLD), side(NEW), &[], Vec::new())
         .await
         .unwrap();

@@ -37,11 +37,13 @@ fn assert_tables_sign_as_blst(secrets: &[SecretKey]) {
             Signature(secret.sign(root.as_bytes(), ETHEREUM_DST, &[]).compress())
         };
         let expected: Vec<Signature> = group.iter().map(plain).collect();
+
         assert_eq!(
             sign_by_table(group, &Table::of(&hash_to_curve(&root))),
             expected,
             "the group of {size}"
         );
+
         if group.is_empty() {
             return;
         }
@@ -68,9 +70,11 @@ fn tables_sign_as_blst_at_the_edges() {
             z,
         )
     });
+
     // Both ends of the range of secrets, and every single bit from either end.
     let bits = (0..255)
         .flat_map(|bit| [1, -1].map(|sign| number(&[&[sign], &vec![0; bit][..]].concat(), 2)));
+
     let mut secrets: Vec<SecretKey> = by_parts.chain(bits).collect();
     // The same key twice in a group.
     secrets.extend([7, 7, 7].map(interop_secret));
@@ -95,6 +99,7 @@ fn number(digits: &[i128], base: i128) -> SecretKey {
         }
         signed
     };
+
     let mut sum = blst_fr::default();
     let mut higher = blst_fr::default();
     let mut scalar = blst_scalar::default();
@@ -106,6 +111,7 @@ fn number(digits: &[i128], base: i128) -> SecretKey {
         }
         blst_scalar_from_fr(&mut scalar, &sum);
     }
+
     SecretKey::reduced(&scalar.b).unwrap()
 }
 
@@ -196,12 +202,14 @@ fn signs_all_requests_of_the_executable_specification() {
         .unwrap();
     let cases = load("signing-kat");
     assert!(cases.len() >= 118, "only {} vectors", cases.len());
+
     for (name, case) in cases {
         assert_eq!(
             secret.public_key().to_string(),
             text(&case, "/expected/pubkey"),
             "{name}"
         );
+
         let root: Root = text(&case, "/expected/signing_root").parse().unwrap();
         let signature: Signature = text(&case, "/expected/signature").parse().unwrap();
         assert_eq!(sign(&secret, &root), signature, "{name}");
@@ -216,6 +224,7 @@ fn a_hashed_root_signs_as_the_plain_signature() {
         let plain = min_pk::SecretKey::from_bytes(secret.to_bytes().as_slice()).unwrap();
         let root = Root([u8::try_from(number).unwrap() ^ 0x5A; 32]);
         let expected = plain.sign(root.as_bytes(), ETHEREUM_DST, &[]).compress();
+
         assert_eq!(sign(&secret, &root), Signature(expected));
         assert_eq!(secret.public_key().0, plain.sk_to_pk().compress());
     }
@@ -247,6 +256,7 @@ fn only_numbers_between_zero_and_the_order_are_secrets() {
         bytes[31] = u8::try_from(i16::from(bytes[31]) + difference).unwrap();
         SecretKey::from_bytes(&bytes).map(drop)
     };
+
     assert_eq!(
         SecretKey::from_bytes(&[0; 32]).map(drop),
         Err(BadSecret::Zero)
@@ -273,6 +283,7 @@ fn secrets_as_text_are_read_strictly() {
             interop_secret(0).public_key()
         );
     }
+
     let wrong = [
         "",
         "0x",
@@ -288,6 +299,7 @@ fn secrets_as_text_are_read_strictly() {
             "{text:?}"
         );
     }
+
     assert_eq!(
         "0".repeat(64).parse::<SecretKey>().map(drop),
         Err(BadSecret::Zero)
@@ -299,10 +311,12 @@ fn bytes_that_are_no_points_verify_nothing() {
     let (secret, root) = (interop_secret(3), Root([3; 32]));
     let (public_key, signature) = (secret.public_key(), sign(&secret, &root));
     assert!(verify(&public_key, &root, &signature));
+
     assert!(!verify(&public_key, &Root([4; 32]), &signature));
     assert!(!verify(&PublicKey([0; 48]), &root, &signature));
     assert!(!verify(&PublicKey([0xFF; 48]), &root, &signature));
     assert!(!verify(&public_key, &root, &Signature([0; 96])));
+
     // The point at infinity would be valid for every message if it were accepted.
     let (mut infinite_key, mut infinite_signature) = ([0; 48], [0; 96]);
     (infinite_key[0], infinite_signature[0]) = (0xC0, 0xC0);

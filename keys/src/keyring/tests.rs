@@ -42,6 +42,7 @@ fn keyring(threads: usize, queue: usize, keys: u64) -> (Keyring, Vec<PublicKey>)
         hashed_roots: 16,
     })
     .unwrap();
+
     let data_key = data_key();
     let insert = |index| {
         let sealed = seal(&data_key, &CLUSTER, &interop_secret(index)).unwrap();
@@ -69,11 +70,13 @@ async fn within<F: Future>(future: F) -> F::Output {
 #[tokio::test]
 async fn signs_as_the_permit_says() {
     let (keyring, names) = keyring(2, 64, 3);
+
     for (index, name) in (0..).zip(&names) {
         let signature = within(keyring.sign(permit(*name, root(9)))).await.unwrap();
         assert_eq!(signature, expected(index, &root(9)));
         assert!(verify(name, &root(9), &signature));
     }
+
     let unknown = interop_secret(99).public_key();
     assert_eq!(
         within(keyring.sign(permit(unknown, root(9)))).await,
@@ -85,6 +88,7 @@ async fn signs_as_the_permit_says() {
 async fn many_callers_with_one_root_get_the_signatures_of_their_keys() {
     let (keyring, names) = keyring(4, 1024, 4);
     let keyring = Arc::new(keyring);
+
     let calls: Vec<_> = (0..128)
         .map(|call| {
             let (keyring, index) = (Arc::clone(&keyring), call % names.len());
@@ -92,6 +96,7 @@ async fn many_callers_with_one_root_get_the_signatures_of_their_keys() {
             tokio::spawn(async move { (index, keyring.sign(permit).await) })
         })
         .collect();
+
     for call in calls {
         let (index, signature) = within(call).await.unwrap();
         assert_eq!(signature, Ok(expected(index as u64, &root(1))));
@@ -105,6 +110,7 @@ async fn those_that_fall_out_of_a_group_shift_no_signature_to_another_key() {
     names[1] = interop_secret(98).public_key();
     let wrong = sealed_under_a_foreign_name(names[1], &data_key, &interop_secret(99));
     keyring.insert(&wrong, &data_key, &CLUSTER).unwrap();
+
     // The thread is stuck with this one while the group gathers.
     let frozen = keyring.roots().freeze();
     let mut ahead = pin!(keyring.sign(permit(names[0], root(1))));
@@ -119,6 +125,7 @@ async fn those_that_fall_out_of_a_group_shift_no_signature_to_another_key() {
             .iter_mut()
             .all(|call| poll(call.as_mut()).is_pending())
     );
+
     drop(calls.remove(2));
     assert!(poll(pin!(keyring.remove(&names[4]))).is_pending());
     drop(frozen);
@@ -142,10 +149,12 @@ async fn those_that_fall_out_of_a_group_shift_no_signature_to_another_key() {
 #[tokio::test]
 async fn what_is_held_can_be_asked() {
     let (keyring, mut names) = keyring(1, 4, 3);
-    let mut held = keyring.public_keys();
-    held.sort();
+
+    let mut public_keys = keyring.public_keys();
+    public_keys.sort();
     names.sort();
-    assert_eq!(held, names);
+
+    assert_eq!(public_keys, names);
     assert_eq!((keyring.len(), keyring.is_empty()), (3, false));
     assert!(keyring.contains(&names[0]));
     assert!(!keyring.contains(&interop_secret(99).public_key()));
@@ -156,8 +165,10 @@ async fn what_is_held_can_be_asked() {
 async fn a_key_can_be_inserted_again_and_a_record_that_does_not_open_cannot() {
     let (keyring, names) = keyring(1, 4, 1);
     let data_key = data_key();
+
     let mut sealed = seal(&data_key, &CLUSTER, &interop_secret(0)).unwrap();
     assert_eq!(keyring.insert(&sealed, &data_key, &CLUSTER), Ok(false));
+
     sealed.nonce[0] ^= 1;
     assert_fails(
         keyring.insert(&sealed, &data_key, &CLUSTER),
@@ -172,12 +183,14 @@ async fn a_secret_of_another_public_key_never_signs_until_the_right_one_comes() 
     let (data_key, name) = (data_key(), interop_secret(5).public_key());
     let wrong = sealed_under_a_foreign_name(name, &data_key, &interop_secret(6));
     assert_eq!(keyring.insert(&wrong, &data_key, &CLUSTER), Ok(true));
+
     for _ in 0..2 {
         assert_eq!(
             within(keyring.sign(permit(name, root(1)))).await,
             Err(SignError::Mismatch)
         );
     }
+
     let right = seal(&data_key, &CLUSTER, &interop_secret(5)).unwrap();
     assert_eq!(keyring.insert(&right, &data_key, &CLUSTER), Ok(true));
     assert_eq!(
@@ -190,6 +203,7 @@ async fn a_secret_of_another_public_key_never_signs_until_the_right_one_comes() 
 async fn a_signature_that_is_ready_when_its_key_is_removed_is_dropped() {
     let (keyring, names) = keyring(1, 4, 1);
     let name = names[0];
+
     let frozen = keyring.roots().freeze();
     let mut call = pin!(keyring.sign(permit(name, root(1))));
     assert!(poll(call.as_mut()).is_pending());
@@ -203,6 +217,7 @@ async fn a_signature_that_is_ready_when_its_key_is_removed_is_dropped() {
         poll(removal.as_mut()).is_pending(),
         "a signing call is under way"
     );
+
     assert!(!keyring.contains(&name));
     assert_eq!(poll(call.as_mut()), Poll::Ready(Err(SignError::UnknownKey)));
     assert_eq!(poll(removal.as_mut()), Poll::Ready(true));
@@ -211,10 +226,12 @@ async fn a_signature_that_is_ready_when_its_key_is_removed_is_dropped() {
 #[tokio::test]
 async fn removal_waits_for_the_thread_that_is_signing_and_spares_other_keys() {
     let (keyring, names) = keyring(1, 8, 2);
+
     let frozen = keyring.roots().freeze();
     let mut signing = Box::pin(keyring.sign(permit(names[0], root(1))));
     assert!(poll(signing.as_mut()).is_pending());
     wait_until(|| keyring.queued() == 0);
+
     let mut waiting = pin!(keyring.sign(permit(names[0], root(2))));
     let mut other = pin!(keyring.sign(permit(names[1], root(3))));
     assert!(poll(waiting.as_mut()).is_pending());
@@ -224,6 +241,7 @@ async fn removal_waits_for_the_thread_that_is_signing_and_spares_other_keys() {
     drop(signing);
     let mut removal = pin!(keyring.remove(&names[0]));
     assert!(poll(removal.as_mut()).is_pending());
+
     drop(frozen);
     assert_eq!(within(waiting.as_mut()).await, Err(SignError::UnknownKey));
     assert!(within(removal.as_mut()).await);
@@ -232,6 +250,7 @@ async fn removal_waits_for_the_thread_that_is_signing_and_spares_other_keys() {
         !keyring.roots().knows(&root(2)),
         "no work is done for a removed key"
     );
+
     assert!(!within(keyring.remove(&names[0])).await, "it is gone");
 }
 
@@ -241,10 +260,12 @@ async fn a_removal_nobody_waits_for_still_removes() {
     let frozen = keyring.roots().freeze();
     let mut call = pin!(keyring.sign(permit(names[0], root(1))));
     assert!(poll(call.as_mut()).is_pending());
+
     {
         let mut removal = pin!(keyring.remove(&names[0]));
         assert!(poll(removal.as_mut()).is_pending());
     }
+
     drop(frozen);
     assert_eq!(within(call.as_mut()).await, Err(SignError::UnknownKey));
     assert!(keyring.is_empty());
@@ -256,6 +277,7 @@ async fn in_a_storm_nothing_signs_after_removal_and_the_key_can_come_back() {
     let (keyring, name) = (Arc::new(keyring), names[0]);
     let data_key = data_key();
     let sealed = seal(&data_key, &CLUSTER, &interop_secret(0)).unwrap();
+
     for round in 0..20 {
         let removed = Arc::new(AtomicBool::new(false));
         let storm: Vec<_> = (0..8)
@@ -266,14 +288,17 @@ async fn in_a_storm_nothing_signs_after_removal_and_the_key_can_come_back() {
                 })
             })
             .collect();
+
         wait_until(|| keyring.roots().knows(&root(round)));
         assert!(within(keyring.remove(&name)).await);
         removed.store(true, Ordering::SeqCst);
         for call in storm {
             within(call).await.unwrap();
         }
+
         assert_eq!(keyring.insert(&sealed, &data_key, &CLUSTER), Ok(true));
     }
+
     assert_eq!(
         within(keyring.sign(permit(name, root(99)))).await,
         Ok(expected(0, &root(99)))
@@ -300,6 +325,7 @@ async fn sign_until_removed(keyring: &Keyring, name: PublicKey, root: Root, remo
 async fn a_full_queue_says_so_at_once_and_loses_nothing() {
     let (keyring, names) = keyring(1, 2, 1);
     let frozen = keyring.roots().freeze();
+
     let mut calls = Vec::new();
     for number in 0..3 {
         let mut call = Box::pin(keyring.sign(permit(names[0], root(number))));
@@ -309,11 +335,13 @@ async fn a_full_queue_says_so_at_once_and_loses_nothing() {
             wait_until(|| keyring.queued() == 0);
         }
     }
+
     assert_eq!(keyring.queued(), 2);
     assert_eq!(
         keyring.sign(permit(names[0], root(3))).await,
         Err(SignError::Overloaded)
     );
+
     drop(frozen);
     for (number, call) in (0..).zip(calls) {
         assert_eq!(within(call).await, Ok(expected(0, &root(number))));
@@ -324,17 +352,20 @@ async fn a_full_queue_says_so_at_once_and_loses_nothing() {
 async fn work_that_nobody_waits_for_is_not_done() {
     let (keyring, names) = keyring(1, 8, 1);
     let frozen = keyring.roots().freeze();
+
     let mut first = pin!(keyring.sign(permit(names[0], root(1))));
     assert!(poll(first.as_mut()).is_pending());
     let mut withdrawn = Box::pin(keyring.sign(permit(names[0], root(2))));
     assert!(poll(withdrawn.as_mut()).is_pending());
     drop(withdrawn);
+
     drop(frozen);
     assert_eq!(within(first.as_mut()).await, Ok(expected(0, &root(1))));
     assert_eq!(
         within(keyring.sign(permit(names[0], root(3)))).await,
         Ok(expected(0, &root(3)))
     );
+
     assert!(!keyring.roots().knows(&root(2)));
     assert_eq!(keyring.keys.guards(&names[0]), 0);
 }
@@ -347,11 +378,13 @@ async fn a_stopped_keyring_finishes_what_waits_and_takes_nothing_new() {
     for call in &mut calls {
         assert!(poll(call.as_mut()).is_pending());
     }
+
     keyring.stop();
     assert_eq!(
         keyring.sign(permit(names[0], root(3))).await,
         Err(SignError::Stopped)
     );
+
     drop(frozen);
     for (number, call) in (1..).zip(calls) {
         assert_eq!(within(call).await, Ok(expected(0, &root(number))));
@@ -361,11 +394,13 @@ async fn a_stopped_keyring_finishes_what_waits_and_takes_nothing_new() {
 #[tokio::test]
 async fn a_dropped_keyring_ends_its_threads_and_erases_its_keys() {
     let (keyring, names) = keyring(2, 8, 1);
+
     let frozen = keyring.roots().freeze();
     let mut abandoned = Box::pin(keyring.sign(permit(names[0], root(1))));
     assert!(poll(abandoned.as_mut()).is_pending());
     drop(abandoned);
     drop(frozen);
+
     let keys = Arc::downgrade(&keyring.keys);
     drop(keyring);
     assert!(keys.upgrade().is_none(), "somebody holds the keys still");

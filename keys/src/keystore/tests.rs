@@ -12,6 +12,7 @@ fn a_payload_of_another_length_is_not_one_key() {
         keystore.decrypt(&password).unwrap_err().to_string(),
         "it decrypts to 19 bytes; a validator's secret key has 32"
     );
+
     let zero = Keystore::encrypt_payload(&[0; 32], &password, Kdf::Pbkdf2 { c: 1 }).unwrap();
     assert_eq!(
         zero.decrypt(&password).unwrap_err().to_string(),
@@ -28,6 +29,7 @@ fn a_password_file_opens_what_any_of_its_variants_encrypted() {
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
         .collect();
+
     let cases: [(&[u8], &str, Option<SecretVariant>); 14] = [
         (
             "\u{feff}Tür\r\n".as_bytes(),
@@ -80,12 +82,14 @@ fn a_password_file_opens_what_any_of_its_variants_encrypted() {
         (b"Tur", "Tu\u{308}r", None),
         (b"door\nMay", "May", None),
     ];
+
     for (file, encrypted_with, variant) in cases {
         let password = Password::verbatim(encrypted_with.as_bytes());
         let keystore =
             Keystore::encrypt(&interop_secret(0), &password, "", Kdf::Pbkdf2 { c: 1 }).unwrap();
         let password =
             Password::of_file(&SecretFile::new(file.to_vec().into()), Lines::All).unwrap();
+
         assert_eq!(
             keystore.open(&password).ok().map(|(_, variant)| variant),
             variant,

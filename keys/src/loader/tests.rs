@@ -83,12 +83,14 @@ fn lab() -> Lab {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("key");
     LocalSealer::create_key_file(&path).unwrap();
+
     let (down, _) = watch::channel(false);
     let sealer = Arc::new(Switched {
         inner: LocalSealer::from_key_file(&path).unwrap(),
         down,
         asked: AtomicU32::new(0),
     });
+
     let keyring = Arc::new(
         Keyring::new(&KeyringOptions {
             threads: 1,
@@ -96,6 +98,7 @@ fn lab() -> Lab {
         })
         .unwrap(),
     );
+
     let loader = KeyLoader::new(keyring, Sealers::new(sealer.clone(), Vec::new()), CLUSTER);
     Lab {
         loader,
@@ -166,6 +169,7 @@ async fn keys_open_with_their_data_key_and_one_call_serves_all() {
     let lab = lab();
     let (data_key, keys) = lab.data_key_with(0..600).await;
     let node = lab.restarted();
+
     node.replace(vec![data_key], keys.clone());
     assert_eq!(node.status().waiting_keys, 600);
     assert!(
@@ -174,6 +178,7 @@ async fn keys_open_with_their_data_key_and_one_call_serves_all() {
         node.status().trouble()
     );
     assert!(node.not_ready().is_some());
+
     tokio::spawn(node.clone().run());
     settled(&node).await;
     assert_eq!((node.keyring().len(), node.status().waiting_keys), (600, 0));
@@ -187,6 +192,7 @@ async fn a_sealer_that_is_down_is_asked_again_and_disables_nothing() {
     let (first, keys) = lab.data_key_with(0..1).await;
     let (second, more) = lab.data_key_with(1..2).await;
     let node = lab.restarted();
+
     tokio::spawn(node.clone().run());
     node.replace(vec![first.clone()], keys.clone());
     settled(&node).await;
@@ -202,6 +208,7 @@ async fn a_sealer_that_is_down_is_asked_again_and_disables_nothing() {
     // A caller waiting for an acknowledgement is not blocked by a service that may be down for
     // hours.
     settled(&node).await;
+
     let trouble = node.status().trouble().unwrap();
     assert!(
         trouble.contains(&hex::encode(second.id)) && trouble.contains("local"),
@@ -214,6 +221,7 @@ async fn a_sealer_that_is_down_is_asked_again_and_disables_nothing() {
         (None, 1),
         "it serves the other key"
     );
+
     node.replace(vec![first, second], vec![keys[0].clone(), more[0].clone()]);
     assert!(
         node.keyring().contains(&keys[0].public_key),
@@ -255,13 +263,17 @@ async fn a_key_removed_while_it_waits_does_not_come_back() {
     let lab = lab();
     let (data_key, keys) = lab.data_key_with(0..2).await;
     let node = lab.restarted();
+
     node.replace(vec![data_key.clone()], keys.clone());
     node.remove(&keys[0].public_key);
+
     tokio::spawn(node.clone().run());
     settled(&node).await;
     assert_eq!(node.keyring().public_keys(), [keys[1].public_key]);
+
     node.add(&keys[0], &data_key);
     assert_eq!(node.keyring().len(), 2, "its data key is open by now");
+
     node.replace(vec![data_key], vec![keys[0].clone()]);
     assert_eq!(node.keyring().public_keys(), [keys[0].public_key]);
 }
@@ -273,6 +285,7 @@ async fn a_removal_is_settled_only_when_the_signing_calls_have_ended() {
     lab.loader.replace(vec![data_key], keys.clone());
     let public_key = keys[0].public_key;
     let call = lab.loader.keyring().use_of(&public_key).unwrap();
+
     lab.loader.remove(&public_key);
     assert_eq!(
         lab.loader.keyring().sign(permit(public_key)).await,
@@ -282,6 +295,7 @@ async fn a_removal_is_settled_only_when_the_signing_calls_have_ended() {
         lab.loader.settled().now_or_never().is_none(),
         "a signing call still holds the key"
     );
+
     drop(call);
     settled(&lab.loader).await;
     assert!(lab.loader.keyring().is_empty());
@@ -292,13 +306,16 @@ async fn resealed_keys_open_after_a_restart_under_the_new_data_key_alone() {
     let lab = lab();
     let (_, keys) = lab.data_key_with(0..5).await;
     let second = lab.loader.generate_data_key(Some("local")).await.unwrap();
+
     let moved = lab.loader.reseal(&keys, &second.id).unwrap();
     assert!(moved.iter().all(|sealed| sealed.data_key == second.id));
+
     let node = lab.restarted();
     tokio::spawn(node.clone().run());
     node.replace(vec![second], moved.into_iter().map(Arc::new).collect());
     settled(&node).await;
     assert_eq!(node.keyring().len(), 5);
+
     assert!(matches!(
         node.reseal(&keys, &[9; 16]),
         Err(KeyLoaderError::NotOpen { .. })
@@ -311,6 +328,7 @@ async fn an_altered_record_and_an_unknown_sealer_are_said() {
     let (data_key, keys) = lab.data_key_with(0..1).await;
     let mut altered = (*keys[0]).clone();
     altered.ciphertext[0] ^= 1;
+
     let foreign = DataKey {
         id: [5; 16],
         sealer: "vault-transit".to_owned(),
@@ -318,16 +336,19 @@ async fn an_altered_record_and_an_unknown_sealer_are_said() {
     };
     let mut elsewhere = (*keys[0]).clone();
     (elsewhere.public_key, elsewhere.data_key) = (PublicKey([3; 48]), foreign.id);
+
     let node = lab.restarted();
     tokio::spawn(node.clone().run());
     node.replace(
         vec![data_key, foreign],
         vec![Arc::new(altered), Arc::new(elsewhere)],
     );
+
     until(&node, "both are noted", |status| {
         status.failed_keys == 1 && status.data_keys.iter().any(|key| key.error.is_some())
     })
     .await;
+
     let status = node.status();
     assert!(
         status.failure.as_ref().unwrap().contains("altered"),
@@ -341,6 +362,7 @@ async fn an_altered_record_and_an_unknown_sealer_are_said() {
         "{:?}",
         status.trouble()
     );
+
     assert!(matches!(
         node.generate_data_key(Some("aws-kms")).await,
         Err(KeyLoaderError::NoSealer { .. })
@@ -360,11 +382,13 @@ async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open
     let file = lab.folder.path().join("key");
     tokio::spawn(node.clone().watch());
     assert_eq!(after_a_probe(node).await, None);
+
     lab.sealer.down.send_replace(true);
     assert!(
         after_a_probe(node).await.unwrap().contains("test:Decrypt"),
         "though it wraps nothing yet"
     );
+
     lab.sealer.down.send_replace(false);
     let (data_key, keys) = lab.data_key_with(0..1).await;
     node.replace(vec![data_key], keys);
@@ -385,6 +409,7 @@ async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open
             .unwrap()
             .contains("cannot read the key file")
     );
+
     LocalSealer::create_key_file(&file).unwrap();
     assert!(
         after_a_probe(node)
@@ -392,6 +417,7 @@ async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open
             .unwrap()
             .contains("holds a different key")
     );
+
     std::fs::rename(&aside, &file).unwrap();
     assert_eq!(after_a_probe(node).await, None);
 }
@@ -400,10 +426,12 @@ async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open
 fn only_the_first_failure_and_the_recovery_are_news() {
     let mut index = DataKeyIndex::default();
     let faults = [None, Some("denied"), Some("sealed"), None, None];
+
     let transition = faults.map(|fault| {
         index
             .record_probe("local", fault.map(str::to_owned), Vec::new())
             .is_some()
     });
+
     assert_eq!(transition, [false, true, false, true, false]);
 }

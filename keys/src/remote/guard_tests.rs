@@ -51,6 +51,7 @@ async fn what_may_pass_in_a_moment_is_tried_again() {
     ] {
         let guard = guard();
         let began = Instant::now();
+
         let (result, attempts) = call(&guard, failure, ATTEMPTS_MAX - 1).await;
         assert_eq!(
             (result.unwrap(), attempts),
@@ -93,6 +94,7 @@ async fn what_needs_somebody_is_tried_once() {
 async fn attempts_and_their_time_are_bounded() {
     let guard = guard();
     let began = Instant::now();
+
     let result: Result<(), _> = guard.call(CALL, std::future::pending).await;
     let error = result.unwrap_err();
     assert_eq!(error.failure, Failure::TimedOut(ATTEMPT_DEADLINE));
@@ -103,6 +105,7 @@ async fn attempts_and_their_time_are_bounded() {
         ),
         "{text}"
     );
+
     let elapsed = began.elapsed();
     assert!(elapsed >= ATTEMPT_DEADLINE * ATTEMPTS_MAX, "{elapsed:?}");
     assert!(
@@ -147,12 +150,14 @@ async fn a_service_that_keeps_failing_is_left_alone_and_probed() {
         1,
         "one probe, no retries"
     );
+
     tokio::time::advance(PAUSE_MIN).await;
     assert_eq!(
         call(&guard, Failure::Service, 0).await.1,
         0,
         "the pause doubled"
     );
+
     tokio::time::advance(PAUSE_MAX).await;
     assert_eq!(call(&guard, Failure::Service, 0).await.0.unwrap(), 1);
     assert_eq!(
@@ -175,6 +180,7 @@ async fn a_service_that_throttles_or_lags_opens_no_circuit() {
                     && began.elapsed() < THROTTLED_WAIT_MAX + Duration::from_secs(1)
             );
         }
+
         assert_eq!(call(&guard, failure, 0).await.0.unwrap(), 1);
     }
 }
@@ -202,6 +208,7 @@ async fn nobody_calls_before_the_time_that_the_service_names() {
     let guard = guard();
     let began = Instant::now();
     let pause = RETRY_AFTER_WAIT_MAX / 2;
+
     let other = guard.call(CALL, || async { Ok(Instant::now()) });
     let (first, other) = futures::join!(told_to_wait(&guard, pause), other);
     assert!(first.unwrap() >= began + pause && other.unwrap() >= began + pause);
@@ -214,6 +221,7 @@ async fn nobody_calls_before_the_time_that_the_service_names() {
             .failure,
         Failure::Throttled
     );
+
     let (result, attempts) = call(&guard, Failure::Service, 0).await;
     assert!(
         result
@@ -226,6 +234,7 @@ async fn nobody_calls_before_the_time_that_the_service_names() {
         (0, Duration::ZERO),
         "too long to wait for"
     );
+
     tokio::time::advance(RETRY_AFTER_MAX).await;
     call(&guard, Failure::Service, 0).await.0.unwrap();
 }
@@ -235,6 +244,7 @@ fn retry_after_is_seconds_or_a_date() {
     assert_eq!(retry_after(" 7 "), Some(Duration::from_secs(7)));
     let in_an_hour = httpdate::fmt_http_date(SystemTime::now() + Duration::from_secs(3600));
     assert!((3000..=3600).contains(&retry_after(&in_an_hour).unwrap().as_secs()));
+
     for nothing in ["", "-1", "soon", "Sun, 06 Nov 1994 08:49:37 GMT"] {
         assert_eq!(retry_after(nothing), None, "{nothing}");
     }
@@ -254,6 +264,7 @@ async fn bulk(good: u32, failure: Failure, lasting: Duration) -> usize {
         served.set(served.get() + 1);
         Ok(())
     };
+
     let results: Vec<_> = stream::iter(0..1000)
         .map(|_| guard.call(CALL, attempt))
         .buffered(4)
@@ -269,12 +280,14 @@ async fn a_bulk_read_waits_out_a_quota_or_an_election_but_not_for_ever() {
         0
     );
     assert_eq!(bulk(100, Failure::Service, Duration::from_secs(4)).await, 0);
+
     let day = Duration::from_secs(86_400);
     for failure in [Failure::Throttled, Failure::Service] {
         let began = Instant::now();
         assert_eq!(bulk(100, failure, day).await, 900);
         assert!(began.elapsed() < 2 * BULK_WAIT_MAX, "{:?}", began.elapsed());
     }
+
     let began = Instant::now();
     assert_eq!(bulk(0, Failure::Unreachable, day).await, 1000);
     assert!(
@@ -300,6 +313,7 @@ fn every_failure_says_something_of_its_own() {
         Failure::Malformed,
         Failure::CircuitOpen(Duration::from_secs(1)),
     ];
+
     let mut texts: Vec<String> = all.iter().map(ToString::to_string).collect();
     let mut labels: Vec<&str> = all.iter().map(|failure| failure.label()).collect();
     for list in [&mut texts.iter().map(String::as_str).collect(), &mut labels] {
@@ -308,6 +322,7 @@ fn every_failure_says_something_of_its_own() {
         assert_eq!(list.len(), all.len());
     }
     texts.clear();
+
     for failure in all {
         assert!(
             !failure.is_retryable() || failure.is_transient(),

@@ -43,12 +43,14 @@ fn an_older_key_file_opens_and_wraps_nothing() {
         .with_previous(old);
     assert_eq!(new.master(), key_file(&folder, "new").fingerprint());
     assert!(!new.is_current(&data_key), "there is something to rewrap");
+
     let reopened = new
         .unwrap(&data_key, &CLUSTER)
         .now_or_never()
         .unwrap()
         .unwrap();
     unseal(&reopened, &CLUSTER, &sealed).unwrap();
+
     let (fresh, _) = new.new_data_key(&CLUSTER).unwrap();
     assert!(new.is_current(&fresh));
 
@@ -76,9 +78,11 @@ fn a_passphrase_gives_every_node_of_a_cluster_the_same_key_and_no_other_cluster(
     let path = passphrase(&folder, "correct horse battery staple\n", 0o400);
     let one = LocalSealer::from_passphrase_file(&path, &CLUSTER).unwrap();
     let (data_key, _) = one.new_data_key(&CLUSTER).unwrap();
+
     let two = LocalSealer::from_passphrase_file(&path, &CLUSTER).unwrap();
     assert_eq!(one.fingerprint(), two.fingerprint());
     two.unwrap_data_key(&data_key, &CLUSTER).unwrap();
+
     let elsewhere = LocalSealer::from_passphrase_file(&path, &OTHER_CLUSTER).unwrap();
     assert_ne!(elsewhere.fingerprint(), one.fingerprint());
     let error = elsewhere
@@ -101,6 +105,7 @@ async fn a_marked_passphrase_file_serves_beside_earlier_versions_and_plain_files
     };
     let marked = sealer("\u{feff}correct horse battery staple\r\n");
     let plain = sealer("correct horse battery staple\n");
+
     assert_eq!(
         marked.fingerprint(),
         "93eacdf14c541376",
@@ -108,6 +113,7 @@ async fn a_marked_passphrase_file_serves_beside_earlier_versions_and_plain_files
     );
     assert!(marked.warning().unwrap().contains("byte-order mark") && marked.master_id().is_none());
     assert!(plain.warning().is_none() && plain.master_id().is_some());
+
     let [by_marked, by_plain] =
         [&marked, &plain].map(|sealer| sealer.new_data_key(&cluster).unwrap().0);
     for (sealer, data_key) in [(&marked, &by_plain), (&plain, &by_marked)] {
@@ -118,6 +124,7 @@ async fn a_marked_passphrase_file_serves_beside_earlier_versions_and_plain_files
         );
         sealer.check_files(Some(data_key)).unwrap();
     }
+
     let moved = plain.with_previous(marked);
     assert!(
         moved.is_current(&by_plain) && !moved.is_current(&by_marked),
@@ -134,11 +141,13 @@ fn a_passphrase_that_others_can_read_or_that_is_too_short_is_refused() {
             .unwrap_err()
     };
     let good = "correct horse battery staple";
+
     assert!(
         read(&passphrase(&folder, good, 0o640))
             .to_string()
             .contains("has mode 640;")
     );
+
     for text in ["", "\n", "fifteen charact\n", &"long".repeat(300)] {
         let error = read(&passphrase(&folder, text, 0o600));
         assert!(
@@ -152,6 +161,7 @@ fn a_passphrase_that_others_can_read_or_that_is_too_short_is_refused() {
             "{error}"
         );
     }
+
     assert!(
         read(&folder.path().join("none"))
             .to_string()
@@ -168,6 +178,7 @@ fn a_record_of_another_kind_is_not_the_local_sealers() {
         sealer: "aws-kms".into(),
         ..data_key
     };
+
     assert!(!sealer.is_current(&foreign));
     let error = sealer
         .unwrap_data_key(&foreign, &CLUSTER)
@@ -238,6 +249,7 @@ fn sealers_are_found_by_kind_and_the_first_of_a_kind_counts() {
         Arc::new(key_file(&folder, "second")),
     ];
     let sealers = Sealers::new(Arc::clone(&local), others);
+
     assert!(Arc::ptr_eq(sealers.in_use(), &local));
     assert!(Arc::ptr_eq(sealers.get("local").unwrap(), &local));
     assert_eq!(
@@ -247,6 +259,7 @@ fn sealers_are_found_by_kind_and_the_first_of_a_kind_counts() {
     assert!(sealers.get("vault-transit").is_none());
     assert_eq!(sealers.iter().count(), 3);
     assert!(format!("{sealers:?}").contains("master of aws-kms"));
+
     assert!(
         local.refresh(&CLUSTER).now_or_never().unwrap().is_ok(),
         "a key file has nobody to ask"
@@ -260,10 +273,12 @@ fn an_error_names_call_key_failure_hint_and_cause() {
         error.to_string(),
         "test:Call for key gave no answer within 5000 ms; look there: refused by peer"
     );
+
     let error = SealerError::from(error);
     assert!(error.is_transient());
     assert!(error.to_string().ends_with(": refused by peer"));
     assert!(!SealerError::from(away(Failure::Refused)).is_transient());
+
     let without = CallError {
         hint: String::new(),
         cause: None,

@@ -50,8 +50,10 @@ fn a_sealed_key_opens_to_its_secret() {
     let (data_key, secret) = (data_key(), interop_secret(1));
     let sealed = seal(&data_key, &CLUSTER, &secret).unwrap();
     assert_eq!(sealed.public_key, secret.public_key());
+
     let opened = unseal(&data_key, &CLUSTER, &sealed).unwrap();
     assert_eq!(opened.to_bytes(), secret.to_bytes());
+
     let again = seal(&data_key, &CLUSTER, &secret).unwrap();
     assert_ne!(
         (again.nonce, again.ciphertext),
@@ -69,16 +71,19 @@ fn every_flipped_bit_of_a_sealed_key_is_noticed() {
             &altered(sealed.public_key),
         )
     };
+
     for bit in 0..8 * sealed.ciphertext.len() {
         let mut flipped = sealed.clone();
         flipped.ciphertext[bit / 8] ^= 1 << (bit % 8);
         altered(&flipped);
     }
+
     for bit in 0..8 * sealed.nonce.len() {
         let mut flipped = sealed.clone();
         flipped.nonce[bit / 8] ^= 1 << (bit % 8);
         altered(&flipped);
     }
+
     for bit in 0..8 * PublicKey::LENGTH {
         let mut flipped = sealed.clone();
         flipped.public_key.0[bit / 8] ^= 1 << (bit % 8);
@@ -95,6 +100,7 @@ fn swapped_records_do_not_open() {
         public_key: first.public_key,
         ..second
     };
+
     assert_fails(
         unseal(&data_key, &CLUSTER, &swapped),
         &altered(first.public_key),
@@ -114,6 +120,7 @@ fn wrong_data_key_cluster_format_and_length_are_told_apart() {
         hex::encode(data_key.id)
     );
     assert_fails(opened(&sealed, &other, &CLUSTER), &error);
+
     let forged = SealedKey {
         data_key: other.id,
         ..sealed.clone()
@@ -122,6 +129,7 @@ fn wrong_data_key_cluster_format_and_length_are_told_apart() {
 
     let error = format!("{public_key} belongs to cluster {CLUSTER}, not to {OTHER_CLUSTER}");
     assert_fails(opened(&sealed, &data_key, &OTHER_CLUSTER), &error);
+
     // Even an equal data key of another cluster does not open it: the cluster is part of the
     // context.
     let twin = PlainDataKey::new(data_key.id, OTHER_CLUSTER, &data_key.secret.read());
@@ -135,6 +143,7 @@ fn wrong_data_key_cluster_format_and_length_are_told_apart() {
         opened(&later, &data_key, &CLUSTER),
         "has format 2; this version reads 1",
     );
+
     for got in [0, 15, 16, 47, 49] {
         let mut cut = sealed.clone();
         cut.ciphertext.resize(got, 0);
@@ -157,6 +166,7 @@ fn an_authentic_record_without_a_secret_is_refused() {
 #[test]
 fn sealing_needs_the_right_cluster_and_stops_at_the_limit() {
     let (data_key, secret) = (data_key(), interop_secret(1));
+
     let error = seal(&data_key, &OTHER_CLUSTER, &secret).unwrap_err();
     assert!(
         error.to_string().ends_with(&format!(
@@ -164,6 +174,7 @@ fn sealing_needs_the_right_cluster_and_stops_at_the_limit() {
         )),
         "{error}"
     );
+
     data_key
         .seals
         .store(SEALS_PER_DATA_KEY_MAX - 1, Ordering::Relaxed);
@@ -199,6 +210,7 @@ fn a_wrapped_data_key_opens_on_every_node_with_the_file() {
 fn every_flipped_bit_of_a_wrapped_data_key_is_noticed_and_named() {
     let (_folder, sealer) = sealer();
     let (wrapped, _) = sealer.new_data_key(&CLUSTER).unwrap();
+
     for bit in 0..8 * wrapped.wrapped.len() {
         let mut flipped = wrapped.clone();
         flipped.wrapped[bit / 8] ^= 1 << (bit % 8);
@@ -234,17 +246,20 @@ fn wrong_file_cluster_record_sealer_and_length_are_told_apart() {
         own: other.fingerprint(),
     };
     assert_eq!(opened(&wrapped, &other, &CLUSTER), Err(error));
+
     let error = UnwrapError::OtherCluster {
         data_key: id,
         wrapped: CLUSTER,
         cluster: OTHER_CLUSTER,
     };
     assert_eq!(opened(&wrapped, &sealer, &OTHER_CLUSTER), Err(error));
+
     let swapped = DataKey { id, ..second };
     assert_eq!(
         opened(&swapped, &sealer, &CLUSTER),
         Err(UnwrapError::Altered { data_key: id })
     );
+
     let foreign = DataKey {
         sealer: "vault".to_owned(),
         ..wrapped.clone()
@@ -255,6 +270,7 @@ fn wrong_file_cluster_record_sealer_and_length_are_told_apart() {
         own: LOCAL_SEALER,
     };
     assert_eq!(opened(&foreign, &sealer, &CLUSTER), Err(error));
+
     for got in [0, 1, 84, 86] {
         let mut cut = wrapped.clone();
         cut.wrapped.resize(got, 0);
@@ -269,6 +285,7 @@ fn wrong_file_cluster_record_sealer_and_length_are_told_apart() {
 fn a_created_key_file_is_private_random_and_never_overwritten() {
     let folder = tempfile::tempdir().unwrap();
     let [first, second] = ["a", "b"].map(|name| folder.path().join(name));
+
     LocalSealer::create_key_file(&first).unwrap();
     LocalSealer::create_key_file(&second).unwrap();
     assert_eq!(
@@ -312,12 +329,14 @@ fn a_key_file_may_be_raw_or_hexadecimal() {
         marked.into_bytes(),
         utf16,
     ];
+
     let fingerprints: Vec<String> = forms
         .iter()
         .enumerate()
         .map(|(number, form)| write_file(&folder, &number.to_string(), form, 0o400))
         .map(|path| LocalSealer::from_key_file(&path).unwrap().fingerprint())
         .collect();
+
     assert!(
         fingerprints
             .iter()
@@ -330,6 +349,7 @@ fn a_key_file_may_be_raw_or_hexadecimal() {
 fn a_key_file_that_others_can_read_or_that_holds_no_key_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let good = "4f".repeat(31) + "00";
+
     for mode in [0o644, 0o640, 0o604, 0o660, 0o601, 0o620] {
         let path = write_file(&folder, &format!("{mode:o}"), good.as_bytes(), mode);
         let error = LocalSealer::from_key_file(&path).unwrap_err();
@@ -339,6 +359,7 @@ fn a_key_file_that_others_can_read_or_that_holds_no_key_is_refused() {
         );
         assert!(error.to_string().contains("chmod 600"), "{error}");
     }
+
     let half_a_key = "4f".repeat(16);
     let contents: [&[u8]; 6] = [
         b"",
@@ -356,6 +377,7 @@ fn a_key_file_that_others_can_read_or_that_holds_no_key_is_refused() {
             "{number}: {error}"
         );
     }
+
     for (number, content) in [vec![0; 32], "11".repeat(32).into_bytes()]
         .iter()
         .enumerate()
@@ -364,11 +386,13 @@ fn a_key_file_that_others_can_read_or_that_holds_no_key_is_refused() {
         let error = LocalSealer::from_key_file(&path).unwrap_err();
         assert!(error.to_string().contains("one byte repeated"), "{error}");
     }
+
     let error = LocalSealer::from_key_file(folder.path()).unwrap_err();
     assert!(
         error.to_string().contains("is not a regular file"),
         "{error}"
     );
+
     let error = LocalSealer::from_key_file(&folder.path().join("missing")).unwrap_err();
     assert!(
         error.to_string().contains("cannot read the key file"),

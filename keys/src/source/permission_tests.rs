@@ -35,16 +35,18 @@ fn a_key_configuration_with_a_secret_that_others_can_read_is_refused_unless_allo
     let source = KeyConfigSource {
         directory: root.to_path_buf(),
     };
+
     let candidates = source.read_with(LoosePermissions::Refuse).unwrap();
-    let said = refused(&candidates[0]).expect("it is refused");
+    let message = refused(&candidates[0]).expect("it is refused");
     let file = root.join("open.yaml").display().to_string();
     assert!(
-        said.starts_with(&format!("{file} has mode 644"))
-            && said.contains(&format!("chmod 600 {file}")),
-        "{said}"
+        message.starts_with(&format!("{file} has mode 644"))
+            && message.contains(&format!("chmod 600 {file}")),
+        "{message}"
     );
-    assert!(!said.contains(secret.as_str()));
+    assert!(!message.contains(secret.as_str()));
     assert_eq!(refused(&candidates[1]), None);
+
     let candidates = source.read_with(LoosePermissions::Warn).unwrap();
     assert!(
         candidates
@@ -59,6 +61,7 @@ fn definitions_that_others_can_read_are_refused_only_for_the_passwords_in_them()
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path();
     let mut definitions = String::new();
+
     for index in [1, 2, 3] {
         let keystore = Keystore::encrypt(
             &interop_secret(index),
@@ -79,12 +82,14 @@ fn definitions_that_others_can_read_are_refused_only_for_the_passwords_in_them()
             "  voting_keystore_password: p\n"
         };
     }
+
     write(&root.join("1.txt"), "p", 0o600);
     write(&root.join("validator_definitions.yml"), &definitions, 0o644);
     let source = DirectorySource {
         keystores: root.to_path_buf(),
         passwords: Passwords::Beside,
     };
+
     let candidates = source.read_with(LoosePermissions::Refuse).unwrap();
     assert_eq!(
         candidates
@@ -93,6 +98,7 @@ fn definitions_that_others_can_read_are_refused_only_for_the_passwords_in_them()
             .collect::<Vec<_>>(),
         [false, true, true]
     );
+
     let candidates = source.read_with(LoosePermissions::Warn).unwrap();
     assert!(
         candidates
@@ -119,6 +125,7 @@ fn keystores_and_passwords_that_others_can_read_are_refused_one_by_one() {
             .unwrap()
             .to_json()
     };
+
     for (name, index, keystore_mode, password_mode) in [
         ("a", 1, 0o600, 0o600),
         ("b", 2, 0o440, 0o600),
@@ -132,14 +139,16 @@ fn keystores_and_passwords_that_others_can_read_are_refused_one_by_one() {
         );
         write(&root.join(format!("{name}.txt")), "p", password_mode);
     }
+
     let source = DirectorySource {
         keystores: root.to_path_buf(),
         passwords: Passwords::Beside,
     };
+
     let named = |name: &str| Some(root.join(name).display().to_string());
     let candidates = source.read_with(LoosePermissions::Refuse).unwrap();
     let file = |candidate: &Candidate| {
-        refused(candidate).map(|said| said.split(" has mode").next().unwrap().to_owned())
+        refused(candidate).map(|message| message.split(" has mode").next().unwrap().to_owned())
     };
     let files: Vec<_> = candidates.iter().map(file).collect();
     assert_eq!(
@@ -153,16 +162,19 @@ fn keystores_and_passwords_that_others_can_read_are_refused_one_by_one() {
             .iter()
             .all(|candidate| refused(candidate).is_none())
     );
-    let said = candidates[0]
+    let warnings = candidates[0]
         .warnings
         .iter()
         .map(ToString::to_string)
         .collect::<Vec<_>>();
     assert!(
-        said.len() == 1 && said[0].starts_with("2 keystore(s)") && said[0].contains("b.json"),
-        "{said:?}"
+        warnings.len() == 1
+            && warnings[0].starts_with("2 keystore(s)")
+            && warnings[0].contains("b.json"),
+        "{warnings:?}"
     );
     assert_eq!(candidates[2].warnings.len(), 1);
+
     // One password for all: nothing can be opened without it.
     let passwords = Passwords::File(root.join("c.txt"));
     let error = DirectorySource {

@@ -83,6 +83,7 @@ fn a_new_mnemonic_has_24_words_of_its_own() {
         .map(|_| Mnemonic::generate().unwrap().words().to_string())
         .collect();
     assert_eq!(all.len(), 20);
+
     for words in &all {
         assert_eq!(words.split(' ').count(), 24);
         let again = Mnemonic::parse(words).unwrap();
@@ -131,8 +132,10 @@ fn a_wrong_mnemonic_says_what_is_wrong() {
 fn a_keystore_opens_with_its_password() {
     let keys = seed().validator(1).unwrap();
     let password = Password::new("correct horse");
+
     let keystore =
         Keystore::parse(keys.keystore(&password, WEAK).unwrap().to_json().as_bytes()).unwrap();
+
     assert!(same(
         &keystore.decrypt(&password).unwrap(),
         keys.signing_key()
@@ -163,12 +166,14 @@ fn request(deposit: &DepositData) -> SignRequest {
 #[test]
 fn deposits_are_what_the_rules_take_for_deposits() {
     let keys = seed().validator(0).unwrap();
+
     for name in ["mainnet", "hoodi", "sepolia", "gnosis"] {
         for credentials in [WithdrawalCredentials::Bls, execution()] {
             let network = network(name);
             let deposit = keys
                 .deposit(&DepositTerms::new(credentials, &network))
                 .unwrap();
+
             assert_eq!(deposit.fork_version, network.genesis_fork_version());
             let request = request(&deposit);
             assert_eq!(request.signing_type, SigningType::Deposit);
@@ -199,6 +204,7 @@ fn a_deposit_signature_is_bound_to_everything_it_says() {
             &deposit.signature,
         )
     };
+
     assert!(change(|_| {}));
     assert!(!change(|deposit| deposit.amount_gwei -= 1));
     assert!(!change(|deposit| deposit.withdrawal_credentials[31] ^= 1));
@@ -213,15 +219,18 @@ fn withdrawal_credentials_have_their_three_forms() {
         hex::encode(credentials.to_bytes(keys.withdrawal_public_key()))
     };
     let address = ADDRESS[2..].to_lowercase();
+
     assert_eq!(
         of(execution()),
         format!("010000000000000000000000{address}")
     );
+
     let compounding = WithdrawalCredentials::Compounding(ADDRESS.parse().unwrap());
     assert_eq!(
         of(compounding),
         format!("020000000000000000000000{address}")
     );
+
     let hash = hex::encode(Sha256::digest(keys.withdrawal_public_key().as_bytes()));
     assert_eq!(of(WithdrawalCredentials::Bls), format!("00{}", &hash[2..]));
 }
@@ -232,9 +241,11 @@ fn the_launchpads_file_has_its_fields() {
     let deposit = keys
         .deposit(&DepositTerms::new(execution(), &network("mainnet")))
         .unwrap();
+
     let file: Value =
         serde_json::from_str(&deposit_data_json(std::slice::from_ref(&deposit))).unwrap();
     let element = file[0].as_object().unwrap();
+
     let expected = [
         ("amount", json!(AMOUNT_GWEI_DEFAULT)),
         ("deposit_cli_version", json!("2.7.0")),
@@ -262,6 +273,7 @@ fn the_launchpads_file_has_its_fields() {
         .iter()
         .map(|(name, value)| (name.as_str(), value.clone()))
         .collect();
+
     assert_eq!(found, expected);
     assert_eq!(deposit_data_json(&[]), "[]");
 }
@@ -271,6 +283,7 @@ fn amounts_have_bounds() {
     let keys = seed().validator(0).unwrap();
     let compounding = WithdrawalCredentials::Compounding(ADDRESS.parse().unwrap());
     const ETH: u64 = 1_000_000_000;
+
     for (credentials, amount_gwei, allowed) in [
         (execution(), ETH - 1, false),
         (execution(), ETH, true),
@@ -285,6 +298,7 @@ fn amounts_have_bounds() {
             amount_gwei,
             ..DepositTerms::new(credentials, &network("mainnet"))
         };
+
         match keys.deposit(&terms) {
             Ok(deposit) => assert_eq!((allowed, deposit.amount_gwei), (true, amount_gwei)),
             Err(error) => {
@@ -314,6 +328,7 @@ fn addresses_with_typing_errors_are_noticed() {
         let address: Address = text.parse().unwrap();
         assert_eq!(address.to_string(), text);
         assert!(Address::is_checksummed(text));
+
         let lower = text.to_lowercase();
         assert_eq!(
             lower.parse::<Address>().unwrap(),
@@ -321,6 +336,7 @@ fn addresses_with_typing_errors_are_noticed() {
             "without a checksum"
         );
     }
+
     assert!(!Address::is_checksummed(&ADDRESS.to_lowercase()));
     let expected = ADDRESS.parse().unwrap();
     let wrong_case = ADDRESS.replace("aAe", "aae");
@@ -328,11 +344,13 @@ fn addresses_with_typing_errors_are_noticed() {
         wrong_case.parse::<Address>().unwrap_err(),
         AddressError::Checksum { expected }
     );
+
     let wrong_digit = ADDRESS.replace("F3E", "F4E");
     assert!(matches!(
         wrong_digit.parse::<Address>().unwrap_err(),
         AddressError::Checksum { .. }
     ));
+
     for text in [
         "",
         "0x",
@@ -347,6 +365,7 @@ fn addresses_with_typing_errors_are_noticed() {
             "{text}"
         );
     }
+
     let zero = format!("0x{}", "0".repeat(40));
     assert_eq!(zero.parse::<Address>().unwrap_err(), AddressError::Zero);
 }
@@ -355,24 +374,28 @@ fn addresses_with_typing_errors_are_noticed() {
 fn files_are_private_and_never_overwritten() {
     let folder = tempfile::tempdir().unwrap();
     let keys = seed().validator(7).unwrap();
+
     let name = keystore_file_name(&keys, 1_700_000_000);
     assert_eq!(name, "keystore-m_12381_3600_7_0_0-1700000000.json");
     assert_eq!(
         deposit_data_file_name(1_700_000_000),
         "deposit_data-1700000000.json"
     );
+
     let path = folder.path().join(&name);
     write_private(&path, b"content").unwrap();
     assert_eq!(
         fs::metadata(&path).unwrap().permissions().mode() & 0o777,
         0o600
     );
+
     let error = write_private(&path, b"other").unwrap_err();
     assert_eq!(
         error.to_string(),
         format!("cannot write {}: File exists (os error 17)", path.display())
     );
     assert_eq!(fs::read(&path).unwrap(), b"content");
+
     assert!(write_private(&folder.path().join("none/file"), b"content").is_err());
 }
 
@@ -385,6 +408,7 @@ fn nothing_shows_a_secret() {
         mnemonic.seed(""),
         keys.signing_key()
     );
+
     assert!(
         !shown.contains("abandon") && !shown.contains(DERIVED[0].2),
         "{shown}"

@@ -96,6 +96,7 @@ fn digits_alone_are_no_number() {
                 .public_key()
         )
     );
+
     let scientific = "1234567890123456789012345678901234567890123456789012345678901e10";
     let candidates = one(&format!("type: file-raw\nprivateKey: {scientific}\n"));
     assert_eq!(
@@ -113,10 +114,12 @@ fn digits_alone_are_no_number() {
 fn a_key_that_was_saved_again_as_a_number_is_the_same_key_or_refused() {
     let decimal = "16808672146709759238327133555736750089977066230599028589193936481731504400486";
     let raw = |value: &str| format!("type: file-raw\nprivateKey: {value}\n");
+
     assert_eq!(
         one(&raw(decimal))[0].public_key,
         Some(interop_secret(0).public_key())
     );
+
     for rounded in [
         "1.6808672146709758e+76",
         "16808672146709758330030446883314639919286257838426126400513032742678493659136",
@@ -127,6 +130,7 @@ fn a_key_that_was_saved_again_as_a_number_is_the_same_key_or_refused() {
             "{rounded}"
         );
     }
+
     assert_eq!(
         error(&raw(&format!("{decimal}1"))),
         format!(
@@ -152,6 +156,7 @@ fn files_are_read_as_editors_save_them() {
         &folder.path().join("c.yml"),
         format!("{comments}type:\n{comments}  file-raw\n{comments}privateKey: {SECRET}"),
     );
+
     let keys: Vec<_> = read(folder.path())
         .iter()
         .map(|candidate| candidate.public_key)
@@ -183,6 +188,7 @@ fn a_file_holds_50000_documents() {
         "type: gcp-secret\nprojectId: project\nsecretName: {}\n---\n",
         "name".repeat(12)
     );
+
     let candidates = one(&document.repeat(50_000));
     assert_eq!(
         candidates
@@ -191,6 +197,7 @@ fn a_file_holds_50000_documents() {
             .count(),
         50_000
     );
+
     for text in ["a: b\n---\n".repeat(50_001), "---\n".repeat(100_002)] {
         assert!(error(&text).starts_with("more than 50000 documents"));
     }
@@ -211,10 +218,12 @@ fn files_of_the_directory_and_documents_of_a_file() {
     write(&root.join("c.txt"), "no configuration");
     write(&root.join(".hidden.yaml"), &raw);
     write(&root.join("below/d.yaml"), &raw);
+
     let origins: Vec<String> = read(root)
         .into_iter()
         .map(|candidate| candidate.origin)
         .collect();
+
     let shown = root.display();
     assert_eq!(
         origins,
@@ -243,6 +252,7 @@ fn keystores_lie_relative_to_the_directory() {
     };
     write(&root.join("a.yaml"), text("keystores/a.json"));
     write(&root.join("b.yaml"), text(absolute.to_str().unwrap()));
+
     for candidate in read(root) {
         assert_eq!(candidate.public_key, Some(interop_secret(1).public_key()));
         let Material::Keystore { keystore, password } = &candidate.material else {
@@ -253,6 +263,7 @@ fn keystores_lie_relative_to_the_directory() {
             name(1)
         );
     }
+
     write(&root.join("passwords/a.txt"), " \nsecond line\n");
     let Material::Failed(error) = &read(root)[0].material else {
         panic!()
@@ -288,6 +299,7 @@ fn vault_secrets_have_web3signers_defaults() {
         "{base}serverPort: 18200\ntimeout: 250\ntlsEnabled: true\ntlsKnownServersPath: /etc/known\nkeyName: bls\n\
          authMethod: KUBERNETES\nkubernetesRole: signer\nhttpProtocolVersion: HTTP_1_1\n"
     ));
+
     assert_eq!((spec.server_port, spec.key_name.as_str()), (18_200, "bls"));
     assert_eq!(
         (spec.timeout, spec.tls_enabled),
@@ -321,6 +333,7 @@ fn aws_secrets_have_both_kinds_of_credentials() {
     let text = format!(
         "{base}authenticationMode: SPECIFIED\naccessKeyId: AKIA\nsecretAccessKey: hidden+value\n"
     );
+
     let RemoteSecret::Aws(spec) = remote(&text) else {
         panic!()
     };
@@ -337,6 +350,7 @@ fn aws_secrets_have_both_kinds_of_credentials() {
         ("AKIA", "hidden+value")
     );
     assert!(!format!("{spec:?} {credentials:?}").contains("hidden+value"));
+
     let text =
         format!("{base}authenticationMode: ENVIRONMENT\nendpointOverride: http://localhost:4566\n");
     let RemoteSecret::Aws(spec) = remote(&text) else {
@@ -467,6 +481,7 @@ fn a_file_that_is_no_yaml_is_one_failure_without_its_content() {
     ] {
         let shown = error(&text);
         assert!(shown.starts_with("not readable as YAML: line "), "{shown}");
+
         let candidates = one(&text);
         let Material::Failed(failed) = &candidates[0].material else {
             panic!()
@@ -484,6 +499,7 @@ fn a_directory_without_configuration_says_so() {
     let shown = folder.path().display();
     let expected = format!("no keystore in {shown}; looked for *.yaml and *.yml");
     assert_eq!(source.read().unwrap_err().to_string(), expected);
+
     let source = KeyConfigSource {
         directory: folder.path().join("none"),
     };
@@ -505,10 +521,12 @@ fn only_files_with_secrets_must_be_private() {
         write(&root.join(file), text);
         fs::set_permissions(root.join(file), fs::Permissions::from_mode(0o640)).unwrap();
     }
+
     let warnings: Vec<_> = read(root)
         .into_iter()
         .map(|candidate| candidate.warnings)
         .collect();
+
     let open = Warning::OpenToOthers {
         path: root.join("raw.yaml"),
         mode: 0o640,
@@ -528,6 +546,7 @@ fn a_path_of_another_machine_and_an_archive_are_explained() {
             &root.join("a.yaml"),
             format!("type: file-keystore\nkeystoreFile: {path}\nkeystorePasswordFile: a.txt"),
         );
+
         let candidates = KeyConfigSource {
             directory: root.to_owned(),
         }

@@ -15,6 +15,7 @@ use std::fs;
 fn the_test_cases_of_erc_2335_open() {
     let folder = need::vectors("keystore-v4");
     let expected = ERC_SECRET.parse().unwrap();
+
     for file in ["erc2335_scrypt.json", "erc2335_pbkdf2.json"] {
         let keystore = Keystore::parse(&fs::read(folder.join(file)).unwrap()).unwrap();
         let secret = keystore.decrypt(&Password::new(ERC_PASSWORD)).unwrap();
@@ -80,6 +81,7 @@ fn every_vector_opens_or_is_refused_with_its_reason() {
         .collect();
     let listed: BTreeSet<String> = CASES.iter().map(|(file, _)| (*file).to_owned()).collect();
     assert_eq!(there, listed, "a vector that no test knows");
+
     let (password, expected) = (Password::new(ERC_PASSWORD), ERC_SECRET.parse().unwrap());
     for (file, refusal) in CASES {
         let parsed = Keystore::parse(&fs::read(folder.join(file)).unwrap());
@@ -100,6 +102,7 @@ fn path_and_uuid_may_be_absent() {
     for field in ["path", "uuid", "description", "pubkey"] {
         bare.as_object_mut().unwrap().remove(field);
     }
+
     let keystore = parse(&bare).unwrap();
     assert_eq!((keystore.path(), keystore.public_key()), (None, None));
     assert!(same(
@@ -114,6 +117,7 @@ fn a_keystore_may_be_saved_again_by_an_editor_or_a_script() {
     let plain = parse(&document).unwrap();
     document["version"] = json!("4");
     let marked = format!("\u{feff}{document:#}").replace('\n', "\r\n");
+
     for bytes in [utf16(&marked), marked.into_bytes()] {
         assert_eq!(Keystore::parse(&bytes).unwrap(), plain);
         assert_eq!(Keystore::named_in(&bytes), plain.public_key());
@@ -138,15 +142,18 @@ fn passwords_are_normalised() {
             Keystore::encrypt(&interop_secret(0), &Password::new(password), "", WEAK).unwrap();
         keystore.decrypt(&Password::new(other)).is_ok()
     };
+
     assert!(one(ERC_PASSWORD, "testpassword🔑"));
     assert!(one("Å ﬁ", "A\u{30a} fi"));
     assert!(one("pass\u{0}wo\u{1f}rd\u{7f}\u{80}\u{9f}\r\n", "password"));
     assert!(one("", "\n"));
+
     // A space is no control code, and letters keep their case.
     assert!(!one("password ", "password"));
     assert!(!one("password", "PASSWORD"));
     assert!(!one("\u{a0}a", "a"));
     assert!(Password::new("\u{7f}\n").is_empty() && !Password::new(" ").is_empty());
+
     let worst = "\u{fdfa}".repeat(50);
     assert!(one(&worst, &worst));
 }
@@ -160,6 +167,7 @@ fn a_new_keystore_is_complete_and_never_the_same() {
         serde_json::from_str(&make().to_json()).unwrap(),
         serde_json::from_str(&make().to_json()).unwrap(),
     );
+
     for pointer in [
         "/crypto/kdf/params/salt",
         "/crypto/cipher/params/iv",
@@ -172,16 +180,19 @@ fn a_new_keystore_is_complete_and_never_the_same() {
             "{pointer}"
         );
     }
+
     assert_eq!(one["version"], 4);
     assert_eq!(one["path"], "m/12381/3600/3/0/0");
     assert_eq!(one["pubkey"], hex::encode(secret.public_key().as_bytes()));
     assert_eq!(one["crypto"]["kdf"]["message"], "");
     assert_eq!(one["crypto"]["checksum"]["params"], json!({}));
+
     let uuid = one["uuid"].as_str().unwrap();
     assert!(
         uuid.len() == 36 && uuid.as_bytes()[14] == b'4' && uuid.as_bytes()[8] == b'-',
         "{uuid}"
     );
+
     let keystore = make();
     assert_eq!(
         Keystore::parse(keystore.to_json().as_bytes()).unwrap(),
@@ -204,6 +215,7 @@ fn the_defaults_are_those_of_the_standard() {
         ),
     ] {
         assert_eq!(kdf.memory_bytes(), memory);
+
         let keystore = Keystore::encrypt(&interop_secret(0), &Password::new("p"), "", kdf).unwrap();
         let mut document: Value = serde_json::from_str(&keystore.to_json()).unwrap();
         let params = document.pointer_mut("/crypto/kdf/params").unwrap();
@@ -229,6 +241,7 @@ fn nothing_shows_a_secret() {
     let document: Value = serde_json::from_str(&keystore.to_json()).unwrap();
     let ciphertext = document["crypto"]["cipher"]["message"].as_str().unwrap();
     let error = keystore.decrypt(&Password::new("open barley")).unwrap_err();
+
     let shown = format!("{keystore:?} {keystore:#?} {password:?} {secret:?} {error:?} {error}");
     for hidden in ["sesame", "barley", ciphertext, "25295f0d1d592a90"] {
         assert!(!shown.contains(hidden), "{shown}");

@@ -33,6 +33,7 @@ fn what_is_no_keystore_says_where() {
             cut.len()
         )
     );
+
     for (bytes, error) in [
         (&b""[..], "the keystore is empty"),
         (b" \n", "the keystore is empty"),
@@ -51,6 +52,7 @@ fn what_is_no_keystore_says_where() {
     ] {
         assert_eq!(refusal(bytes), error, "{bytes:?}");
     }
+
     let large = vec![b' '; KEYSTORE_BYTES_MAX + 1];
     assert_eq!(
         refusal(&large),
@@ -80,6 +82,7 @@ fn every_missing_or_malformed_field_is_named() {
         "/crypto/cipher/params/iv",
     ] {
         let name = pointer[1..].replace('/', ".");
+
         let mut missing = document();
         let (parent, field) = pointer.rsplit_once('/').unwrap();
         missing
@@ -90,6 +93,7 @@ fn every_missing_or_malformed_field_is_named() {
             .remove(field)
             .unwrap();
         assert_eq!(message(&missing), format!("{name} is missing"));
+
         let mut wrong = document();
         *wrong.pointer_mut(pointer).unwrap() = json!([true]);
         assert!(
@@ -178,6 +182,7 @@ fn scrypt_parameters_have_bounds() {
         )
     };
     let two = "a power of two, at least 2".to_owned();
+
     for (n, r, p, field, bound) in [
         (0_u64, 8_u64, 1_u64, "n 0", two.clone()),
         (1, 8, 1, "n 1", two.clone()),
@@ -211,6 +216,7 @@ fn scrypt_parameters_have_bounds() {
             format!("crypto.kdf.params.{field} is out of bounds: {bound}")
         );
     }
+
     let mut largest = scrypt_document();
     largest["crypto"]["kdf"]["params"]["n"] = json!(1 << 20);
     assert_eq!(parse(&largest).unwrap().memory_bytes(), 1 << 30);
@@ -220,6 +226,7 @@ fn scrypt_parameters_have_bounds() {
 fn a_wrong_password_and_an_altered_file_look_alike() {
     let opened = |document: &Value| parse(document).unwrap().decrypt(&Password::new("password"));
     assert!(opened(&document()).is_ok());
+
     for pointer in [
         "/crypto/checksum/message",
         "/crypto/cipher/message",
@@ -236,6 +243,7 @@ fn a_wrong_password_and_an_altered_file_look_alike() {
             "{pointer}"
         );
     }
+
     let wrong = parse(&document())
         .unwrap()
         .decrypt(&Password::new("Password"))
@@ -249,19 +257,21 @@ fn a_wrong_password_and_an_altered_file_look_alike() {
 #[test]
 fn another_validators_key_is_refused_with_both_names() {
     let mut document = document();
-    let (held, named) = (
+    let (actual, named) = (
         interop_secret(0).public_key(),
         interop_secret(1).public_key(),
     );
     document["pubkey"] = json!(hex::encode(named.as_bytes()));
+
     let error = parse(&document)
         .unwrap()
         .decrypt(&Password::new("password"))
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        format!("the keystore names {named} but holds the key of {held}")
+        format!("the keystore names {named} but holds the key of {actual}")
     );
+
     // The initialisation vector is not part of EIP-2335's checksum; the public key notices what the
     // checksum cannot.
     let mut altered = self::document();

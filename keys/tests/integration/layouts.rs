@@ -60,6 +60,7 @@ async fn open(candidates: Vec<Candidate>) -> BTreeSet<PublicKey> {
         |_, _| {},
     )
     .await;
+
     let secret = |loaded: &consigner_keys::source::Loaded| match &loaded.outcome {
         Outcome::Secret(secret) => secret.public_key(),
         Outcome::Known | Outcome::Duplicate { .. } | Outcome::Failed(_) => panic!("{loaded:?}"),
@@ -74,6 +75,7 @@ async fn every_layout_of_the_vectors_gives_all_keys() {
     let expected: BTreeSet<PublicKey> =
         serde_json::from_slice(&fs::read(root.join("pubkeys.json")).unwrap()).unwrap();
     let directory = |folder: &str| Passwords::Directory(root.join(folder));
+
     for (client, keystores, passwords) in [
         ("Lighthouse", "keys", directory("secrets")),
         ("Lighthouse, passwords found", "keys", Passwords::Beside),
@@ -110,6 +112,7 @@ async fn the_data_directories_of_clients_are_recognised() {
     let root = folder.path();
     let key = |file: &str, index| write(&root.join(file), keystore(index, "p").to_json());
     let password = |file: &str| write(&root.join(file), "p\n");
+
     for (place, secrets, file) in [
         (
             "lighthouse/validators",
@@ -134,6 +137,7 @@ async fn the_data_directories_of_clients_are_recognised() {
             password(&format!("{secrets}/{}", name(index)));
         }
     }
+
     for (keys, passwords) in [
         ("teku/keys", "teku/passwords"),
         ("flat/validator_keys", "flat/validator_keys"),
@@ -143,6 +147,7 @@ async fn the_data_directories_of_clients_are_recognised() {
             password(&format!("{passwords}/key-{index}.txt"));
         }
     }
+
     // Other files that clients put beside their keystores are skipped.
     write(
         &root
@@ -169,6 +174,7 @@ async fn the_data_directories_of_clients_are_recognised() {
         &root.join("flat/validator_keys/.key-1.json.swp.json"),
         "rest of an editor",
     );
+
     let expected = BTreeSet::from([1, 2].map(|index| name(index).parse().unwrap()));
     for client in [
         "lighthouse",
@@ -199,6 +205,7 @@ async fn the_nearest_password_is_taken() {
         "secrets/a.txt",
         "passwords/a",
     ];
+
     // From the farthest to the nearest: each new file takes precedence over those before it.
     for (index, place) in places.iter().enumerate().rev() {
         for (other, path) in places.iter().enumerate().skip(index) {
@@ -207,6 +214,7 @@ async fn the_nearest_password_is_taken() {
                 if other == index { "p" } else { "wrong" },
             );
         }
+
         let opened = open(read(&root, Passwords::Beside)).await;
         assert_eq!(
             opened,
@@ -225,6 +233,7 @@ async fn a_single_file_is_a_source() {
     );
     write(&file, keystore(1, "p").to_json());
     write(&password, "p");
+
     let opened = open(read(&file, Passwords::File(password))).await;
     assert_eq!(opened, BTreeSet::from([name(1).parse().unwrap()]));
 }
@@ -241,6 +250,7 @@ async fn mounted_kubernetes_secrets_are_read() {
     symlink("..2026_11_22", root.join("..data")).unwrap();
     symlink("..data/a.json", root.join("a.json")).unwrap();
     symlink("..data/a.txt", root.join("a.txt")).unwrap();
+
     let candidates = read(root, Passwords::Beside);
     assert_eq!(candidates.len(), 1);
     assert_eq!(
@@ -270,6 +280,7 @@ fn one_bad_file_does_not_stop_the_others() {
     write(&root.join("i-long-password.json"), &text);
     write(&root.join("i-long-password.txt"), vec![b'p'; 4097]);
     fs::create_dir(root.join("j-directory.json")).unwrap();
+
     let root_shown = root.display();
     let public_key = name(1);
     let expected = [
@@ -343,6 +354,7 @@ fn other_json_files_do_not_hide_the_keystores_below() {
         r#"{"crypto": {}, "uuids": []}"#,
     );
     write(&root.join("empty.json"), "");
+
     let empty = (
         "empty.json".to_owned(),
         Some("the keystore is empty".to_owned()),
@@ -352,6 +364,7 @@ fn other_json_files_do_not_hide_the_keystores_below() {
         outcomes(root, &read(root, Passwords::Beside)),
         [below, empty.clone()]
     );
+
     // Keystores in the directory itself take precedence, even while one is being written.
     write(&root.join("a.json"), r#"{"crypto": {"kdf": "#);
     let names: Vec<String> = outcomes(root, &read(root, Passwords::Beside))
@@ -359,6 +372,7 @@ fn other_json_files_do_not_hide_the_keystores_below() {
         .map(|(name, _)| name)
         .collect();
     assert_eq!(names, ["a.json", "empty.json"]);
+
     write(&root.join("a.json"), keystore(2, "p").to_json());
     write(&root.join("a.txt"), "p");
     assert_eq!(
@@ -374,6 +388,7 @@ async fn what_was_guessed_about_a_password_is_said() {
     write(&root.join("a.json"), "");
     write(&root.join("b.json"), keystore(1, "Tür").to_json());
     write(&root.join("password"), b"T\xfcr\r\nsince May\r\n");
+
     let candidates = read(root, Passwords::File(root.join("password")));
     let loaded = load_all(
         candidates,
@@ -383,12 +398,13 @@ async fn what_was_guessed_about_a_password_is_said() {
         |_, _| {},
     )
     .await;
+
     assert!(
         matches!(loaded[1].outcome, Outcome::Secret(_)),
         "{loaded:?}"
     );
     let shown = root.display();
-    let said = [
+    let expected = [
         format!("the password file {shown}/password is read as Windows-1252: save it as UTF-8"),
         format!("{shown}/b.json opens with the first line of the secret alone"),
     ];
@@ -398,7 +414,7 @@ async fn what_was_guessed_about_a_password_is_said() {
             .iter()
             .map(ToString::to_string)
             .collect::<Vec<_>>(),
-        said
+        expected
     );
 }
 
@@ -408,6 +424,7 @@ fn a_failed_file_names_its_validator_if_its_place_does() {
     let root = folder.path();
     write(&root.join(name(1)).join("voting-keystore.json"), "{");
     write(&root.join(format!("{}.json", name(2))), "{");
+
     let candidates = read(root, Passwords::Beside);
     let named: BTreeSet<_> = candidates
         .iter()
@@ -423,19 +440,23 @@ fn what_concerns_every_keystore_is_an_error_of_the_source() {
     let shown = root.display();
     let looked_for = "looked for *.json, <public key>/*.json, both also below validators, keystores, keys and \
                       validator_keys, and Prysm's all-accounts.keystore.json";
+
     assert_eq!(
         refusal(root, Passwords::Beside),
         format!("no keystore in {shown}; {looked_for}")
     );
+
     write(&root.join("list.json"), "[]");
     assert_eq!(
         refusal(root, Passwords::Beside),
         format!("no keystore in {shown}; {looked_for}")
     );
+
     assert_eq!(
         refusal(&root.join("none"), Passwords::Beside),
         format!("cannot read {shown}/none")
     );
+
     write(&root.join("a.json"), keystore(1, "p").to_json());
     let missing = root.join("none");
     for passwords in [
@@ -447,6 +468,7 @@ fn what_concerns_every_keystore_is_an_error_of_the_source() {
             format!("cannot read {shown}/none")
         );
     }
+
     let directory = Passwords::File(root.to_path_buf());
     assert_eq!(
         refusal(root, directory),
@@ -467,6 +489,7 @@ fn files_that_others_can_read_are_reported() {
     }
     let open_file = root.join("1.txt");
     fs::set_permissions(&open_file, fs::Permissions::from_mode(0o644)).unwrap();
+
     let candidates = read(root, Passwords::Beside);
     let warning = Warning::OpenToOthers {
         path: open_file.clone(),
@@ -474,11 +497,13 @@ fn files_that_others_can_read_are_reported() {
     };
     assert_eq!(candidates[0].warnings, std::slice::from_ref(&warning));
     assert_eq!(candidates[1].warnings, []);
+
     let shown = format!(
         "{} holds a secret and has mode 644; others can read it: chmod 600 it",
         open_file.display()
     );
     assert_eq!(warning.to_string(), shown);
+
     // A shared password file is reported once.
     let candidates = read(root, Passwords::File(open_file.clone()));
     assert_eq!(
@@ -488,6 +513,7 @@ fn files_that_others_can_read_are_reported() {
             .collect::<Vec<_>>(),
         [1, 0]
     );
+
     write(&open_file, "\n");
     let blank = Warning::Other(format!(
         "the password file {} is blank",
@@ -508,6 +534,7 @@ async fn the_folder_of_a_key_is_a_claim_that_is_checked() {
         document.to_string(),
     );
     write(&root.join("secrets").join(name(2)), "p");
+
     let loaded = load_all(
         read(root, Passwords::Beside),
         DecryptPool::default(),
@@ -516,6 +543,7 @@ async fn the_folder_of_a_key_is_a_claim_that_is_checked() {
         |_, _| {},
     )
     .await;
+
     let Outcome::Failed(error @ SourceError::Invalid(_)) = &loaded[0].outcome else {
         panic!("{loaded:?}");
     };
@@ -572,6 +600,7 @@ async fn what_lighthouse_disabled_is_not_imported_by_being_found() {
     let root = folder.path();
     let definitions = root.join("validators/validator_definitions.yml");
     write(&root.join("elsewhere/password"), "p #1\n");
+
     let mut saved = DEFINITIONS.replace("ROOT", &root.display().to_string());
     for index in 1..=7 {
         write(
@@ -588,6 +617,7 @@ async fn what_lighthouse_disabled_is_not_imported_by_being_found() {
         );
         saved = saved.replace(&format!("KEY{index}"), &name(index));
     }
+
     let as_on_windows = format!("\u{feff}{}", saved.replace('\n', "\r\n"));
     for text in [
         saved.into_bytes(),
@@ -603,18 +633,20 @@ async fn what_lighthouse_disabled_is_not_imported_by_being_found() {
                 open(usable).await,
                 BTreeSet::from([1, 2, 3].map(|index| name(index).parse().unwrap()))
             );
+
             assert_eq!(disabled.len(), 4);
-            for (_, why) in outcomes(root, &disabled) {
-                let why = why.unwrap();
-                let said = format!(
+            for (_, reason) in outcomes(root, &disabled) {
+                let reason = reason.unwrap();
+                let prefix = format!(
                     "disabled in {}, perhaps because the validator moved",
                     definitions.display()
                 );
                 assert!(
-                    why.starts_with(&said) && why.contains("name the keystore file itself"),
-                    "{why}"
+                    reason.starts_with(&prefix) && reason.contains("name the keystore file itself"),
+                    "{reason}"
                 );
             }
+
             // Moved into this cluster: nothing is wrong.
             let loaded =
                 load_all(disabled, DecryptPool::default(), None, |_| true, |_, _| {}).await;
@@ -626,6 +658,7 @@ async fn what_lighthouse_disabled_is_not_imported_by_being_found() {
             );
         }
     }
+
     for index in 1..=7 {
         let opened = open(read(&root.join(keystore_of(index)), Passwords::Beside)).await;
         assert_eq!(
@@ -643,6 +676,7 @@ fn definitions_that_cannot_be_read_are_an_error_of_the_source() {
     let definitions = root.join("validator_definitions.yml");
     write(&root.join("a.json"), keystore(1, "p").to_json());
     write(&root.join("a.txt"), "p");
+
     for (text, reason) in [
         ("- enabled: perhaps", "enabled: neither true nor false"),
         (
@@ -667,6 +701,7 @@ fn definitions_that_cannot_be_read_are_an_error_of_the_source() {
             "{error}"
         );
     }
+
     for text in ["", "---\n", "--- []\n", "# none yet\n"] {
         write(&definitions, text);
         assert_eq!(
@@ -688,39 +723,45 @@ fn a_keystore_that_another_signer_has_locked_is_not_read() {
         );
         write(&root.join(format!("{file}.txt")), "p");
     }
+
     let lock = root.join("a.json.lock");
     let failed = || {
         let outcomes = outcomes(root, &read(root, Passwords::Beside));
         let failed: Vec<_> = outcomes
             .into_iter()
-            .filter_map(|(file, why)| Some((file, why?)))
+            .filter_map(|(file, reason)| Some((file, reason?)))
             .collect();
-        let said = format!(
+        let prefix = format!(
             "another signer runs with this key, as {} shows: stop it, export its history",
             lock.display()
         );
         assert!(
-            failed.iter().all(|(_, why)| why.starts_with(&said)),
+            failed.iter().all(|(_, reason)| reason.starts_with(&prefix)),
             "{failed:?}"
         );
         failed.into_iter().map(|(file, _)| file).collect::<Vec<_>>()
     };
     let both = ["a.json", "copy-of-a.json"];
+
     // Lighthouse leaves the file behind when it is killed.
     let lighthouse = File::create(&lock).unwrap();
     assert!(failed().is_empty());
     lighthouse.lock().unwrap();
     assert_eq!(failed(), both);
+
     // If merely closed, the file would stay locked by a process that another test has just forked.
     lighthouse.unlock().unwrap();
     assert!(failed().is_empty());
+
     // Teku writes its process id.
     write(&lock, 4711_u64.to_be_bytes());
     assert_eq!(failed(), both);
     fs::remove_file(&lock).unwrap();
+
     // Lodestar touches a directory.
     fs::create_dir(&lock).unwrap();
     assert_eq!(failed(), both);
+
     File::open(&lock)
         .unwrap()
         .set_modified(SystemTime::now() - Duration::from_secs(60))
@@ -735,6 +776,7 @@ fn a_keystore_that_is_locked_itself_is_not_read() {
     let file = folder.path().join("keystore.json");
     write(&file, keystore(1, "p").to_json());
     write(&folder.path().join("keystore.txt"), "p");
+
     // As Nimbus does; such a lock keeps out other processes only.
     let script = "import fcntl, sys\nheld = open(sys.argv[1], 'r+')\nfcntl.lockf(held, fcntl.LOCK_EX)\nprint('locked', \
                   flush=True)\nsys.stdin.read()";
@@ -749,14 +791,16 @@ fn a_keystore_that_is_locked_itself_is_not_read() {
     BufReader::new(nimbus.stdout.take().unwrap())
         .read_line(&mut String::new())
         .unwrap();
-    let why = outcomes(folder.path(), &read(folder.path(), Passwords::Beside))
+
+    let reason = outcomes(folder.path(), &read(folder.path(), Passwords::Beside))
         .remove(0)
         .1
         .unwrap();
     assert!(
-        why.starts_with("another signer runs with this key"),
-        "{why}"
+        reason.starts_with("another signer runs with this key"),
+        "{reason}"
     );
+
     drop(nimbus.stdin.take());
     nimbus.wait().unwrap();
     assert_eq!(
@@ -778,6 +822,7 @@ fn what_looks_like_a_key_or_a_history_and_was_not_read_is_named() {
     ] {
         write(&root.join(file), utf16(&keystore(index, "p").to_json()));
     }
+
     let padded = |start: &str| format!("{start:100}");
     write(&root.join("a.txt"), "p");
     write(&root.join("notes.txt"), padded("nothing of interest"));

@@ -71,6 +71,7 @@ async fn results_come_in_the_order_of_the_candidates() {
     let note = |progress: &Progress, loaded: &Loaded| {
         seen.push((progress.done, progress.total, loaded.origin.clone()))
     };
+
     let loaded = load_all(candidates, DecryptPool::default(), None, |_| false, note).await;
     assert_eq!(
         shown(&loaded),
@@ -95,6 +96,7 @@ async fn a_known_key_is_not_decrypted() {
         candidate("c", 2, "wrong"),
     ];
     let known = |key: &PublicKey| *key == public_key(1);
+
     let loaded = load_all(candidates, DecryptPool::default(), None, known, |_, _| {}).await;
     assert_eq!(
         shown(&loaded),
@@ -116,6 +118,7 @@ async fn a_key_that_its_keystore_does_not_name_is_known_afterwards() {
             password: Password::new("right"),
         },
     );
+
     let loaded = load_all(
         vec![unnamed],
         DecryptPool::default(),
@@ -124,6 +127,7 @@ async fn a_key_that_its_keystore_does_not_name_is_known_afterwards() {
         |_, _| {},
     )
     .await;
+
     assert_eq!(
         (shown(&loaded), loaded[0].public_key),
         (vec!["a: known".to_owned()], Some(public_key(1)))
@@ -138,6 +142,7 @@ async fn a_second_file_of_the_same_key_is_tried_when_the_first_does_not_open() {
         candidate("b", 1, "right"),
         candidate("c", 1, "wrong"),
     ];
+
     let loaded = load(candidates).await;
     assert_eq!(
         shown(&loaded),
@@ -156,12 +161,14 @@ async fn failures_are_reported_and_do_not_stop_the_others() {
     let raw = Candidate::raw("c", interop_secret(3));
     let mut lying = Candidate::raw("d", interop_secret(4));
     lying.public_key = Some(public_key(5));
+
     let loaded = load(vec![failed, candidate("b", 1, "wrong"), raw, lying]).await;
     let mismatch = format!(
         "d: the source names {} but holds the key of {}",
         public_key(5),
         public_key(4)
     );
+
     assert_eq!(
         shown(&loaded),
         [
@@ -221,6 +228,7 @@ async fn remote_secrets_are_fetched_and_may_hold_several_keys() {
     ];
     let mut totals = Vec::new();
     let note = |progress: &Progress, _: &Loaded| totals.push((progress.done, progress.total));
+
     let loaded = load_all(
         candidates,
         DecryptPool::default(),
@@ -229,6 +237,7 @@ async fn remote_secrets_are_fetched_and_may_hold_several_keys() {
         note,
     )
     .await;
+
     let followed = "loop: inner: a secret that leads to another wallet or secret is not followed";
     assert_eq!(
         shown(&loaded),
@@ -246,6 +255,7 @@ async fn remote_secrets_are_fetched_and_may_hold_several_keys() {
         totals,
         [(1, 4), (2, 6), (3, 6), (4, 6), (5, 7), (6, 7), (7, 7)]
     );
+
     let loaded = load(vec![remote("a", "1")]).await;
     assert_eq!(
         shown(&loaded),
@@ -260,10 +270,12 @@ async fn a_run_that_is_broken_off_has_handed_out_its_results() {
         .collect();
     let mut loading = Loading::new(candidates, DecryptPool::default(), None, |_| false);
     assert_eq!(loading.progress().remaining(), None);
+
     for index in 0..5 {
         let loaded = loading.next().await.unwrap();
         assert_eq!(shown(&[loaded]), [format!("{index}: secret")]);
     }
+
     let progress = loading.progress();
     assert_eq!(
         (progress.done, progress.total, progress.secrets),
@@ -281,6 +293,7 @@ fn progress_tells_rate_and_remaining_time() {
     };
     assert!((progress.secrets_per_s() - 2.0).abs() < 1e-9);
     assert_eq!(progress.remaining(), Some(Duration::from_secs(35)));
+
     let none = Progress {
         done: 5,
         total: 100,
@@ -307,6 +320,7 @@ async fn a_keystore_that_is_too_large_for_the_pool_fails_alone() {
         },
     );
     let pool = DecryptPool::new(NonZeroUsize::MIN, 64 << 20);
+
     let loaded = load_all(
         vec![large, candidate("small", 2, "right")],
         pool,
@@ -315,6 +329,7 @@ async fn a_keystore_that_is_too_large_for_the_pool_fails_alone() {
         |_, _| {},
     )
     .await;
+
     let refusal = "decrypting takes 256 MiB of memory, more than the 64 MiB allowed for all decryption at once";
     assert_eq!(
         shown(&loaded),

@@ -45,6 +45,7 @@ fn check_error(error: &(impl Debug + Display)) {
 fn the_check_itself_notices_a_secret() {
     let bytes = hex::decode(SECRET).unwrap();
     let reversed: Vec<u8> = bytes.iter().rev().copied().collect();
+
     for text in [
         format!("key {SECRET}"),
         format!("{bytes:?}"),
@@ -62,11 +63,13 @@ fn nothing_that_holds_a_secret_shows_it() {
     LocalSealer::create_key_file(&path).unwrap();
     std::fs::write(&path, FILE_KEY).unwrap();
     let sealer = LocalSealer::from_key_file(&path).unwrap();
+
     let (cluster, other) = (ClusterId([1; 16]), ClusterId([2; 16]));
     let (data_key, open) = sealer.new_data_key(&cluster).unwrap();
     let secret: SecretKey = SECRET.parse().unwrap();
     assert_eq!(secret.public_key(), interop_secret(0).public_key());
     let sealed = seal(&open, &cluster, &secret).unwrap();
+
     let keyring = Keyring::new(&KeyringOptions {
         threads: 1,
         ..KeyringOptions::default()
@@ -90,9 +93,11 @@ fn nothing_that_holds_a_secret_shows_it() {
     check_error(&seal(&open, &other, &secret).unwrap_err());
     check_error(&sealer.unwrap_data_key(&data_key, &other).unwrap_err());
     check_error(&LocalSealer::create_key_file(&path).unwrap_err());
+
     std::fs::write(&path, &FILE_KEY[1..]).unwrap();
     check_error(&LocalSealer::from_key_file(&path).unwrap_err());
     check_error(&format!("{SECRET}00").parse::<SecretKey>().unwrap_err());
+
     for error in [BadSecret::Zero, BadSecret::TooLarge, BadSecret::Text] {
         check_error(&error);
     }

@@ -112,9 +112,11 @@ async fn kms_wraps_and_opens_data_keys() {
     if !in_child(&KEYS) {
         return;
     }
+
     let moto = moto();
     let arn = moto.new_key().await;
     let sealer = moto.sealer(&arn).await;
+
     let (data_key, open) = sealer.generate(&CLUSTER).await.unwrap();
     assert_eq!(
         (data_key.sealer.as_str(), sealer.kind(), sealer.master()),
@@ -130,6 +132,7 @@ async fn kms_wraps_and_opens_data_keys() {
         unseal(&reopened, &CLUSTER, &sealed).unwrap().public_key(),
         interop_secret(1).public_key()
     );
+
     let by_id = moto.sealer(arn.rsplit('/').next().unwrap()).await;
     assert!(
         by_id.is_current(&data_key),
@@ -143,6 +146,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
     if !in_child(&KEYS) {
         return;
     }
+
     let moto = moto();
     let sealer = moto.sealer(&moto.new_key().await).await;
     let (first, _) = sealer.generate(&CLUSTER).await.unwrap();
@@ -158,22 +162,26 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
             cluster: OTHER_CLUSTER
         }
     );
+
     // KMS rejects a record whose plaintext cluster id was forged.
     let mut forged = first.clone();
     forged.wrapped[1..17].copy_from_slice(OTHER_CLUSTER.as_bytes());
     let error = record_error(sealer.unwrap(&forged, &OTHER_CLUSTER).await.unwrap_err());
     assert_eq!(error, UnwrapError::Altered { data_key: id });
+
     let swapped = DataKey { id, ..second };
     assert_eq!(
         record_error(sealer.unwrap(&swapped, &CLUSTER).await.unwrap_err()),
         UnwrapError::Altered { data_key: id }
     );
+
     let mut damaged = first.clone();
     *damaged.wrapped.last_mut().unwrap() ^= 1;
     assert_eq!(
         record_error(sealer.unwrap(&damaged, &CLUSTER).await.unwrap_err()),
         UnwrapError::Altered { data_key: id }
     );
+
     for length in [0, 1, 16, 18, 19, 40] {
         let cut = DataKey {
             wrapped: first.wrapped[..length].to_vec(),
@@ -188,6 +196,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
             }
         );
     }
+
     let later = DataKey {
         wrapped: vec![2; 100],
         ..first.clone()
@@ -201,6 +210,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
             own: 1
         }
     );
+
     let foreign = DataKey {
         sealer: "local".into(),
         ..first
@@ -222,6 +232,7 @@ async fn a_moved_alias_makes_data_keys_old_but_they_open() {
     if !in_child(&KEYS) {
         return;
     }
+
     let moto = moto();
     let (old, new) = (moto.new_key().await, moto.new_key().await);
     let admin = moto.admin();
@@ -232,6 +243,7 @@ async fn a_moved_alias_makes_data_keys_old_but_they_open() {
         .send()
         .await
         .unwrap();
+
     let sealer = moto.sealer("alias/consigner").await;
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
     assert!(sealer.is_current(&data_key));
@@ -253,6 +265,7 @@ async fn a_moved_alias_makes_data_keys_old_but_they_open() {
         .unwrap(&data_key, &CLUSTER)
         .await
         .expect("the record names its key");
+
     let (fresh, _) = sealer.generate(&CLUSTER).await.unwrap();
     assert!(sealer.is_current(&fresh));
 
@@ -270,8 +283,10 @@ async fn a_key_that_is_not_there_is_not_found() {
     if !in_child(&KEYS) {
         return;
     }
+
     let moto = moto();
     let sealer = moto.sealer("alias/nowhere").await;
+
     let error = sealer.generate(&CLUSTER).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::NotFound, "{error}");
     assert!(error.is_transient(), "it may be created");
@@ -281,6 +296,7 @@ async fn a_key_that_is_not_there_is_not_found() {
             .contains("kms:GenerateDataKey for alias/nowhere"),
         "{error}"
     );
+
     let error = AwsKmsSealer::connect(AwsKmsConfig {
         key_id: " ".into(),
         aws: AwsConfig::default(),
@@ -312,6 +328,7 @@ fn with_moto(environment: &[(&str, OsString)]) -> Option<String> {
     if let Ok(address) = std::env::var(ADDRESS) {
         return Some(address);
     }
+
     let moto = moto();
     let mut all = vec![
         (ADDRESS, OsString::from(&moto.address)),
@@ -322,6 +339,7 @@ fn with_moto(environment: &[(&str, OsString)]) -> Option<String> {
         all.retain(|(known, _)| known != variable);
         all.push((variable, value.into()));
     }
+
     in_child(&all);
     None
 }
@@ -336,6 +354,7 @@ async fn credentials_come_from_a_profile() {
         "[signer]\naws_access_key_id = node\naws_secret_access_key = node\n",
     )
     .unwrap();
+
     let environment = [
         ("AWS_SHARED_CREDENTIALS_FILE", file.clone().into_os_string()),
         (
@@ -346,6 +365,7 @@ async fn credentials_come_from_a_profile() {
     let Some(address) = with_moto(&environment) else {
         return;
     };
+
     generates(&address, Some("signer")).await.unwrap();
     let error = generates(&address, None).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Unauthenticated, "{error}");
@@ -357,6 +377,7 @@ async fn credentials_come_from_a_web_identity() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("token");
     fs::write(&file, "eyJhbGciOiJub25lIn0.eyJzdWIiOiJub2RlIn0.").unwrap();
+
     let environment = [
         ("AWS_WEB_IDENTITY_TOKEN_FILE", file.clone().into_os_string()),
         (
@@ -371,6 +392,7 @@ async fn credentials_come_from_a_web_identity() {
     let Some(address) = with_moto(&environment) else {
         return;
     };
+
     generates(&address, None).await.unwrap();
 }
 
@@ -390,6 +412,7 @@ async fn credentials_come_from_the_instance_role() {
         _ => Reply::Text(404, String::new()),
     }
     });
+
     let folder = tempfile::tempdir().unwrap();
     let environment = [
         ("AWS_EC2_METADATA_DISABLED", "false".into()),
@@ -400,13 +423,14 @@ async fn credentials_come_from_the_instance_role() {
         ("HOME", folder.path().as_os_str().to_owned()),
     ];
     let Some(address) = with_moto(&environment) else {
-        let asked = metadata
+        let was_requested = metadata
             .requests()
             .iter()
             .any(|request| request.path.ends_with("/signer"));
-        assert!(asked);
+        assert!(was_requested);
         return;
     };
+
     generates(&address, None).await.unwrap();
 }
 
@@ -417,6 +441,7 @@ async fn without_credentials_the_error_says_where_they_are_looked_for() {
     let Some(address) = with_moto(&[("HOME", folder.path().as_os_str().to_owned())]) else {
         return;
     };
+
     let error = generates(&address, None).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Unauthenticated, "{error}");
     assert!(
@@ -438,10 +463,12 @@ async fn without_a_region_there_is_no_sealer() {
     if !in_child(&environment) {
         return;
     }
+
     let config = AwsKmsConfig {
         key_id: "alias/x".into(),
         aws: AwsConfig::default(),
     };
+
     let error = AwsKmsSealer::connect(config).await.unwrap_err();
     let SealerError::Config(cause) = &error else {
         panic!("{error}")
@@ -456,6 +483,7 @@ async fn a_key_is_asked_for_in_the_region_of_its_arn() {
     if !in_child(&environment) {
         return;
     }
+
     let moto = moto();
     let arn = moto.new_key().await;
     let node = async |key_id: &str, region: Option<&str>| {
@@ -471,6 +499,7 @@ async fn a_key_is_asked_for_in_the_region_of_its_arn() {
         .await
         .unwrap()
     };
+
     for region in [None, Some("eu-central-1")] {
         let (data_key, _) = node(&arn, region).await.generate(&CLUSTER).await.unwrap();
         let moved = node("alias/next", region).await;
@@ -507,6 +536,7 @@ fn choosy_kms(access_key: &'static str) -> (Fake, std::sync::Arc<std::sync::Mute
                 r#"{"__type":"UnrecognizedClientException","message":"who?"}"#.into(),
             );
         }
+
         let plaintext = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
         Reply::Json(
             200,
@@ -530,6 +560,7 @@ async fn tries(sealer: &AwsKmsSealer) -> Result<(), String> {
 #[tokio::test]
 async fn a_mended_profile_and_rotated_keys_count_without_a_restart() {
     let Some(home) = with_home(&[]) else { return };
+
     let profile = |name: &str, key: &str| {
         let text = format!("[{name}]\naws_access_key_id = {key}\naws_secret_access_key = secret\n");
         fs::write(home.join(".aws/credentials"), text).unwrap();
@@ -537,10 +568,15 @@ async fn a_mended_profile_and_rotated_keys_count_without_a_restart() {
     let (kms, accepted) = choosy_kms("first");
     profile("singer", "first");
     let sealer = sealer(&kms.address(), "k", Some("signer")).await;
+
     for _ in 0..3 {
-        let why = tries(&sealer).await.unwrap_err();
-        assert!(why.contains("profile `signer` was not defined"), "{why}");
+        let message = tries(&sealer).await.unwrap_err();
+        assert!(
+            message.contains("profile `signer` was not defined"),
+            "{message}"
+        );
     }
+
     profile("signer", "first");
     until(
         "the profile counts",
@@ -549,6 +585,7 @@ async fn a_mended_profile_and_rotated_keys_count_without_a_restart() {
     )
     .await
     .unwrap();
+
     *accepted.lock().unwrap() = "second";
     assert!(
         tries(&sealer)
@@ -556,6 +593,7 @@ async fn a_mended_profile_and_rotated_keys_count_without_a_restart() {
             .unwrap_err()
             .contains("UnrecognizedClientException")
     );
+
     profile("signer", "second");
     until(
         "the new key counts",
@@ -570,6 +608,7 @@ async fn a_mended_profile_and_rotated_keys_count_without_a_restart() {
 #[ignore = "needs sh and cat"]
 async fn credentials_come_from_a_process_and_again_before_they_expire() {
     let Some(home) = with_home(&[]) else { return };
+
     let answer = home.join("answer.json");
     let runs = home.join("runs");
     let process = format!("echo >> {} && cat {}", runs.display(), answer.display());
@@ -580,10 +619,11 @@ async fn credentials_come_from_a_process_and_again_before_they_expire() {
     .unwrap();
     let (kms, _) = choosy_kms("process");
     let sealer = sealer(&kms.address(), "k", Some("anywhere")).await;
-    let why = tries(&sealer).await.unwrap_err();
+
+    let message = tries(&sealer).await.unwrap_err();
     assert!(
-        why.contains("credential_process failed") && why.contains("answer.json"),
-        "{why}"
+        message.contains("credential_process failed") && message.contains("answer.json"),
+        "{message}"
     );
 
     let lasting = |seconds| {
@@ -597,6 +637,7 @@ async fn credentials_come_from_a_process_and_again_before_they_expire() {
         .unwrap();
     };
     let runs = || fs::read(&runs).unwrap().len();
+
     lasting(50);
     until(
         "the process works",
@@ -605,6 +646,7 @@ async fn credentials_come_from_a_process_and_again_before_they_expire() {
     )
     .await
     .unwrap();
+
     lasting(3600);
     let before = runs();
     until(
@@ -614,6 +656,7 @@ async fn credentials_come_from_a_process_and_again_before_they_expire() {
     )
     .await
     .unwrap();
+
     for _ in 0..3 {
         tries(&sealer).await.unwrap();
     }
@@ -633,6 +676,7 @@ async fn credentials_come_from_an_sso_login() {
         let keys = r#""accessKeyId":"sso","secretAccessKey":"s","sessionToken":"t","expiration":4102444800000"#;
         Reply::Json(200, format!(r#"{{"roleCredentials":{{{keys}}}}}"#))
     });
+
     let endpoints = [
         "AWS_ENDPOINT_URL_SSO",
         "AWS_ENDPOINT_URL_SSO_OIDC",
@@ -642,13 +686,16 @@ async fn credentials_come_from_an_sso_login() {
     let Some(home) = with_home(&endpoints) else {
         return;
     };
+
     let config = "[profile laptop]\nsso_session = admin\nsso_account_id = 111122223333\nsso_role_name = signer\n\
                   [sso-session admin]\nsso_region = us-east-1\nsso_start_url = https://sso.invalid/start\n";
     fs::write(home.join(".aws/config"), config).unwrap();
     let (kms, _) = choosy_kms("sso");
     let sealer = sealer(&kms.address(), "k", Some("laptop")).await;
-    let why = tries(&sealer).await.unwrap_err();
-    assert!(why.contains("run `aws sso login`"), "{why}");
+
+    let message = tries(&sealer).await.unwrap_err();
+    assert!(message.contains("run `aws sso login`"), "{message}");
+
     // That command leaves its token under the SHA-1 of the session's name.
     let cached = home.join(".aws/sso/cache/d033e22ae348aeb5660fc2140aec35850c4da997.json");
     fs::write(

@@ -109,6 +109,7 @@ async fn kms_refusals_name_call_key_and_cure_and_are_not_repeated() {
     if !in_child(&KEYS) {
         return;
     }
+
     let cases = [
         (
             "AccessDeniedException",
@@ -142,9 +143,11 @@ async fn kms_refusals_name_call_key_and_cure_and_are_not_repeated() {
         ),
         ("ValidationException", Failure::Refused, ""),
     ];
+
     for (code, expected, hint) in cases {
         let server = Fake::start(move |_, _| kms_error(code));
         let error = failure(kms(&server).await.generate(&CLUSTER).await);
+
         assert_eq!(error.failure, expected, "{code}");
         let text = error.to_string();
         assert!(
@@ -172,6 +175,7 @@ async fn kms_throttling_and_hiccups_pass() {
     if !in_child(&KEYS) {
         return;
     }
+
     for code in [
         "ThrottlingException",
         "KMSInternalException",
@@ -186,6 +190,7 @@ async fn kms_throttling_and_hiccups_pass() {
             }
         });
         let sealer = kms(&server).await;
+
         let (data_key, open) = sealer.generate(&CLUSTER).await.unwrap();
         assert_eq!(
             (data_key.id, data_key.sealer.as_str()),
@@ -201,6 +206,7 @@ async fn the_encryption_context_names_cluster_and_data_key() {
     if !in_child(&KEYS) {
         return;
     }
+
     let server = Fake::start(|_, request| {
         let decrypts = request
             .headers
@@ -215,8 +221,10 @@ async fn the_encryption_context_names_cluster_and_data_key() {
         kms_data_key()
     });
     let sealer = kms(&server).await;
+
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
     sealer.unwrap(&data_key, &CLUSTER).await.unwrap();
+
     let bodies: Vec<serde_json::Value> = server
         .requests()
         .iter()
@@ -243,15 +251,19 @@ async fn a_kms_that_fails_opens_the_circuit() {
     if !in_child(&KEYS) {
         return;
     }
+
     let server = Fake::start(|_, _| Reply::Text(500, "<html>down</html>".into()));
     let sealer = kms(&server).await;
+
     let first = failure(sealer.generate(&CLUSTER).await);
     assert_eq!(first.failure, Failure::Service);
+
     let second = failure(sealer.generate(&CLUSTER).await);
     assert_eq!(
         (second.failure, server.requests().len()),
         (Failure::Service, 5)
     );
+
     let third = failure(sealer.generate(&CLUSTER).await);
     assert!(matches!(third.failure, Failure::CircuitOpen(_)), "{third}");
     assert!(
@@ -270,9 +282,11 @@ async fn a_kms_that_says_nothing_costs_bounded_time() {
     if !in_child(&KEYS) {
         return;
     }
+
     let server = Fake::start(|_, _| Reply::Silence);
     let sealer = kms(&server).await;
     let began = tokio::time::Instant::now();
+
     let error = failure(sealer.generate(&CLUSTER).await);
     assert!(matches!(error.failure, Failure::TimedOut(_)), "{error}");
     assert!(error.to_string().contains(&server.address()), "{error}");
@@ -288,6 +302,7 @@ async fn an_unreachable_kms_is_named() {
     if !in_child(&KEYS) {
         return;
     }
+
     let address = {
         let server = Fake::start(|_, _| Reply::Silence);
         server.address()
@@ -303,6 +318,7 @@ async fn an_unreachable_kms_is_named() {
     })
     .await
     .unwrap();
+
     let error = failure(sealer.generate(&CLUSTER).await);
     assert_eq!(error.failure, Failure::Unreachable, "{error}");
     assert!(
@@ -318,6 +334,7 @@ async fn answers_of_kms_that_make_no_sense_are_not_trusted() {
     if !in_child(&KEYS) {
         return;
     }
+
     let replies = [
         format!(r#"{{"KeyId":"{ARN}","Plaintext":"AAEC","CiphertextBlob":"{BLOB}"}}"#),
         format!(r#"{{"KeyId":"{ARN}","CiphertextBlob":"{BLOB}"}}"#),
@@ -326,10 +343,12 @@ async fn answers_of_kms_that_make_no_sense_are_not_trusted() {
         format!(r#"{{"KeyId":"{ARN}","Plaintext":"{PLAINTEXT}"#),
         "{}".to_owned(),
     ];
+
     for reply in replies {
-        let said = reply.clone();
-        let server = Fake::start(move |_, _| Reply::Json(200, said.clone()));
+        let body = reply.clone();
+        let server = Fake::start(move |_, _| Reply::Json(200, body.clone()));
         let error = failure(kms(&server).await.generate(&CLUSTER).await);
+
         assert_eq!(error.failure, Failure::Malformed, "{reply}");
         let everything = format!("{error} {error:?}");
         assert!(
@@ -344,6 +363,7 @@ async fn a_foreign_blob_is_damage_and_not_an_outage() {
     if !in_child(&KEYS) {
         return;
     }
+
     for code in ["InvalidCiphertextException", "IncorrectKeyException"] {
         let server = Fake::start(move |number, _| {
             if number == 0 {
@@ -354,6 +374,7 @@ async fn a_foreign_blob_is_damage_and_not_an_outage() {
         });
         let sealer = kms(&server).await;
         let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
+
         for _ in 0..6 {
             let error = sealer.unwrap(&data_key, &CLUSTER).await.unwrap_err();
             assert!(!error.is_transient());
@@ -369,6 +390,7 @@ async fn vault_refusals_name_call_key_and_cure() {
     if !in_clean_child() {
         return;
     }
+
     let cases: [(u16, &str, Failure, &str); 8] = [
         (
             403,
@@ -404,18 +426,21 @@ async fn vault_refusals_name_call_key_and_cure() {
         ),
         (500, "internal error", Failure::Service, ""),
     ];
+
     for (status, text, expected, hint) in cases {
         let body = format!(r#"{{"errors":["1 error occurred:\n\t* {text}\n\n"]}}"#);
         let server = vault_server(move |_| Reply::Json(status, body.clone()));
         let error = failure(vault(&server).generate(&CLUSTER).await);
+
         assert_eq!(error.failure, expected, "{text}");
-        let said = error.to_string();
+        let message = error.to_string();
         assert!(
-            said.starts_with("vault:transit/encrypt for transit/test "),
-            "{said}"
+            message.starts_with("vault:transit/encrypt for transit/test "),
+            "{message}"
         );
-        assert!(said.contains(hint), "{said}");
+        assert!(message.contains(hint), "{message}");
         assert!(error.to_string().contains(text), "{error}");
+
         let calls = server
             .requests()
             .iter()
@@ -430,14 +455,16 @@ async fn vault_hiccups_pass_and_outages_open_the_circuit() {
     if !in_clean_child() {
         return;
     }
+
     let good = envelope(r#"{"ciphertext":"vault:v1:AAAA","key_version":1}"#);
-    let said = good.clone();
+    let body = good.clone();
     let server = vault_server(move |number| match number {
         0 => Reply::Json(429, r#"{"errors":["slow down"]}"#.into()),
         1 => Reply::Text(502, "<html>bad gateway</html>".into()),
-        _ => Reply::Json(200, said.clone()),
+        _ => Reply::Json(200, body.clone()),
     });
     let sealer = vault(&server);
+
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
     assert!(sealer.is_current(&data_key));
 
@@ -449,6 +476,7 @@ async fn vault_hiccups_pass_and_outages_open_the_circuit() {
             Failure::Service
         );
     }
+
     let error = failure(sealer.generate(&CLUSTER).await);
     assert!(matches!(error.failure, Failure::CircuitOpen(_)), "{error}");
 }
@@ -458,6 +486,7 @@ async fn a_vault_that_says_nothing_costs_bounded_time() {
     if !in_clean_child() {
         return;
     }
+
     let server = Fake::start(|_, _| Reply::Silence);
     let error = failure(vault(&server).generate(&CLUSTER).await);
     assert!(
@@ -474,6 +503,7 @@ async fn answers_of_vault_that_make_no_sense_are_not_trusted() {
     if !in_clean_child() {
         return;
     }
+
     let secret = "c2VjcmV0IG1hdGVyaWFsIG9mIGFuIGFuc3dlcg==";
     let answers = [
         envelope(r#"{"ciphertext":"plain"}"#),
@@ -482,10 +512,12 @@ async fn answers_of_vault_that_make_no_sense_are_not_trusted() {
         format!(r#"{{"data":"{secret}"#),
         secret.to_owned(),
     ];
+
     for answer in answers {
-        let said = answer.clone();
-        let server = vault_server(move |_| Reply::Json(200, said.clone()));
+        let body = answer.clone();
+        let server = vault_server(move |_| Reply::Json(200, body.clone()));
         let error = failure(vault(&server).generate(&CLUSTER).await);
+
         assert_eq!(error.failure, Failure::Malformed, "{answer}");
         let everything = format!("{error} {error:?}");
         assert!(
@@ -500,6 +532,7 @@ async fn a_vault_that_returns_another_data_key_deceives_nobody() {
     if !in_clean_child() {
         return;
     }
+
     // A server that ignores associated data and returns a plaintext of another cluster.
     let plain =
         "wsLCwsLCwsLCwsLCwsLCwgAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA==";
@@ -509,6 +542,7 @@ async fn a_vault_that_returns_another_data_key_deceives_nobody() {
         Reply::Json(200, if number == 0 { &wrapped } else { &plain }.clone())
     });
     let sealer = vault(&server);
+
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
     let error = sealer.unwrap(&data_key, &CLUSTER).await.unwrap_err();
     assert!(
@@ -522,8 +556,10 @@ async fn the_token_travels_in_its_header_alone() {
     if !in_clean_child() {
         return;
     }
+
     let server = vault_server(|_| Reply::Json(200, envelope(r#"{"ciphertext":"vault:v1:AAAA"}"#)));
     vault(&server).generate(&CLUSTER).await.unwrap();
+
     let requests = server.requests();
     assert!(requests.iter().all(|request| {
         request
@@ -543,6 +579,7 @@ async fn a_service_that_asks_for_a_long_pause_is_left_alone() {
     if !in_child(&KEYS) {
         return;
     }
+
     let aws = Fake::start(|_, _| {
         Reply::Later(
             400,
@@ -552,12 +589,14 @@ async fn a_service_that_asks_for_a_long_pause_is_left_alone() {
     });
     let bao = vault_server(|_| Reply::Later(429, r#"{"errors":["quota"]}"#.into(), 60));
     let sealers: [Box<dyn Sealer>; 2] = [Box::new(kms(&aws).await), Box::new(vault(&bao))];
+
     for sealer in sealers {
         let error = failure(sealer.generate(&CLUSTER).await);
         assert!(
             error.to_string().contains("is throttled; raise the") && error.failure.is_transient(),
             "{error}"
         );
+
         for _ in 0..10 {
             let error = failure(sealer.generate(&CLUSTER).await);
             assert!(
@@ -566,6 +605,7 @@ async fn a_service_that_asks_for_a_long_pause_is_left_alone() {
             );
         }
     }
+
     assert_eq!(
         (aws.requests().len(), bao.requests().len()),
         (1, 2),
@@ -587,6 +627,7 @@ fn regional_kms() -> Fake {
         } else {
             key_id.to_owned()
         };
+
         if region == "sa-east-1" || !arn.starts_with(&own) {
             return kms_error("NotFoundException");
         }
@@ -612,6 +653,7 @@ async fn replicas_of_a_multi_region_key_are_one_key() {
     if !in_child(&KEYS) {
         return;
     }
+
     let server = regional_kms();
     let node = async |key_id: &str, region: Option<&str>| {
         let aws = AwsConfig {
@@ -634,15 +676,18 @@ async fn replicas_of_a_multi_region_key_are_one_key() {
             .map(region_of)
             .collect::<Vec<_>>()
     };
+
     let arn = "arn:aws:kms:eu-west-1:111122223333:key/mrk-1";
     for key_id in [arn, "alias/signer"] {
         let europe = node(key_id, Some("eu-west-1")).await;
         let america = node(key_id, Some("us-east-1")).await;
         let (data_key, _) = europe.generate(&CLUSTER).await.unwrap();
+
         america.refresh(&CLUSTER).await.unwrap();
         assert!(america.is_current(&data_key), "{key_id}");
         assert_eq!(america.master(), europe.master());
         assert_eq!(regions_asked(&america, &data_key).await, ["us-east-1"]);
+
         let without_replica = node(key_id, Some("sa-east-1")).await;
         assert_eq!(
             regions_asked(&without_replica, &data_key).await,
@@ -652,6 +697,7 @@ async fn replicas_of_a_multi_region_key_are_one_key() {
             assert!(!node(&other, None).await.is_current(&data_key), "{other}");
         }
     }
+
     let (data_key, _) = node(ARN, None).await.generate(&CLUSTER).await.unwrap();
     let namesake = node(&ARN.replace("eu-central-1", "us-east-1"), None).await;
     assert!(

@@ -91,6 +91,7 @@ fn vault_answer(request: &Request) -> Reply {
         ),
         _ => return Reply::Json(404, r#"{"errors":[]}"#.into()),
     };
+
     let head = r#""request_id":"","lease_id":"","renewable":false,"lease_duration":0"#;
     Reply::Json(200, format!(r#"{{{head},"data":{data}}}"#))
 }
@@ -105,13 +106,14 @@ async fn nothing_that_is_said_shows_a_secret() {
     if !in_child(&environment) {
         return;
     }
+
     let log = Log::default();
     let writer = log.clone();
     tracing_subscriber::fmt()
         .with_max_level(tracing::Level::TRACE)
         .with_writer(move || writer.clone())
         .init();
-    let mut said = String::new();
+    let mut debug_output = String::new();
 
     let aws = Fake::start(|_, request| aws_answer(request));
     let access = AwsConfig {
@@ -119,6 +121,7 @@ async fn nothing_that_is_said_shows_a_secret() {
         endpoint: Some(aws.address()),
         profile: None,
     };
+
     let kms = AwsKmsSealer::connect(AwsKmsConfig {
         key_id: ARN.into(),
         aws: access.clone(),
@@ -127,13 +130,14 @@ async fn nothing_that_is_said_shows_a_secret() {
     .unwrap();
     let (data_key, open) = kms.generate(&CLUSTER).await.unwrap();
     let again = kms.unwrap(&data_key, &CLUSTER).await.unwrap();
+
     let source = AwsSecretsSource {
         aws: access,
         ..AwsSecretsSource::default()
     };
     let candidates = source.read(&HashSet::new()).await.unwrap();
     assert_eq!(candidates.len(), 1);
-    said += &format!("{kms:?} {data_key:?} {open:?} {again:?} {source:?} {candidates:?}");
+    debug_output += &format!("{kms:?} {data_key:?} {open:?} {again:?} {source:?} {candidates:?}");
 
     let server = Fake::start(|_, request| vault_answer(request));
     let auth = VaultAuth::TokenText(Zeroizing::new(TOKEN.to_owned()));
@@ -148,10 +152,12 @@ async fn nothing_that_is_said_shows_a_secret() {
         mount: "transit".into(),
         key: "k".into(),
     };
-    said += &format!("{config:?}");
+    debug_output += &format!("{config:?}");
+
     let transit = VaultTransitSealer::connect(config).unwrap();
     let (data_key, open) = transit.generate(&CLUSTER).await.unwrap();
     transit.unwrap(&data_key, &CLUSTER).await.unwrap();
+
     let source = VaultKvSource {
         vault,
         mount: "secret".into(),
@@ -159,7 +165,7 @@ async fn nothing_that_is_said_shows_a_secret() {
     };
     let candidates = source.read(&HashSet::new()).await.unwrap();
     assert_eq!(candidates.len(), 1, "{candidates:?}");
-    said += &format!("{transit:?} {data_key:?} {open:?} {source:?} {candidates:?}");
+    debug_output += &format!("{transit:?} {data_key:?} {open:?} {source:?} {candidates:?}");
 
     let encrypt = server
         .requests()
@@ -174,7 +180,8 @@ async fn nothing_that_is_said_shows_a_secret() {
         logged.lines().count() > 20,
         "the log level is not the most talkative:\n{logged}"
     );
-    for text in [logged, said] {
+
+    for text in [logged, debug_output] {
         for secret in [
             TOKEN,
             ACCESS_SECRET,

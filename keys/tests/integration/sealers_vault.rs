@@ -60,11 +60,13 @@ fn app_role(bao: &Bao, life: &str) -> VaultAuth {
         &life[0],
         &life[1],
     ]);
+
     let role_id = bao.field("role_id", &["read", "auth/approle/role/signer/role-id"]);
     let secret_id = bao.field(
         "secret_id",
         &["write", "-f", "auth/approle/role/signer/secret-id"],
     );
+
     VaultAuth::AppRole {
         mount: "approle".into(),
         role_id_file: write(bao, "role-id", &role_id),
@@ -100,6 +102,7 @@ fn call_failure(error: &SealerError) -> Failure {
 async fn transit_wraps_and_opens_data_keys() {
     let bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
+
     let (data_key, open) = sealer.generate(&CLUSTER).await.unwrap();
     assert_eq!(
         (data_key.sealer.as_str(), sealer.kind()),
@@ -130,6 +133,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
     let (first, _) = sealer.generate(&CLUSTER).await.unwrap();
     let (second, _) = sealer.generate(&CLUSTER).await.unwrap();
     let id = first.id;
+
     let error = record_error(sealer.unwrap(&first, &OTHER_CLUSTER).await.unwrap_err());
     assert_eq!(
         error,
@@ -139,6 +143,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
             cluster: OTHER_CLUSTER
         }
     );
+
     let mut forged = first.clone();
     forged.wrapped[1..17].copy_from_slice(OTHER_CLUSTER.as_bytes());
     let mut damaged = first.clone();
@@ -154,6 +159,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
             altered
         );
     }
+
     // A path that would lead out of the engine is no record at all.
     let mut stray = first.wrapped[..17].to_vec();
     stray.extend_from_slice(&[0, 9]);
@@ -164,6 +170,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
     };
     let error = record_error(sealer.unwrap(&stray, &CLUSTER).await.unwrap_err());
     assert!(matches!(error, UnwrapError::Length { .. }), "{error}");
+
     let foreign = DataKey {
         sealer: "local".into(),
         ..first
@@ -187,6 +194,7 @@ async fn a_rotated_key_makes_data_keys_old_but_they_open() {
     let bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
+
     bao.run(&["write", "-f", "transit/keys/signer/rotate"]);
     sealer.refresh(&CLUSTER).await.unwrap();
     assert!(
@@ -228,6 +236,7 @@ async fn a_missing_right_is_named_and_helps_once_it_is_granted() {
     let auth = app_role(&bao, "1h");
     let sealer = connect(&bao, auth, "signer");
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
+
     let error = sealer.unwrap(&data_key, &CLUSTER).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Denied, "{error}");
     assert!(error.is_transient());
@@ -243,6 +252,7 @@ async fn a_missing_right_is_named_and_helps_once_it_is_granted() {
 
     bao.policy("signer", SIGNER_POLICY);
     sealer.unwrap(&data_key, &CLUSTER).await.unwrap();
+
     // With `update` alone a mistyped name creates no key.
     let typo = connect(&bao, app_role_again(&bao), "singer");
     let error = typo.generate(&CLUSTER).await.unwrap_err();
@@ -264,6 +274,7 @@ async fn a_sealed_server_says_so_and_works_once_it_is_unsealed() {
     let bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
+
     bao.run(&["operator", "seal"]);
     let error = sealer.unwrap(&data_key, &CLUSTER).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Sealed, "{error}");
@@ -274,6 +285,7 @@ async fn a_sealed_server_says_so_and_works_once_it_is_unsealed() {
         "{error}"
     );
     assert!(error.is_transient());
+
     bao.unseal();
     let opens = async || sealer.unwrap(&data_key, &CLUSTER).await.map(drop);
     until("it opens again", opens, Result::is_ok).await.unwrap();
@@ -284,6 +296,7 @@ async fn a_sealed_server_says_so_and_works_once_it_is_unsealed() {
 async fn a_server_that_comes_later_is_found() {
     let mut bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
+
     bao.stop();
     let error = sealer.generate(&CLUSTER).await.unwrap_err();
     let failure = call_failure(&error);
@@ -293,6 +306,7 @@ async fn a_server_that_comes_later_is_found() {
     );
     assert!(error.to_string().contains(&bao.address), "{error}");
     assert!(error.is_transient());
+
     bao.start_again();
     let generates = async || sealer.generate(&CLUSTER).await.map(drop);
     until("it answers again", generates, Result::is_ok)
@@ -312,6 +326,7 @@ async fn a_wrong_secret_id_is_named_and_a_new_one_is_taken_from_the_file() {
     fs::write(secret_id_file, "00000000-0000-0000-0000-000000000000").unwrap();
     let file = secret_id_file.clone();
     let sealer = connect(&bao, auth, "signer");
+
     let error = sealer.generate(&CLUSTER).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Unauthenticated, "{error}");
     assert!(
@@ -321,6 +336,7 @@ async fn a_wrong_secret_id_is_named_and_a_new_one_is_taken_from_the_file() {
         "{error}"
     );
     assert!(error.is_transient());
+
     fs::remove_file(&file).unwrap();
     let error = sealer.generate(&CLUSTER).await.unwrap_err();
     assert!(
@@ -330,6 +346,7 @@ async fn a_wrong_secret_id_is_named_and_a_new_one_is_taken_from_the_file() {
         )),
         "{error}"
     );
+
     fs::write(&file, good).unwrap();
     sealer.generate(&CLUSTER).await.unwrap();
 }
@@ -340,6 +357,7 @@ async fn a_revoked_token_is_replaced_by_a_new_login() {
     let bao = Bao::start();
     let sealer = connect(&bao, app_role(&bao, "1h"), "signer");
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
+
     bao.run(&["token", "revoke", "-mode=path", "auth/approle"]);
     // For some seconds after a login, a denial does not trigger a new one.
     let opens = async || sealer.unwrap(&data_key, &CLUSTER).await.map(drop);
@@ -363,6 +381,7 @@ async fn a_token_is_renewed_while_nobody_calls() {
         ],
     );
     let sealer = connect(&bao, token(&bao, &periodic), "signer");
+
     // Each renewal comes after two thirds of the TTL, so after the second the token has outlived
     // its first lease.
     let renewals = async || bao.last_renewal(&[&periodic]);
@@ -375,6 +394,7 @@ async fn a_token_is_renewed_while_nobody_calls() {
         renewed.is_some_and(|renewed| renewed > first)
     })
     .await;
+
     sealer.generate(&CLUSTER).await.unwrap();
 }
 
@@ -391,12 +411,14 @@ async fn a_token_at_the_end_of_its_longest_life_is_replaced() {
             .map(|(data_key, _)| data_key)
     };
     let data_key = until("a data key", generates, Result::is_ok).await.unwrap();
+
     let tokens = async || bao.tokens_ever_made();
     let before = bao.tokens_ever_made();
     until("new logins while nobody calls", tokens, |tokens| {
         *tokens >= before + 3
     })
     .await;
+
     let opens = async || sealer.unwrap(&data_key, &CLUSTER).await.map(drop);
     until("it opens", opens, Result::is_ok).await.unwrap();
 }
@@ -408,6 +430,7 @@ async fn an_expired_token_is_named_and_a_new_one_is_taken_from_the_file() {
     let revoked = bao.field("token", &["token", "create", "-policy=signer"]);
     bao.run(&["token", "revoke", &revoked]);
     let sealer = connect(&bao, token(&bao, &revoked), "signer");
+
     let error = sealer.generate(&CLUSTER).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Denied, "{error}");
     assert!(
@@ -418,11 +441,13 @@ async fn an_expired_token_is_named_and_a_new_one_is_taken_from_the_file() {
     );
     let everything = format!("{error} {error:?}");
     assert!(!everything.contains(&revoked), "an error shows the token");
+
     token(
         &bao,
         &bao.field("token", &["token", "create", "-policy=signer"]),
     );
     sealer.generate(&CLUSTER).await.unwrap();
+
     token(&bao, "two words");
     let broken = connect(
         &bao,
@@ -445,6 +470,7 @@ async fn a_namespace_has_its_own_keys() {
     bao.run(&["namespace", "create", "staking"]);
     bao.run(&["secrets", "enable", "-namespace=staking", "transit"]);
     bao.run(&["write", "-namespace=staking", "-f", "transit/keys/signer"]);
+
     let inside = try_connect(&bao, token(&bao, "root"), Some("staking"), "signer").unwrap();
     let (data_key, _) = inside.generate(&CLUSTER).await.unwrap();
     assert_eq!(
@@ -452,6 +478,7 @@ async fn a_namespace_has_its_own_keys() {
         "transit/signer version 1 in namespace staking"
     );
     inside.unwrap(&data_key, &CLUSTER).await.unwrap();
+
     let outside = connect(&bao, token(&bao, "root"), "signer");
     let error = record_error(outside.unwrap(&data_key, &CLUSTER).await.unwrap_err());
     assert_eq!(
@@ -475,12 +502,14 @@ async fn only_the_configured_authority_is_trusted_and_a_certificate_logs_in() {
         cert: cert.clone(),
         key: key.to_path_buf(),
     };
+
     let sealer = connect(&bao, auth(None, &key), "signer");
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
     connect(&bao, auth(Some("signer"), &key), "signer")
         .unwrap(&data_key, &CLUSTER)
         .await
         .unwrap();
+
     // As Windows saves them.
     for file in [&cert, &key] {
         let text = format!(
@@ -499,11 +528,13 @@ async fn only_the_configured_authority_is_trusted_and_a_certificate_logs_in() {
         .unwrap(&data_key, &CLUSTER)
         .await
         .unwrap();
+
     let error = connect(&bao, auth(Some("nobody"), &key), "signer")
         .generate(&CLUSTER)
         .await
         .unwrap_err();
     assert_eq!(call_failure(&error), Failure::Unauthenticated, "{error}");
+
     let error = connect(&bao, auth(None, &stranger_key), "signer")
         .generate(&CLUSTER)
         .await
@@ -530,6 +561,7 @@ async fn only_the_configured_authority_is_trusted_and_a_certificate_logs_in() {
             mount: "transit".into(),
             key: "signer".into(),
         };
+
         let error = VaultTransitSealer::connect(config)
             .unwrap()
             .generate(&CLUSTER)
@@ -585,6 +617,7 @@ async fn a_service_account_logs_in() {
             Reply::Json(404, "{}".into())
         }
     });
+
     bao.run(&["auth", "enable", "kubernetes"]);
     let host = format!("kubernetes_host={}", reviewer.address());
     let authority = format!("kubernetes_ca_cert={}", Bao::another_authority());
@@ -608,6 +641,7 @@ async fn a_service_account_logs_in() {
         "audience=vault",
     ];
     bao.run(&role);
+
     let jwt = write(&bao, "jwt", &service_account_token());
     let auth = |role: &str| VaultAuth::Kubernetes {
         mount: "kubernetes".into(),
@@ -618,6 +652,7 @@ async fn a_service_account_logs_in() {
         .generate(&CLUSTER)
         .await
         .unwrap();
+
     let error = connect(&bao, auth("nobody"), "signer")
         .generate(&CLUSTER)
         .await
@@ -661,6 +696,7 @@ async fn settings_that_cannot_work_are_refused_at_once() {
     };
     let good = "https://vault.example:8200";
     VaultTransitSealer::connect(config(good, None, "team/transit/", "signer")).unwrap();
+
     let bad = [
         config("vault.example:8200", None, "transit", "signer"),
         config("ftp://vault.example", None, "transit", "signer"),
@@ -678,6 +714,7 @@ async fn settings_that_cannot_work_are_refused_at_once() {
         config(good, None, "transit/..", "signer"),
         config(good, None, "transit", ""),
     ];
+
     for config in bad {
         let shown = format!("{config:?}");
         let error = VaultTransitSealer::connect(config).unwrap_err();
@@ -703,6 +740,7 @@ async fn a_role_whose_rights_come_from_a_group_logs_in_and_renews() {
         "renews",
         "path \"auth/token/renew-self\" { capabilities = [\"update\"] }",
     );
+
     let entity = bao.field("id", &["write", "identity/entity", "name=node"]);
     let mount = bao.field("accessor", &["read", "sys/auth/approle"]);
     let role_id = fs::read_to_string(bao.folder().join("role-id")).unwrap();
@@ -726,6 +764,7 @@ async fn a_role_whose_rights_come_from_a_group_logs_in_and_renews() {
         "policies=signer,renews",
         &members,
     ]);
+
     let sealer = connect(&bao, auth, "signer");
     let generates = async || sealer.generate(&CLUSTER).await.map(drop);
     until("a data key", generates, Result::is_ok).await.unwrap();
@@ -767,11 +806,13 @@ async fn a_key_that_is_missing_behind_or_soft_deleted_is_named_and_heals() {
             "{error}"
         );
     };
+
     is(
         sealer.generate(&CLUSTER).await.unwrap_err(),
         Failure::NotFound,
         "vault write -f transit/keys/later",
     );
+
     bao.run(&[
         "write",
         "-f",
@@ -798,6 +839,7 @@ async fn a_key_that_is_missing_behind_or_soft_deleted_is_named_and_heals() {
             "a standby lags behind",
         );
     }
+
     bao.run(&["write", "transit/restore/later", &after, "force=true"]);
     sealer.unwrap(&data_key, &CLUSTER).await.unwrap();
 
@@ -812,6 +854,7 @@ async fn a_key_that_is_missing_behind_or_soft_deleted_is_named_and_heals() {
         Failure::Disabled,
         "soft-delete-restore",
     );
+
     bao.run(&["write", "-f", "transit/keys/later/soft-delete-restore"]);
     sealer.unwrap(&data_key, &CLUSTER).await.unwrap();
 }
@@ -827,11 +870,13 @@ async fn the_configured_authority_suffices_on_a_system_without_any() {
     if !in_child(&environment) {
         return;
     }
+
     let mut bao = Bao::start_tls();
     connect(&bao, token(&bao, "root"), "signer")
         .generate(&CLUSTER)
         .await
         .unwrap();
+
     bao.ca = None;
     let error = try_connect(&bao, token(&bao, "root"), None, "signer").unwrap_err();
     assert!(

@@ -117,6 +117,7 @@ async fn secrets_are_found_by_name_and_tags_and_hold_one_or_many_keys() {
     if !in_child(&KEYS) {
         return;
     }
+
     let moto = moto();
     let many: Vec<String> = (100..300).map(key).collect();
     moto.put("validators/one", &key(1), &[("team", "a"), ("net", "main")])
@@ -149,6 +150,7 @@ async fn secrets_are_found_by_name_and_tags_and_hold_one_or_many_keys() {
         all.iter()
             .any(|candidate| candidate.origin == "validators/many, line 200")
     );
+
     assert_eq!(
         found(&read(&[], &[("team", "a"), ("net", "main")]).await),
         [1, 3].map(public_key).into()
@@ -162,12 +164,13 @@ async fn secrets_are_found_by_name_and_tags_and_hold_one_or_many_keys() {
         [public_key(2)].into()
     );
     assert!(read(&["nothing/"], &[]).await.is_empty());
+
     let failed = errors(read(&[], &[]).await);
-    let [(origin, SourceError::Invalid(why))] = &failed[..] else {
+    let [(origin, SourceError::Invalid(reason))] = &failed[..] else {
         panic!("{failed:?}")
     };
     assert!(
-        origin == "unrelated" && why.starts_with("the secret is not usable"),
+        origin == "unrelated" && reason.starts_with("the secret is not usable"),
         "{failed:?}"
     );
 }
@@ -178,6 +181,7 @@ async fn more_secrets_than_a_page_are_all_found_and_bad_ones_do_not_stop_the_oth
     if !in_child(&KEYS) {
         return;
     }
+
     let moto = moto();
     for index in 0..130 {
         moto.put(&format!("v/{index:03}"), &key(index), &[]).await;
@@ -191,11 +195,13 @@ async fn more_secrets_than_a_page_are_all_found_and_bad_ones_do_not_stop_the_oth
         .unwrap();
     moto.put("v/blank", " ", &[]).await;
     moto.put("v/zero", &"0".repeat(64), &[]).await;
+
     let candidates = moto
         .source(&["v/"], &[])
         .read(&HashSet::new())
         .await
         .unwrap();
+
     assert_eq!(found(&candidates), (0..130).map(public_key).collect());
     let mut failed: Vec<String> = errors(candidates)
         .into_iter()
@@ -216,6 +222,7 @@ async fn one_secret_of_a_key_configuration_is_fetched_with_its_own_credentials()
     if !in_child(&none) {
         return;
     }
+
     let moto = moto();
     moto.put("mine", &key(7), &[]).await;
     let spec = |name: &str, credentials: bool| AwsSecretSpec {
@@ -228,12 +235,14 @@ async fn one_secret_of_a_key_configuration_is_fetched_with_its_own_credentials()
         endpoint_override: Some(moto.address.clone()),
     };
     let fetch = fetcher();
+
     for _ in 0..2 {
         assert_eq!(
             found(&fetch(RemoteSecret::Aws(Box::new(spec("mine", true)))).await),
             [public_key(7)].into()
         );
     }
+
     let failed = errors(fetch(RemoteSecret::Aws(Box::new(spec("missing", true)))).await);
     let [
         (
@@ -252,6 +261,7 @@ async fn one_secret_of_a_key_configuration_is_fetched_with_its_own_credentials()
         ["missing", "secretsmanager:GetSecretValue", "missing"]
     );
     assert!(is_transient);
+
     let failed = errors(fetch(RemoteSecret::Aws(Box::new(spec("mine", false)))).await);
     let [(_, error @ SourceError::Remote { .. })] = &failed[..] else {
         panic!("{failed:?}")
@@ -269,6 +279,7 @@ async fn without_the_right_to_fetch_many_at_once_secrets_are_fetched_one_by_one(
     if !in_child(&KEYS) {
         return;
     }
+
     let server = Fake::start(|_, request| {
         let target = request
             .headers
@@ -290,10 +301,12 @@ async fn without_the_right_to_fetch_many_at_once_secrets_are_fetched_one_by_one(
             _ => Reply::Json(400, denied.into()),
         }
     });
+
     let candidates = source(&server.address(), &[], &[])
         .read(&HashSet::new())
         .await
         .unwrap();
+
     assert_eq!(candidates.len(), 3);
     let failed = errors(candidates);
     let [(origin, error @ SourceError::Remote { .. })] = &failed[..] else {
@@ -314,16 +327,19 @@ async fn a_list_that_is_refused_is_an_error_of_the_whole_source() {
     if !in_child(&KEYS) {
         return;
     }
+
     let server = Fake::start(|_, _| {
         Reply::Json(
             400,
             r#"{"__type":"AccessDeniedException","message":"no"}"#.into(),
         )
     });
+
     let error = source(&server.address(), &["v/"], &[])
         .read(&HashSet::new())
         .await
         .unwrap_err();
+
     let text = error.to_string();
     assert!(
         text.contains("secretsmanager:ListSecrets for names [\"v/\"] and tags []"),
@@ -340,6 +356,7 @@ async fn throttling_fails_no_secret() {
     if !in_child(&KEYS) {
         return;
     }
+
     let server = Fake::start(|number, request| {
         let body: serde_json::Value = serde_json::from_str(&request.body).unwrap();
         let answer = if (1..13).contains(&number) {
@@ -359,10 +376,12 @@ async fn throttling_fails_no_secret() {
         };
         Reply::Json(200, answer.to_string())
     });
+
     let candidates = source(&server.address(), &[], &[])
         .read(&HashSet::new())
         .await
         .unwrap();
+
     assert_eq!(
         found(&candidates),
         (0..45).map(public_key).collect(),
@@ -375,11 +394,13 @@ async fn what_a_filter_cannot_hold_is_not_sent() {
     if !in_child(&KEYS) {
         return;
     }
+
     let server =
         Fake::start(|_, _| Reply::Json(200, r#"{"SecretList":[{"Name":"v/untagged"}]}"#.into()));
     let names: Vec<String> = (0..12).map(|index| format!("k{index}")).collect();
     let mut tags = vec![("büro", "!a"), ("k", "")];
     tags.extend(names.iter().map(|name| (name.as_str(), "x,y")));
+
     assert!(
         source(&server.address(), &["v/", "!w"], &tags)
             .read(&HashSet::new())
@@ -387,6 +408,7 @@ async fn what_a_filter_cannot_hold_is_not_sent() {
             .unwrap()
             .is_empty()
     );
+
     let body: serde_json::Value = serde_json::from_str(&server.requests()[0].body).unwrap();
     let keys = ["k", "k0", "k1", "k2", "k3", "k4", "k5", "k6", "k7", "k8"];
     assert_eq!(

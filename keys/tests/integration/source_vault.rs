@@ -102,6 +102,7 @@ async fn everything_below_a_folder_is_found() {
         7,
         "a deleted secret is none: {candidates:?}"
     );
+
     let origins: Vec<&str> = candidates
         .iter()
         .map(|candidate| candidate.origin.as_str())
@@ -114,6 +115,7 @@ async fn everything_below_a_folder_is_found() {
     ] {
         assert!(origins.contains(&origin), "{origins:?}");
     }
+
     let all = source(&bao, "root", "")
         .read(&HashSet::new())
         .await
@@ -131,6 +133,7 @@ async fn bad_secrets_do_not_stop_the_others_and_say_why() {
     std::fs::write(&path, r#"{"value": 5}"#).unwrap();
     put(&bao, "secret/v/number", &[&format!("@{}", path.display())]);
     put(&bao, "secret/v/secret", &[&format!("value={}", key(2))]);
+
     bao.policy(
         "reader",
         "path \"secret/metadata/v\" { capabilities = [\"list\"] }
@@ -139,11 +142,13 @@ async fn bad_secrets_do_not_stop_the_others_and_say_why() {
          path \"secret/data/v/secret\" { capabilities = [\"deny\"] }",
     );
     let token = bao.field("token", &["token", "create", "-policy=reader"]);
+
     let candidates = source(&bao, &token, "v")
         .read(&HashSet::new())
         .await
         .unwrap();
     assert_eq!(found(&candidates), [public_key(1)].into());
+
     let mut failed = errors(candidates);
     failed.sort_by(|one, other| one.0.cmp(&other.0));
     let texts: Vec<String> = failed
@@ -178,6 +183,7 @@ async fn bad_secrets_do_not_stop_the_others_and_say_why() {
             .contains("path \"secret/metadata/w\" { capabilities = [\"list\"] }"),
         "{error}"
     );
+
     for path in ["..", "a/../b", "a//b"] {
         let error = source(&bao, "root", path)
             .read(&HashSet::new())
@@ -213,11 +219,13 @@ async fn one_secret_of_a_key_configuration_is_fetched() {
         "secret/validators/one",
         &[&format!("value={}", key(1)), &format!("second={}", key(2))],
     );
+
     let path = "/v1/secret/data/validators/one";
     assert_eq!(
         found(&fetch_vault_secret(&spec(&bao, path, "value", "root")).await),
         [public_key(1)].into()
     );
+
     let fetch = fetcher();
     let vault = |key_path: &str, name: &str, token: &str| {
         RemoteSecret::Vault(Box::new(spec(&bao, key_path, name, token)))
@@ -249,6 +257,7 @@ async fn one_secret_of_a_key_configuration_is_fetched() {
             "the token is expired or revoked",
         ),
     ];
+
     for (secret, expected) in cases {
         let failed = errors(fetch(secret).await);
         let [(_, error)] = &failed[..] else {
@@ -275,11 +284,13 @@ async fn a_known_server_is_trusted_by_its_fingerprint() {
             format!("127.0.0.1:{} {fingerprint}\n", spec.server_port),
         )
     };
+
     known(&bao.fingerprint()).unwrap();
     assert_eq!(
         found(&fetch_vault_secret(&spec).await),
         [public_key(1)].into()
     );
+
     known(&"00:".repeat(31).add("00")).unwrap();
     let failed = errors(fetch_vault_secret(&spec).await);
     let [
@@ -294,12 +305,14 @@ async fn a_known_server_is_trusted_by_its_fingerprint() {
         panic!("{failed:?}")
     };
     assert!(error.to_string().contains("is not reachable"), "{error}");
+
     std::fs::write(&file, "another:8200 00").unwrap();
     let failed = errors(fetch_vault_secret(&spec).await);
     assert!(
         matches!(&failed[..], [(_, SourceError::Invalid(why))] if why.contains("file of known servers")),
         "{failed:?}"
     );
+
     // Without known servers the system's authorities count, and they do not know this server.
     let spec = VaultSecretSpec {
         tls_known_servers_path: None,
@@ -338,6 +351,7 @@ async fn an_empty_folder_is_no_failure_but_another_engine_is() {
         "path \"old/v/*\" { capabilities = [\"list\", \"read\"] }",
     );
     let reader = bao.field("token", &["token", "create", "-policy=old"]);
+
     for (mount, token, expected) in [
         ("old", "root", "old is a KV engine of version 1"),
         ("old", reader.as_str(), "old is a KV engine of version 1"),
@@ -357,6 +371,7 @@ async fn an_empty_folder_is_no_failure_but_another_engine_is() {
         .unwrap_err();
         assert!(error.to_string().contains(expected), "{expected}: {error}");
     }
+
     let failed =
         errors(fetch_vault_secret(&spec(&bao, "/v1/old/data/v/one", "value", "root")).await);
     assert!(
@@ -379,6 +394,7 @@ async fn a_rate_limit_fails_no_secret() {
             &[&format!("value={}", key(index))],
         );
     }
+
     bao.run(&[
         "write",
         "sys/quotas/rate-limit/slow",
@@ -386,6 +402,7 @@ async fn a_rate_limit_fails_no_secret() {
         "rate=3",
         "interval=1s",
     ]);
+
     for says_how_long in [false, true] {
         bao.run(&[
             "write",

@@ -17,6 +17,7 @@ fn a_published_deposit_has_the_same_roots() {
                                 a6c347f94f51048bed77"
         .parse()
         .unwrap();
+
     let root = |bytes| hex::encode(bytes);
     assert_eq!(
         root(message.root()),
@@ -26,6 +27,7 @@ fn a_published_deposit_has_the_same_roots() {
         root(message.data_root(&signature)),
         "2599953ec1fb9b9b1587960bc0100f1eddc648a07b459cb02b0c63bbd4518f24"
     );
+
     let holesky = Version([1, 1, 0x70, 0]);
     assert!(crate::verify(
         &message.public_key,

@@ -42,6 +42,7 @@ fn the_vectors_of_bip_39() {
     ] {
         assert_eq!(seed(&words, passphrase), expected, "{words}");
     }
+
     assert_ne!(seed(&art(), "TREZOR"), seed(&art(), ""));
 }
 
@@ -75,16 +76,19 @@ fn the_vectors_of_eip_2333() {
         .flat_map(|(_, file)| file.as_array().unwrap().clone())
         .collect();
     assert!(cases.len() >= 4);
+
     for case in cases {
         let text = |name: &str| vectors::text(&case, &format!("/{name}")).to_owned();
         let seed = hex::decode(&text("seed")[2..]).unwrap();
         let master = SecretKey::derive_master(&seed).unwrap();
         assert_eq!(*master.to_bytes(), number(&text("master_SK")));
+
         let child = master
             .derive_child(text("child_index").parse().unwrap())
             .unwrap();
         assert_eq!(*child.to_bytes(), number(&text("child_SK")));
     }
+
     assert!(
         SecretKey::derive_master(&[7; 31]).is_none(),
         "EIP-2333 wants at least 32 bytes"
@@ -97,6 +101,7 @@ fn words_are_read_as_people_write_them_down() {
     let words: Vec<&str> = plain.split(' ').collect();
     let each = |form: &dyn Fn(usize) -> String| (0..12).map(form).collect::<String>();
     let numbered = each(&|at| format!("{}. {}\r\n", at + 1, words[at]));
+
     for text in [
         numbered.clone(),
         each(&|at| format!("{:02}){}\u{a0}", at + 1, words[at].to_uppercase())),
@@ -119,6 +124,7 @@ fn words_are_read_as_people_write_them_down() {
             "{text}"
         );
     }
+
     for (from, to, position) in [("7. ", "", 7), ("7. ", "6. ", 6), ("12. ", "13. ", 12)] {
         let refusal = Mnemonic::parse(&numbered.replace(from, to))
             .unwrap_err()
@@ -128,6 +134,7 @@ fn words_are_read_as_people_write_them_down() {
             "{refusal}"
         );
     }
+
     let refusal = Mnemonic::parse(&plain.replace("sausage", "sau"))
         .unwrap_err()
         .to_string();

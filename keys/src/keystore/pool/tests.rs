@@ -52,6 +52,7 @@ impl Gate {
         let (starts, started) = mpsc::unbounded_channel();
         let running = Arc::new(AtomicUsize::new(0));
         let (mut release, mut ends) = (Vec::new(), Vec::new());
+
         for (index, kdf) in costs.iter().enumerate() {
             let (end, ended) = std::sync::mpsc::channel();
             release.push(end);
@@ -72,6 +73,7 @@ impl Gate {
                 pool.run(keystore, work).await
             }));
         }
+
         Self {
             started,
             running,
@@ -96,6 +98,7 @@ impl Gate {
 async fn only_so_many_threads_decrypt_at_once() {
     let pool = pool(2, 1024);
     let mut gate = Gate::start(&pool, &[ONE_MIB; 5]);
+
     let mut order = vec![gate.next_start().await, gate.next_start().await];
     for _ in 0..3 {
         // Two hold both threads, so nobody else can have started.
@@ -104,6 +107,7 @@ async fn only_so_many_threads_decrypt_at_once() {
         gate.release[order[order.len() - 2]].send(()).unwrap();
         order.push(gate.next_start().await);
     }
+
     gate.release_all();
     for end in gate.ends {
         timeout(SOON, end).await.unwrap().unwrap().unwrap();
@@ -119,6 +123,7 @@ async fn memory_is_counted() {
         r: 8,
         p: 1,
     };
+
     // 2 + 2 leave 1 MiB; the third waits although six threads are free.
     let mut gate = Gate::start(&pool, &[two_mib; 3]);
     let first = gate.next_start().await;
@@ -131,6 +136,7 @@ async fn memory_is_counted() {
     })
     .await
     .unwrap();
+
     assert_eq!(
         pool.memory.available_permits(),
         0,
@@ -138,12 +144,14 @@ async fn memory_is_counted() {
     );
     assert_eq!(gate.running.load(Ordering::SeqCst), 2);
     assert!(gate.started.try_recv().is_err());
+
     gate.release[first].send(()).unwrap();
     gate.next_start().await;
     gate.release_all();
     for end in gate.ends {
         timeout(SOON, end).await.unwrap().unwrap().unwrap();
     }
+
     assert_eq!(pool.memory.available_permits(), 5);
 }
 
@@ -154,6 +162,7 @@ async fn a_keystore_beyond_the_bound_is_refused_at_once() {
         .decrypt(keystore, Password::new("p"))
         .await
         .unwrap_err();
+
     assert_eq!(
         error.to_string(),
         "decrypting takes 256 MiB of memory, more than the 255 MiB allowed for all decryption at once"
@@ -166,6 +175,7 @@ async fn a_keystore_beyond_the_bound_is_refused_at_once() {
 async fn the_pool_opens_keystores() {
     let pool = pool(1, 16);
     let secret = interop_secret(7);
+
     for kdf in [ONE_MIB, Kdf::Pbkdf2 { c: 3 }] {
         let keystore = Keystore::encrypt(&secret, &Password::new("p"), "", kdf).unwrap();
         let (opened, _) = pool
@@ -173,6 +183,7 @@ async fn the_pool_opens_keystores() {
             .await
             .unwrap();
         assert_eq!(opened.public_key(), secret.public_key());
+
         let error = pool
             .decrypt(keystore, Password::new("q"))
             .await
@@ -186,15 +197,18 @@ async fn a_caller_that_goes_away_gives_its_place_back() {
     let pool = pool(1, 16);
     let mut gate = Gate::start(&pool, &[ONE_MIB]);
     gate.next_start().await;
+
     {
         let mut waits = pin!(pool.decrypt(keystore(ONE_MIB), Password::new("p")));
         let polled = waits.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         assert!(matches!(polled, Poll::Pending));
     }
+
     gate.release[0].send(()).unwrap();
     for end in gate.ends {
         timeout(SOON, end).await.unwrap().unwrap().unwrap();
     }
+
     assert_eq!(
         (
             pool.threads.available_permits(),
@@ -215,6 +229,7 @@ async fn only_what_fits_into_the_limit_of_the_process_runs_at_once() {
         memory_limit: Arc::new(move || Some(memory_limit())),
         ..pool(8, 1024)
     };
+
     let mut gate = Gate::start(
         &pool,
         &[Kdf::Scrypt {
@@ -229,9 +244,11 @@ async fn only_what_fits_into_the_limit_of_the_process_runs_at_once() {
         (6, 2 << 20),
         "the second waits"
     );
+
     gate.release[first].send(()).unwrap();
     gate.next_start().await;
     gate.release_all();
+
     let too_large = keystore(Kdf::Scrypt {
         log_n: 12,
         r: 8,
@@ -241,6 +258,7 @@ async fn only_what_fits_into_the_limit_of_the_process_runs_at_once() {
         .decrypt(too_large, Password::new("p"))
         .await
         .unwrap_err();
+
     assert_eq!(
         error,
         KeystoreError::InsufficientMemory(InsufficientMemory {

@@ -23,6 +23,7 @@ async fn every_key_of_a_wallet_is_a_result_of_its_own() {
     let one = STANDARD.encode(interop_secret(0).to_bytes());
     let public_key = |index| interop_secret(index).public_key();
     let name = |index| STANDARD.encode(public_key(index).as_bytes());
+
     let loaded = load(wallet(
         &[one.clone(), one.clone(), "AAAA".to_owned(), one.clone()],
         &[name(0), name(1), name(2), "?".to_owned()],
@@ -41,6 +42,7 @@ async fn every_key_of_a_wallet_is_a_result_of_its_own() {
             "wallet: the decrypted Prysm wallet is not usable: a public key is not 48 bytes of base64",
         ]
     );
+
     for (candidate, reason) in [
         (wallet(&[], &[]), "it holds no key"),
         (wallet(&[one], &[]), "1 private keys, but 0 public keys"),

@@ -65,6 +65,7 @@ pub fn is_login(request: &Request) -> bool {
 pub fn answer(request: &Request, account: &[u8]) -> Reply {
     let (path, query) = request.path.split_once('?').unwrap_or((&request.path, ""));
     let query = pairs(query);
+
     if is_login(request) {
         return login(request, path, &query, account);
     }
@@ -74,6 +75,7 @@ pub fn answer(request: &Request, account: &[u8]) -> Reply {
             &json!({"error": {"code": "Unauthorized", "message": "no valid token"}}),
         );
     }
+
     match path.strip_prefix("/v1/projects/project/secrets") {
         Some(rest) => gcp(rest, &query),
         None => azure(
@@ -92,6 +94,7 @@ fn login(request: &Request, path: &str, query: &HashMap<String, String>, account
     let is_managed = |version| {
         has(query, "api-version", version) && has(query, "resource", "https://vault.azure.net")
     };
+
     let is_right = match (request.method.as_str(), path) {
         ("POST", "/tenant/oauth2/v2.0/token" | "/own/tenant/oauth2/v2.0/token") => {
             let is_federated = has(&form, "client_assertion", "federated")
@@ -132,12 +135,14 @@ fn login(request: &Request, path: &str, query: &HashMap<String, String>, account
         }
         _ => false,
     };
+
     if is_right {
         return reply(
             200,
             &json!({"access_token": TOKEN, "token_type": "Bearer", "expires_in": 3599}),
         );
     }
+
     let description = format!(
         "AADSTS7000215: invalid:\r\n{} {:?}",
         request.body,
@@ -186,6 +191,7 @@ fn azure(path: &str, query: &HashMap<String, String>, host: &str) -> Reply {
             &json!({"error": {"code": code, "innererror": {"code": inner}}}),
         )
     };
+
     let Some(name) = path.strip_prefix('/') else {
         let (names, next) = page(&NAMES, query.get("$skiptoken"));
         let item = |name: &&str| {
@@ -207,6 +213,7 @@ fn azure(path: &str, query: &HashMap<String, String>, host: &str) -> Reply {
             &json!({"value": names.iter().map(item).collect::<Vec<_>>(), "nextLink": link}),
         );
     };
+
     match (name, value(name)) {
         ("disabled", _) => error(403, "Forbidden", "SecretDisabled"),
         ("denied", _) => error(403, "Forbidden", "ForbiddenByRbac"),
@@ -230,6 +237,7 @@ fn gcp(path: &str, query: &HashMap<String, String>) -> Reply {
             &json!({"error": {"code": code, "status": status, "message": text}}),
         )
     };
+
     let Some(version) = path.strip_prefix('/') else {
         let is_filtered = query
             .get("filter")
@@ -248,6 +256,7 @@ fn gcp(path: &str, query: &HashMap<String, String>) -> Reply {
             &json!({"secrets": secrets, "nextPageToken": next.unwrap_or_default()}),
         );
     };
+
     let name = version.strip_suffix("/versions/latest:access").unwrap();
     match (name, value(name)) {
         ("disabled", _) => error(

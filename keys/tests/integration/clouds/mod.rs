@@ -100,6 +100,7 @@ async fn expect(candidates: Vec<Candidate>, expected: &[(&str, &str)]) {
     while let Some(one) = loading.next().await {
         loaded.push(one);
     }
+
     assert_eq!(
         loaded.len(),
         expected.len(),
@@ -114,6 +115,7 @@ async fn expect(candidates: Vec<Candidate>, expected: &[(&str, &str)]) {
         } else {
             format!("key {}", index.unwrap())
         };
+
         let is_read_again = matches!(
             &one.outcome,
             Outcome::Failed(SourceError::Remote {
@@ -122,6 +124,7 @@ async fn expect(candidates: Vec<Candidate>, expected: &[(&str, &str)]) {
             })
         );
         assert!(is_read_again || *origin != "disabled", "{what}");
+
         let what = one
             .warnings
             .iter()
@@ -145,6 +148,7 @@ async fn a_vault_is_read_page_by_page_with_one_login() {
         );
         return assert_eq!(logins(&mock).len(), 1);
     };
+
     let expected = [
         ("one", "key 1"),
         ("several, line 1", "key 2"),
@@ -169,6 +173,7 @@ async fn a_project_is_read_page_by_page_with_one_login() {
     let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 1);
     };
+
     let expected = [
         ("one", "key 1"),
         ("several, line 1", "key 2"),
@@ -193,6 +198,7 @@ async fn key_files_share_their_logins_also_a_refused_one() {
     let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 3);
     };
+
     let azure = |secret| {
         format!(
             "azure-secret\nvaultName: v\ntenantId: tenant\nclientId: client\nclientSecret: '{secret}'"
@@ -216,8 +222,10 @@ async fn key_files_share_their_logins_also_a_refused_one() {
     let text = documents.map(|(kind, name, _)| {
         format!("type: {kind}\nsecretName: {name}\nendpointOverride: {address}\n")
     });
+
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("keys.yaml"), text.join("---\n")).unwrap();
+
     let candidates = KeyConfigSource {
         directory: folder.path().to_owned(),
     }
@@ -233,6 +241,7 @@ async fn a_key_file_takes_only_its_own_credentials_to_an_address_of_its_choice()
         let [login] = logins(&mock).try_into().unwrap();
         return assert!(login.path.starts_with("/own/"), "{login:?}");
     };
+
     let azure = "type: azure-secret\nvaultName: v\nsecretName: one";
     let gcp = "type: gcp-secret\nprojectId: project\nsecretName: one";
     let own_login = format!("endpointOverride: {address}\nauthorityHostOverride: {address}/own");
@@ -256,12 +265,14 @@ async fn a_key_file_takes_only_its_own_credentials_to_an_address_of_its_choice()
             "key 1",
         ),
     ];
+
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(
         folder.path().join("keys.yaml"),
         documents.clone().map(|(text, _)| text).join("\n---\n"),
     )
     .unwrap();
+
     let candidates = KeyConfigSource {
         directory: folder.path().to_owned(),
     }
@@ -281,7 +292,8 @@ async fn every_login_of_azure_is_as_microsoft_describes_it() {
         });
     let app_service = format!("{}/msi/token", mock.address());
     let in_pod = [("AZURE_FEDERATED_TOKEN_FILE", federated.as_str())];
-    for (mode, variables, asked) in [
+
+    for (mode, variables, expected) in [
         (
             "CLIENT_SECRET",
             &[("AZURE_CLIENT_SECRET", "other"), ("SECRET_FILE", &secret)][..],
@@ -316,9 +328,10 @@ async fn every_login_of_azure_is_as_microsoft_describes_it() {
                 std::env::var_os("SECRET_FILE").map(|file| ClientSecret::File(file.into()));
             return assert_eq!(source.read(&HashSet::new()).await.unwrap().len(), 9);
         }
+
         let login = logins(&mock).pop().unwrap();
         assert!(
-            format!("{} {}", login.path, login.body).contains(asked),
+            format!("{} {}", login.path, login.body).contains(expected),
             "{mode}: {login:?}"
         );
     }
@@ -330,6 +343,7 @@ async fn both_kinds_of_googles_credential_files_log_in() {
     let public = key.public_key_raw().to_vec();
     let mock = Fake::start(move |_, request| mock::answer(request, &public));
     let folder = tempfile::tempdir().unwrap();
+
     let account = json!({
         "type": "service_account", "client_email": "signer@example.com", "private_key_id": "key",
         "private_key": key.serialize_pem(),
@@ -339,7 +353,8 @@ async fn both_kinds_of_googles_credential_files_log_in() {
         "quota_project_id": "paying",
     });
     let path = folder.path().join("credentials.json");
-    for (mut credentials, asked) in [(account, "assertion="), (user, "refresh_token=")] {
+
+    for (mut credentials, expected) in [(account, "assertion="), (user, "refresh_token=")] {
         credentials["token_uri"] = json!(format!("{}/token", mock.address()));
         std::fs::write(&path, credentials.to_string()).unwrap();
         if let Some(address) = child(
@@ -348,8 +363,10 @@ async fn both_kinds_of_googles_credential_files_log_in() {
         ) {
             return assert_eq!(gcp(&address).read(&HashSet::new()).await.unwrap().len(), 9);
         }
-        assert!(logins(&mock).pop().unwrap().body.contains(asked));
+
+        assert!(logins(&mock).pop().unwrap().body.contains(expected));
     }
+
     assert!(
         mock.requests()
             .pop()
@@ -370,9 +387,11 @@ async fn throttling_an_outage_and_a_revoked_token_are_outlasted() {
         }
         _ => mock::answer(request, &[]),
     });
+
     let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 3);
     };
+
     let candidates = azure(&address).read(&HashSet::new()).await.unwrap();
     assert_eq!(
         candidates
@@ -395,9 +414,11 @@ async fn a_secret_that_is_slow_to_come_holds_up_no_other() {
             mock::answer(request, &[])
         }
     });
+
     let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 1);
     };
+
     let candidates = GcpSecretsSource {
         filter: None,
         ..gcp(&address)
@@ -421,6 +442,7 @@ async fn a_skipped_secret_is_not_fetched() {
                 .all(|request| !request.path.contains("/several"))
         );
     };
+
     assert_eq!(
         gcp(&address)
             .read(&HashSet::from(["several".to_owned()]))
@@ -437,9 +459,11 @@ async fn a_token_at_its_end_is_not_used_again() {
         true => reply(200, &json!({"access_token": TOKEN, "expires_in": "0"})),
         false => mock::answer(request, &[]),
     });
+
     let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len() * 2, mock.requests().len());
     };
+
     assert_eq!(gcp(&address).read(&HashSet::new()).await.unwrap().len(), 9);
 }
 
@@ -461,6 +485,7 @@ async fn a_list_that_goes_wrong_says_how_and_the_token_goes_nowhere_else() {
             _ => mock::answer(request, &[]),
         },
     );
+
     let Some(address) = child(&mock, &[]) else {
         assert_eq!(
             mock.requests()
@@ -471,20 +496,22 @@ async fn a_list_that_goes_wrong_says_how_and_the_token_goes_nowhere_else() {
         );
         return assert!(elsewhere.requests().is_empty());
     };
+
     for (fault, words) in [
         ("link", "does not end"),
         ("redirect", "a redirect is not followed"),
         ("rejects", "a new token is refused too"),
         ("huge", "larger than 16 MiB"),
     ] {
-        let said = told(
+        let message = told(
             &azure(&format!("{address}/{fault}"))
                 .read(&HashSet::new())
                 .await
                 .unwrap_err(),
         );
-        assert!(said.contains(words), "{said}");
+        assert!(message.contains(words), "{message}");
     }
+
     assert!(
         told(
             &gcp(&format!("{address}/endless"))
@@ -494,6 +521,7 @@ async fn a_list_that_goes_wrong_says_how_and_the_token_goes_nowhere_else() {
         )
         .contains("does not end")
     );
+
     assert!(
         gcp(&format!("{address}/empty"))
             .read(&HashSet::new())

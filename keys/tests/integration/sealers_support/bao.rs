@@ -40,6 +40,7 @@ impl Bao {
         let scheme = if tls { "https" } else { "http" };
         let home = tempfile::tempdir().unwrap();
         let address = format!("{scheme}://127.0.0.1:{port}");
+
         let mut bao = Self {
             process: None,
             port,
@@ -48,6 +49,7 @@ impl Bao {
             ca: None,
             home,
         };
+
         bao.start_again();
         bao
     }
@@ -117,6 +119,7 @@ impl Bao {
             [verb, rest @ ..] => (vec![*verb], rest),
             [] => panic!("no command"),
         };
+
         let flag = format!("-field={field}");
         let all: Vec<&str> = verb
             .into_iter()
@@ -169,6 +172,7 @@ impl Bao {
         let mut all: std::collections::BTreeSet<&str> = known.lines().collect();
         all.extend(accessors.iter().map(String::as_str));
         std::fs::write(&path, all.iter().copied().collect::<Vec<_>>().join("\n")).unwrap();
+
         all.len()
     }
 

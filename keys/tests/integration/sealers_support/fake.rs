@@ -52,6 +52,7 @@ impl Fake {
             Arc::new(AtomicUsize::new(0)),
         );
         let answer = Arc::new(answer);
+
         let thread = std::thread::spawn(move || {
             let mut silent = Vec::new();
             for stream in listener.incoming() {
@@ -62,6 +63,7 @@ impl Fake {
                 let Some(request) = read(&stream) else {
                     continue;
                 };
+
                 seen.lock().unwrap().push(request.clone());
                 if !write(
                     &stream,
@@ -71,6 +73,7 @@ impl Fake {
                 }
             }
         });
+
         Self {
             port,
             requests,
@@ -104,6 +107,7 @@ fn read(stream: &TcpStream) -> Option<Request> {
     reader.read_line(&mut first).ok()?;
     let mut words = first.split_whitespace();
     let (method, path) = (words.next()?.to_owned(), words.next()?.to_owned());
+
     let mut headers = Vec::new();
     loop {
         let mut line = String::new();
@@ -113,12 +117,14 @@ fn read(stream: &TcpStream) -> Option<Request> {
         }
         headers.push(line.trim().to_lowercase());
     }
+
     let length = headers
         .iter()
         .find_map(|header| header.strip_prefix("content-length: ")?.parse().ok())
         .unwrap_or(0);
     let mut body = vec![0; length];
     reader.read_exact(&mut body).ok()?;
+
     Some(Request {
         method,
         path,
@@ -137,6 +143,7 @@ fn write(mut stream: &TcpStream, reply: &Reply) -> bool {
         Reply::Redirect(address) => (&307, "text/plain", address),
         Reply::Silence => return false,
     };
+
     // EC2's metadata service states the lifetime of its token; other clients ignore the header.
     let lifetime = "x-aws-ec2-metadata-token-ttl-seconds: 600";
     let more = match reply {
@@ -148,6 +155,7 @@ fn write(mut stream: &TcpStream, reply: &Reply) -> bool {
         "HTTP/1.1 {status} X\r\n{more}content-type: {kind}\r\n{lifetime}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
         body.len()
     );
+
     let _ = stream
         .write_all(head.as_bytes())
         .and_then(|()| stream.write_all(body.as_bytes()));

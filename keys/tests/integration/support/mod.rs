@@ -69,5 +69,6 @@ pub async fn load_all(
         on_progress(&loading.progress(), &loaded);
         all.push(loaded);
     }
+
     all
 }
