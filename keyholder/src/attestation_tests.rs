@@ -63,6 +63,7 @@ fn a_real_document_holds_at_its_own_time_and_under_its_own_root() {
         ),
         ([0; 48], 294, 0)
     );
+
     assert_eq!(read_unverified(REAL).as_ref(), Ok(&document));
     assert_eq!(
         verify(&[&[0xd2], REAL].concat(), &aws, None, REAL_MS),
@@ -82,10 +83,12 @@ fn a_real_document_holds_at_its_own_time_and_under_its_own_root() {
         Some(AttestationError::FromTheFuture(360))
     );
     assert_eq!(at(now_ms()), Some(AttestationError::ExpiredChain));
+
     assert_eq!(
         verify(REAL, &aws, Some(b""), REAL_MS),
         Err(AttestationError::OtherNonce)
     );
+
     let other = under(TestRoot::new().unwrap().der());
     assert_eq!(
         verify(REAL, &other, None, REAL_MS),
@@ -108,6 +111,7 @@ fn a_damaged_document_is_refused() {
             "{length} bytes"
         );
     }
+
     for at in (0..16).chain((16..REAL.len()).step_by(23)) {
         let mut flipped = REAL.to_vec();
         flipped[at] ^= 1 << (at % 8);
@@ -119,6 +123,7 @@ fn a_damaged_document_is_refused() {
             "{at}"
         );
     }
+
     let longer = [REAL, &[0]].concat();
     let huge_array = [0x9b, 0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
     let huge_bytes = [0x84, 0x5b, 0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
@@ -146,9 +151,11 @@ fn only_the_expected_measurements_pass() {
         let signed = document_of(&TestNsm::new(&root, pcr(pcr0), pcr(pcr8)).unwrap());
         verify(&signed, &expected, Some(b"nonce"), now_ms()).err()
     };
+
     assert_eq!(refusal(1, 8, &[2, 1], Some(8)), None);
     assert_eq!(refusal(1, 8, &[], Some(8)), None);
     assert_eq!(refusal(1, 0, &[1], None), None);
+
     assert_eq!(
         refusal(3, 8, &[2, 1], Some(8)),
         Some(AttestationError::WrongPcr0([3; 48]))
@@ -178,6 +185,7 @@ fn the_test_device_signs_what_it_is_asked_under_a_saved_root() {
     root.save(&dir.path().join("root")).unwrap();
     let read = TestRoot::read(&dir.path().join("root")).unwrap();
     assert_eq!(read.pem(), root.pem());
+
     let device = TestNsm::new(&read, [1; 48], [8; 48]).unwrap();
     let signed = document_of(&device);
     let document = verify(&signed, &under(root.der()), Some(b"nonce"), now_ms()).unwrap();
@@ -185,10 +193,12 @@ fn the_test_device_signs_what_it_is_asked_under_a_saved_root() {
         (&document.user_data[..], &document.public_key[..]),
         (&b"data"[..], &b"key"[..])
     );
+
     assert_eq!(
         verify(&signed, &under(root.der()), Some(b"other"), now_ms()),
         Err(AttestationError::OtherNonce)
     );
+
     // Roots of one name differ by their keys.
     for other in [aws_root(), TestRoot::new().unwrap().der()] {
         assert_eq!(
@@ -196,6 +206,7 @@ fn the_test_device_signs_what_it_is_asked_under_a_saved_root() {
             Err(AttestationError::ForeignChain)
         );
     }
+
     device.set_clock_offset_ms(-600_000);
     assert_eq!(
         verify(&document_of(&device), &under(root.der()), None, now_ms())
@@ -211,6 +222,7 @@ fn the_device_is_asked_in_the_encoding_of_aws() {
     let response =
         device.answer(b"\xa1\x6bAttestation\xa3\x69user_data\xf6\x65nonce\x41n\x6apublic_key\xf6");
     assert!(response.starts_with(b"\xa1\x6bAttestation\xa1\x68document\x59"));
+
     assert_eq!(
         device.answer(b"\x69GetRandom"),
         b"\xa1\x65Error\x70InvalidOperation"
@@ -227,6 +239,7 @@ fn failures_of_the_device_are_told() {
         .unwrap();
     let first = Nsm::open(&path).unwrap();
     let second = Nsm::open(&path).unwrap();
+
     assert!(
         second
             .attest(&[0; 513], b"", b"")
@@ -235,12 +248,14 @@ fn failures_of_the_device_are_told() {
             .contains("InputTooLarge")
     );
     assert!(second.attest(b"", b"", b"").is_ok() && first.attest(b"", b"", b"").is_ok());
+
     drop(serving);
     assert!(first.attest(b"", b"", b"").is_err());
     assert_eq!(
         first.attest(b"", b"", b"").unwrap_err().kind(),
         ErrorKind::NotConnected
     );
+
     assert_eq!(Nsm::open(&path).unwrap_err().kind(), ErrorKind::NotFound);
     assert_eq!(
         Nsm::open(dir.path()).unwrap_err().kind(),

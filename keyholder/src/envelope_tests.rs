@@ -32,6 +32,7 @@ fn real_envelopes_are_read_whole_or_not_at_all() {
         assert!(hex::encode(envelope.content).starts_with(start));
         assert!((0..ber.len()).all(|length| Envelope::parse(&ber[..length]).is_none()));
     }
+
     assert!(Envelope::parse(&[0x30, 0x80].repeat(3000)).is_none());
 }
 
@@ -57,6 +58,7 @@ fn an_envelope_opens_only_with_a_data_key_and_all_of_its_padding() {
             "{length} bytes"
         );
     }
+
     // A bit of the second block flips that bit of the padding. The last byte becomes 1 here, which
     // PKCS #7 accepts.
     let end = sealed.len() - TRAILER;

@@ -44,6 +44,7 @@ impl Scene {
             .state()
             .data_keys
             .push((SECRET, json!(encryption_context(&CLUSTER, &ID))));
+
         let recipient = RecipientKey::generate().unwrap();
         let dir = tempfile::tempdir().unwrap();
         let _device = TestNsm::new(&root, [1; 48], [8; 48])
@@ -54,6 +55,7 @@ impl Scene {
             .unwrap()
             .attest(b"", b"", recipient.public_der())
             .unwrap();
+
         Self {
             kms: Kms::new(KEY, &server.ca).unwrap(),
             server,
@@ -89,6 +91,7 @@ impl Scene {
             alter(&mut piece[..length]);
             progress = self.kms.relay(call, &piece[..length], &self.recipient);
         }
+
         progress
     }
 }
@@ -98,8 +101,10 @@ fn signed(body: &Value) -> SignedDecrypt {
     let scope = "AWS4-HMAC-SHA256 Credential=AKIATEST/20270115/eu-central-1/kms/aws4_request, SignedHeaders=x-amz-date,";
     let headers = [("authorization", scope), ("x-amz-date", "20270115T080000Z")];
     let mut headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned()));
+
     let signature = signature(&HashMap::from(headers.clone()), body.as_bytes()).unwrap();
     headers[0].1 = format!("{scope} Signature={signature}");
+
     SignedDecrypt {
         cluster_id: CLUSTER,
         data_key: ID,
@@ -117,12 +122,14 @@ fn the_named_key_and_its_replicas_give_data_keys() {
         &interop_secret(0),
     )
     .unwrap();
+
     for region in ["eu-central-1", "eu-west-1"] {
         let Ok(Progress::Opened(released)) = scene.call(&KEY.replace("eu-central-1", region))
         else {
             panic!("{region}")
         };
         assert!(unseal(&released, &CLUSTER, &sealed).is_ok());
+
         let called = (
             "Decrypt".to_owned(),
             Some(format!("kms.{region}.amazonaws.com")),
@@ -130,6 +137,7 @@ fn the_named_key_and_its_replicas_give_data_keys() {
         );
         assert_eq!(scene.server.state().calls.last(), Some(&called));
     }
+
     for (ours, theirs) in [
         ("1111", "9999"),
         ("mrk-1", "mrk-2"),
@@ -142,6 +150,7 @@ fn the_named_key_and_its_replicas_give_data_keys() {
             "{theirs}"
         );
     }
+
     let single = KEY.replace("mrk-", "");
     let elsewhere = signed(&scene.body(&single.replace("eu-central-1", "eu-west-1")));
     assert_eq!(
@@ -161,12 +170,14 @@ fn only_kms_is_believed() {
         Some(KmsFault::Untrusted),
         "another name"
     );
+
     let request = signed(&scene.body(KEY));
     assert_eq!(
         scene.pump(scene.kms.begin(&request, 0), |_| {}).err(),
         Some(KmsFault::Untrusted),
         "not valid in 1970"
     );
+
     let trusting = std::mem::replace(
         &mut scene.kms,
         Kms::new(KEY, &TestRoot::new().unwrap().pem()).unwrap(),
@@ -188,6 +199,7 @@ fn only_kms_is_believed() {
             piece.iter_mut().for_each(|byte| *byte ^= 1);
         }
     };
+
     assert_eq!(
         scene
             .pump(scene.kms.begin(&request, NOW_MS), alter_the_response)
@@ -204,6 +216,7 @@ fn the_host_cannot_bend_the_request() {
     };
     let honest = signed(&scene.body(KEY));
     assert!(!refused(&honest));
+
     for (name, value) in [
         ("x-amz-target", "TrentService.GenerateRandom"),
         ("host", "example.com"),
@@ -221,6 +234,7 @@ fn the_host_cannot_bend_the_request() {
         request.headers.push((name.to_owned(), value.to_owned()));
         assert!(refused(&request), "{name}");
     }
+
     for (field, value) in [
         ("Recipient", Value::Null),
         ("NumberOfBytes", json!(32)),
@@ -230,6 +244,7 @@ fn the_host_cannot_bend_the_request() {
         body[field] = value;
         assert!(refused(&signed(&body)), "{field}");
     }
+
     for body in [
         format!("{}POST / HTTP/1.1", honest.body),
         honest.body.replacen('{', r#"{"KeyId":"mine","#, 1),
@@ -239,6 +254,7 @@ fn the_host_cannot_bend_the_request() {
             ..honest.clone()
         }));
     }
+
     assert!(refused(&SignedDecrypt {
         data_key: [9; 16],
         ..honest
@@ -267,10 +283,12 @@ fn only_an_envelope_under_the_named_key_with_status_200_counts() {
             KmsFault::BadResponse,
         ),
     ];
+
     for (tamper, fault) in faults {
         scene.server.state().tamper = tamper;
         assert_eq!(scene.call(KEY).err(), Some(fault));
     }
+
     scene.server.state().tamper = |status, _| *status = 307;
     assert!(
         matches!(scene.call(KEY), Ok(Progress::Refused { status: 307, body }) if body.is_empty())
@@ -296,6 +314,7 @@ fn a_response_ends_where_its_one_length_says() {
         parse_response(b"HTTP/1.1 503 Busy\r\n\r\n<html>"),
         Ok(Some((503, &b""[..])))
     );
+
     for framing in [
         "",
         "Content-Length: 2\r\nContent-Length: 1\r\n",
@@ -312,12 +331,14 @@ fn a_response_ends_where_its_one_length_says() {
 fn abandoned_calls_make_room() {
     let scene = Scene::new();
     let request = signed(&scene.body(KEY));
+
     let begun: Vec<Outcome> = (0..=CALLS_MAX)
         .map(|_| scene.kms.begin(&request, NOW_MS))
         .collect();
     let mut ended = begun
         .into_iter()
         .map(|progress| scene.pump(progress, |_| {}));
+
     assert_eq!(ended.next().unwrap().err(), Some(KmsFault::Dropped));
     assert!(matches!(ended.next(), Some(Ok(Progress::Opened(_)))));
 }
@@ -334,6 +355,7 @@ fn the_settings_name_a_key_of_a_real_region_and_a_ca() {
         name("aws-us-gov:kms:us-gov-west-1").unwrap(),
         "kms.us-gov-west-1.amazonaws.com"
     );
+
     for region in [
         "s3",
         "s3-external-1",
@@ -345,6 +367,7 @@ fn the_settings_name_a_key_of_a_real_region_and_a_ca() {
     ] {
         assert_eq!(name(&format!("aws:kms:{region}")), None, "{region}");
     }
+
     let ca = TestRoot::new().unwrap().pem();
     let problem = |key: &str, ca: &str| Kms::new(key, ca).err().unwrap().to_string();
     assert!(problem(&KEY.replace("key/", "alias/"), &ca).contains("not an alias"));

@@ -37,6 +37,7 @@ impl Running {
         let dir = tempfile::tempdir().unwrap();
         let device = dir.path().join("nsm");
         let serving = nsm.map(|nsm| nsm.serve(&device).unwrap());
+
         let parts = Parts {
             socket: socket::listen(&dir.path().join("socket")).unwrap(),
             settings,
@@ -45,6 +46,7 @@ impl Running {
             nsm: serving.as_ref().map(|_| Nsm::open(&device).unwrap()),
         };
         tokio::spawn(serve_unconfined(parts, KeyringOptions::default(), false));
+
         Self {
             dir,
             node_key: new_key(),
@@ -67,12 +69,14 @@ impl Running {
             expected,
         )
         .await?;
+
         let keyholder = Keyholder::new();
         let connected = Arc::clone(&keyholder);
         tokio::spawn(async move { connected.connect(stream, identity).await });
         while keyholder.status().is_none() {
             tokio::task::yield_now().await;
         }
+
         Ok(keyholder)
     }
 
@@ -119,6 +123,7 @@ async fn open_plain(keyholder: &Keyholder, data_key: &PlainDataKey) {
 async fn hold(keyholder: &Keyholder) -> SealedKey {
     let data_key = PlainDataKey::new([1; 16], CLUSTER, &[2; 32]);
     open_plain(keyholder, &data_key).await;
+
     let sealed = seal(&data_key, &CLUSTER, &interop_secret(0)).unwrap();
     assert_eq!(
         keyholder.ask(Request::Hold(vec![sealed.clone()])).await,
@@ -172,10 +177,12 @@ async fn no_way_leads_to_a_second_vote() {
     let keyholder = running.connect().await;
     let key = hold(&keyholder).await.public_key;
     let conflict = vote(key, 4, 5, 2);
+
     let (first, second) = tokio::join!(
         signs(&keyholder, vote(key, 4, 5, 1)),
         signs(&keyholder, conflict)
     );
+
     let double = Violation::DoubleVote {
         source_epoch: 4,
         target_epoch: 5,
@@ -199,6 +206,7 @@ async fn no_way_leads_to_a_second_vote() {
         signs(&keyholder, under_a_later_vote).await,
         refused(Refusal::WrongRoot(key))
     );
+
     let as_an_exit = request(
         key,
         SignedObject::Exit {
@@ -211,6 +219,7 @@ async fn no_way_leads_to_a_second_vote() {
         signs(&keyholder, as_an_exit).await,
         refused(Refusal::WrongRoot(key))
     );
+
     for guarded in [0, 1, 4] {
         let bare = request(key, SignedObject::Other(Root([9; 32])), guarded);
         assert_eq!(
@@ -218,6 +227,7 @@ async fn no_way_leads_to_a_second_vote() {
             refused(Refusal::NotAgreed(key))
         );
     }
+
     let unagreed = SignRequest {
         is_agreed: false,
         ..vote(key, 5, 6, 1)
@@ -226,6 +236,7 @@ async fn no_way_leads_to_a_second_vote() {
         signs(&keyholder, unagreed).await,
         refused(Refusal::NotAgreed(key))
     );
+
     let randao = SignRequest {
         is_agreed: false,
         ..request(key, SignedObject::Other(Root([9; 32])), 2)
@@ -238,6 +249,7 @@ async fn no_way_leads_to_a_second_vote() {
         signs(&keyholder, randao).await,
         refused(Refusal::UnknownKey)
     );
+
     hold(&keyholder).await;
     let again = running.connect().await;
     assert_eq!(signs(&keyholder, randao).await, Err(KeyholderError::Gone));
@@ -261,6 +273,7 @@ async fn keys_are_sealed_under_no_data_key_that_the_node_could_know() {
     );
     let keyholder = running.connect().await;
     let sealed = hold(&keyholder).await;
+
     let foreign = new_master_key();
     unlock(&keyholder, &foreign).await;
     assert_eq!(
@@ -272,6 +285,7 @@ async fn keys_are_sealed_under_no_data_key_that_the_node_could_know() {
         keyholder.ask(under_foreign).await,
         refused(Refusal::ForeignMasterKey)
     );
+
     let wrapped = foreign.new_data_key(&CLUSTER).unwrap().0;
     open(&keyholder, &wrapped).await;
     let key = sealed.public_key;
@@ -293,11 +307,13 @@ async fn keys_are_sealed_under_no_data_key_that_the_node_could_know() {
     else {
         panic!("none")
     };
+
     // The node's own secret under the same id, before and after.
     let impostor = PlainDataKey::new(record.id, CLUSTER, &[5; 32]);
     open_plain(&keyholder, &impostor).await;
     open(&keyholder, &record).await;
     open_plain(&keyholder, &impostor).await;
+
     for request in [
         Request::Reseal(record.id, sealed),
         Request::Seal(record.id, key, import),
@@ -315,23 +331,27 @@ async fn keys_are_sealed_under_no_data_key_that_the_node_could_know() {
 async fn strangers_and_broken_frames_are_refused_and_told_to_the_node() {
     let running = Running::start(Settings::default(), None);
     let keyholder = running.connect().await;
-    let (told, mut reports) = tokio::sync::mpsc::unbounded_channel();
+
+    let (sender, mut reports) = tokio::sync::mpsc::unbounded_channel();
     let tell = || -> OnRefusal {
-        let told = told.clone();
-        Box::new(move |refusal, times| told.send((*refusal, times)).unwrap())
+        let sender = sender.clone();
+        Box::new(move |refusal, times| sender.send((*refusal, times)).unwrap())
     };
     keyholder.report_to(tell());
     let key = hold(&keyholder).await.public_key;
+
     let stranger = running.connect_as(&new_key(), None).await.err().unwrap();
     assert!(
         matches!(stranger, ConnectError::Refused(Refusal::ForeignNode)),
         "{stranger}"
     );
+
     let mut plain = UnixStream::connect(running.path()).await.unwrap();
     plain.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     let _closed = plain.read_to_end(&mut Vec::new()).await;
     assert_eq!(reports.recv().await, Some((Refusal::ForeignNode, 1)));
     assert_eq!(reports.recv().await, Some((Refusal::Handshake, 1)));
+
     assert_eq!(
         signs(&keyholder, vote(key, 1, 2, 1)).await,
         Ok(()),
@@ -350,10 +370,12 @@ async fn strangers_and_broken_frames_are_refused_and_told_to_the_node() {
             )
             .await
         };
+
         let (mut stream, _) = connect().await.unwrap();
         stream.write_all(&bytes).await.unwrap();
         stream.shutdown().await.unwrap();
         let _closed = stream.read_to_end(&mut Vec::new()).await;
+
         let (stream, identity) = connect().await.unwrap();
         let keyholder = Keyholder::new();
         keyholder.report_to(tell());
@@ -372,6 +394,7 @@ async fn a_node_does_not_believe_a_relay_with_a_true_document() {
         pcr0: vec![[1; 48]],
         pcr8: None,
     };
+
     let process = Running::start(Settings::default(), None);
     let error = process
         .connect_as(&process.node_key, Some(&expected))
@@ -408,6 +431,7 @@ async fn a_node_does_not_believe_a_relay_with_a_true_document() {
         let (mut to_enclave, _) = begin(stream, &enclave.node_key, None).await.unwrap();
         tokio::io::copy_bidirectional(&mut from_node, &mut to_enclave).await
     };
+
     tokio::select! {
         ended = relay => panic!("{ended:?}"),
         begun = begin(node_end, &enclave.node_key, Some(&expected)) => {
@@ -443,6 +467,7 @@ async fn an_enclave_serves_only_under_a_role_and_only_under_the_one_that_its_ima
         host_role: Some(ROLE.to_owned()),
         ..Settings::default()
     };
+
     assert_eq!(refusal(&bound, pcr3).await, None);
     assert_eq!(
         refusal(&bound, [4; 48]).await,
@@ -466,6 +491,7 @@ async fn secrets_go_only_to_the_signer_that_the_image_names_or_to_the_same_image
     use Refusal::{
         DebugEnclave, OldDocument, OtherRole, OtherSettings, UntrustedDocument, WrongMeasurement,
     };
+
     let root = TestRoot::new().unwrap();
     let foreign_root = TestRoot::new().unwrap();
     let unsigned = Settings {
@@ -480,6 +506,7 @@ async fn secrets_go_only_to_the_signer_that_the_image_names_or_to_the_same_image
         key_file_digest: Some(new_master_key().digest()),
         ..signed.clone()
     };
+
     let receiver = consigner_keys::keyholder::ParcelKey::generate().unwrap();
     let attest = |settings: &Settings, nsm: TestNsm| {
         let user_data = [
@@ -496,12 +523,14 @@ async fn secrets_go_only_to_the_signer_that_the_image_names_or_to_the_same_image
             .attest(&[1], &user_data, &[1])
             .unwrap()
     };
+
     let document =
         |settings: &Settings, root: &TestRoot, [pcr0, pcr8]: [u8; 2], clock_offset_ms| {
             let nsm = TestNsm::new(root, [pcr0; 48], [pcr8; 48]).unwrap();
             nsm.set_clock_offset_ms(clock_offset_ms);
             attest(settings, nsm)
         };
+
     let mut in_another_account = TestNsm::new(&root, [1; 48], [8; 48]).unwrap();
     in_another_account.pcr3 = [4; 48];
     let asking_the_signed = vec![
@@ -513,6 +542,7 @@ async fn secrets_go_only_to_the_signer_that_the_image_names_or_to_the_same_image
             Some(OtherSettings),
         ),
     ];
+
     let asking_the_unsigned = vec![
         (document(&unsigned, &root, [1, 0], 0), None),
         (
@@ -533,6 +563,7 @@ async fn secrets_go_only_to_the_signer_that_the_image_names_or_to_the_same_image
             Some(UntrustedDocument),
         ),
     ];
+
     let master_key = new_master_key();
     for (settings, askers) in [(signed, asking_the_signed), (unsigned, asking_the_unsigned)] {
         // The host has signed the giver's image anew, as signer 6.
@@ -542,6 +573,7 @@ async fn secrets_go_only_to_the_signer_that_the_image_names_or_to_the_same_image
         );
         let giver = running.connect().await;
         unlock(&giver, &master_key).await;
+
         for (number, (document, refusal)) in askers.into_iter().enumerate() {
             match (giver.ask(Request::HandOver(document.into())).await, refusal) {
                 (Ok(Answer::HandOver(secrets)), None) => {

@@ -38,6 +38,7 @@ fn elf(path: &str, kind: u8, machine: u8, segment: u8) -> Part {
     ] {
         bytes[at] = value;
     }
+
     Part {
         path: path.into(),
         bytes,
@@ -52,6 +53,7 @@ fn contents(machine: u8) -> Contents {
         (0x38, b"ARM\x64")
     };
     kernel[at..at + 4].copy_from_slice(magic);
+
     Contents {
         program: elf("program", 3, machine, 1),
         kernel: Part {
@@ -107,6 +109,7 @@ fn every_part_is_measured_and_no_path_is() {
             after.pcr2 != before.pcr2,
         ]
     };
+
     assert_eq!(
         changed(|contents| contents.kernel.bytes[0] = 1),
         [true, true, false]
@@ -123,6 +126,7 @@ fn every_part_is_measured_and_no_path_is() {
         changed(|contents| contents.settings[0] = b'['),
         [true, false, true]
     );
+
     let mut moved = contents(X86_64);
     moved.program.path = "elsewhere/other".into();
     moved.modules[0].path = "elsewhere/vsock.ko".into();
@@ -141,12 +145,15 @@ fn a_signature_covers_pcr0_and_brings_only_the_certificate() {
         register_index: u8,
         register_value: Vec<u8>,
     }
+
     let directory = tempfile::tempdir().unwrap();
     let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384).unwrap();
     let both = identity(directory.path(), "both.pem", &key);
+
     let (image, measured) = contents(X86_64)
         .pack(Some(&Signer::read(&both, &both).unwrap()))
         .unwrap();
+
     assert_eq!(measured.pcr0, contents(X86_64).pack(None).unwrap().1.pcr0);
     let certificate = digest(
         &SHA384,
@@ -161,15 +168,18 @@ fn a_signature_covers_pcr0_and_brings_only_the_certificate() {
     let (head, section) = image[usize::try_from(sixth).unwrap()..].split_at(12);
     assert_eq!(head[..2], [0, 4]);
     let signed = from_cbor::<Vec<Signed>>(section).unwrap().remove(0);
+
     let file = std::fs::read_to_string(&both).unwrap();
     assert_eq!(
         String::from_utf8(signed.signing_certificate).unwrap() + &key.serialize_pem(),
         file
     );
+
     let (_, _, payload, signature): (ByteBuf, ciborium::Value, ByteBuf, ByteBuf) =
         from_cbor(&signed.signature).unwrap();
     let public = UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, key.public_key_raw());
     public.verify(&to_be_signed(&payload), &signature).unwrap();
+
     let register: Register = from_cbor(&payload).unwrap();
     assert_eq!(
         (register.register_index, register.register_value),
@@ -190,6 +200,7 @@ fn a_signer_needs_a_p384_key_and_its_certificate() {
     let small = new("small", &PKCS_ECDSA_P256_SHA256);
     let [one, other] = ["one", "other"].map(|name| new(name, &PKCS_ECDSA_P384_SHA384));
     let refusal = |certificate, key| Signer::read(certificate, key).err().unwrap().to_string();
+
     assert!(refusal(&small, &small).contains("small is not a P-384 key"));
     assert!(refusal(&one, &other).contains("one is not the certificate of"));
 }
@@ -207,7 +218,8 @@ fn parts_that_cannot_start_are_refused() {
             .unwrap_err()
             .to_string()
     };
-    for (said, expected) in [
+
+    for (message, expected) in [
         (
             refusal(|all| all.program = elf("program", 3, X86_64, 3)),
             "program is linked dynamically",
@@ -245,6 +257,6 @@ fn parts_that_cannot_start_are_refused() {
             "is not named like a kernel module",
         ),
     ] {
-        assert!(said.contains(expected), "{said}");
+        assert!(message.contains(expected), "{message}");
     }
 }

@@ -21,6 +21,7 @@ fn role(roles: &[&str]) -> Option<String> {
     if let Ok(role) = std::env::var(ROLE) {
         return Some(role);
     }
+
     for role in roles {
         let directory = tempfile::tempdir().unwrap();
         assert_passes(
@@ -30,6 +31,7 @@ fn role(roles: &[&str]) -> Option<String> {
                 .current_dir(directory.path()),
         );
     }
+
     None
 }
 
@@ -46,12 +48,14 @@ fn landlock_alone_refuses_them_too() {
 
 fn check_refusals(roles: &[&str]) {
     let Some(role) = role(roles) else { return };
+
     std::fs::write("file", "text").unwrap();
     let _unix = UnixListener::bind("socket").unwrap();
     let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = tcp.local_addr().unwrap();
     let test = Pid::from_raw(std::os::unix::process::parent_id().cast_signed()).unwrap();
     let mut program = command(std::env::current_exe().unwrap());
+
     match role.as_str() {
         "confined" => drop(confine().unwrap()),
         "seccomp" => seccomp().unwrap(),
@@ -63,6 +67,7 @@ fn check_refusals(roles: &[&str]) {
         }
         _ => {}
     }
+
     let expected = if role == "free" {
         Ok(())
     } else {
@@ -71,6 +76,7 @@ fn check_refusals(roles: &[&str]) {
     let check = |what: &str, result: std::io::Result<()>| {
         assert_eq!(result.map_err(|error| error.kind()), expected, "{what}");
     };
+
     check("read", File::open("file").map(drop));
     check("create", File::create("new").map(drop));
     check("remove", std::fs::remove_file("file"));
@@ -84,6 +90,7 @@ fn check_refusals(roles: &[&str]) {
             .status()
             .map(drop),
     );
+
     // Landlock leaves the sockets of the file system to seccomp.
     if role != "landlock" {
         check("Unix socket", UnixStream::connect("socket").map(drop));
@@ -95,6 +102,7 @@ fn a_confined_process_can_do_the_work_of_a_keyholder() {
     let Some(role) = role(&["as it is", "limited"]) else {
         return;
     };
+
     if role == "limited" {
         let limit = getrlimit(Resource::Memlock);
         setrlimit(
@@ -106,6 +114,7 @@ fn a_confined_process_can_do_the_work_of_a_keyholder() {
         )
         .unwrap();
     }
+
     let limit = getrlimit(Resource::Memlock);
     let file = File::options()
         .read(true)
@@ -120,6 +129,7 @@ fn a_confined_process_can_do_the_work_of_a_keyholder() {
 
     assert_eq!(getrlimit(Resource::Memlock), limit);
     assert_eq!(getrlimit(Resource::Core).maximum, Some(0));
+
     let mut text = String::new();
     status.read_to_string(&mut text).unwrap();
     let locked = text
@@ -132,6 +142,7 @@ fn a_confined_process_can_do_the_work_of_a_keyholder() {
     file.write_all_at(b"mark", 4).unwrap();
     file.sync_data().unwrap();
     assert_eq!(file.metadata().unwrap().len(), 8);
+
     listener.set_nonblocking(true).unwrap();
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -148,6 +159,7 @@ fn a_confined_process_can_do_the_work_of_a_keyholder() {
                     .is_ok()
             };
             assert!(tokio::task::spawn_blocking(generate).await.unwrap());
+
             client.write_all(&[7]).unwrap();
             let read = tokio::io::AsyncReadExt::read_u8(&mut stream);
             assert_eq!(
@@ -213,6 +225,7 @@ fn tracing_new_code_and_new_processes_are_refused() {
         ["ptrace", "process_vm_readv", "mprotect", "fork", "execve"]
             .map(|call| format!("{call} {end}\n"))
     };
+
     let free = run(&[]);
     if free.contains("ptrace EPERM") {
         need::missing(
@@ -221,6 +234,7 @@ fn tracing_new_code_and_new_processes_are_refused() {
         );
     }
     assert_eq!(free, all("done").concat());
+
     let encode = |step: &seccompiler::sock_filter| {
         hex::encode(
             [

@@ -44,11 +44,13 @@ pub fn take_over() {
     if std::process::id() == 1 {
         start();
     }
+
     let parent = Socket::new(Domain::VSOCK, Type::STREAM, None).unwrap();
     parent
         .bind(&SockAddr::vsock(libc::VMADDR_CID_ANY, 9000))
         .unwrap();
     parent.listen(1).unwrap();
+
     let device = nsm.split_once(',').map(|(pcr0, pcr8)| {
         let [pcr0, pcr8] = [pcr0, pcr8].map(|pcr| hex::decode(pcr).unwrap().try_into().unwrap());
         let nsm = TestNsm::new(
@@ -71,11 +73,13 @@ pub fn take_over() {
         })
     });
     println!("{READY}");
+
     let (mut enclave, _) = parent.accept().unwrap();
     let mut heartbeat = [0];
     enclave.read_exact(&mut heartbeat).unwrap();
     eprintln!("the parent got the heartbeat {heartbeat:x?}");
     enclave.write_all(&heartbeat).unwrap();
+
     drop(device.map(std::thread::JoinHandle::join));
     std::process::exit(0);
 }
@@ -89,10 +93,12 @@ fn start() -> ! {
         None,
     )
     .unwrap();
+
     for module in MODULES {
         rustix::system::finit_module(File::open(format!("/test/{module}.ko")).unwrap(), c"", 0)
             .unwrap();
     }
+
     let mut stand_ins = Command::new("/test/init")
         .args(std::env::args().skip(1))
         .stdout(Stdio::piped())
@@ -103,6 +109,7 @@ fn start() -> ! {
             .lines()
             .any(|line| line.unwrap().contains(READY))
     );
+
     let error = Command::new("/init").env_clear().exec();
     stand_ins.kill().and_then(|()| stand_ins.wait()).unwrap();
     panic!("/init: {error}");
@@ -112,6 +119,7 @@ fn answer(cuse: &mut File, nsm: &TestNsm) {
     let mut request = vec![0; 256 * 1024];
     let length = cuse.read(&mut request).unwrap();
     let (head, body) = request[..length].split_at(REQUEST_HEAD);
+
     let answer = match u32::from_ne_bytes(head[4..8].try_into().unwrap()) {
         // Version 7.31, unrestricted ioctl, the longest read and write, any device number.
         CUSE_INIT => [
@@ -125,6 +133,7 @@ fn answer(cuse: &mut File, nsm: &TestNsm) {
         INTERRUPT => return,
         _ => Vec::new(),
     };
+
     let length = u32::try_from(16 + answer.len()).unwrap();
     cuse.write_all(&[&words(&[length, 0]), &head[8..16], &answer].concat())
         .unwrap();

@@ -36,6 +36,7 @@ impl Tools {
         if !cfg!(target_arch = "x86_64") {
             return Err("the virtual machine is an x86_64".to_owned());
         }
+
         let program = |variable: &str, name: &str| {
             let path = std::env::var_os("PATH").unwrap_or_default();
             let installed = std::env::split_paths(&path)
@@ -49,6 +50,7 @@ impl Tools {
         let named = |variable: &str, what: &str| {
             std::env::var_os(variable).ok_or(format!("no {what} (set {variable})"))
         };
+
         Ok(Self {
             qemu: program("CONSIGNER_VM_QEMU", "qemu-system-x86_64")?,
             vsock: program("CONSIGNER_VM_VSOCK", "vhost-device-vsock")?,
@@ -81,6 +83,7 @@ impl Tools {
             .lines()
             .next()
             .unwrap_or_else(|| panic!("CONSIGNER_VM_MODULES has no {path}"));
+
         Part {
             bytes: output(need::command("xz").args(["--decompress", "--stdout", "--force", found])),
             path: path.into(),
@@ -101,6 +104,7 @@ impl Tools {
         let directories = directories
             .map(|path| path.to_str().unwrap())
             .filter(|path| !path.is_empty());
+
         let mut overlay = Ramdisk::default();
         for directory in directories
             .chain(["test", "test/dev"])
@@ -108,6 +112,7 @@ impl Tools {
         {
             overlay.directory(directory);
         }
+
         let files = libraries.iter().map(|path| (&path[1..], Path::new(path)));
         for (name, path) in files.chain([("test/init", &*this), ("test/root.pem", root)]) {
             overlay
@@ -119,6 +124,7 @@ impl Tools {
                 .file(&format!("test/{name}.ko"), 0o400, &self.module(name).bytes)
                 .unwrap();
         }
+
         overlay.finish()
     }
 }
@@ -168,10 +174,12 @@ impl Machine {
             processes: Vec::new(),
             directory: tempfile::tempdir().unwrap(),
         };
+
         root.save(&machine.path("root.pem")).unwrap();
         let ramdisk = [sections(image, 3), tools.overlay(&machine.path("root.pem"))].concat();
         std::fs::write(machine.path("ramdisk"), ramdisk).unwrap();
         std::fs::write(machine.path("kernel"), sections(image, 1)).unwrap();
+
         let nsm = nsm.map(|nsm| {
             [nsm.pcr0, nsm.pcr8.unwrap_or([0; 48])]
                 .map(hex::encode)
@@ -198,6 +206,7 @@ impl Machine {
         machine
             .wait("the vsock device", |machine| machine.path("vhost").exists())
             .await;
+
         let kind = std::env::var("CONSIGNER_VM_MACHINE").unwrap_or_else(|_| "microvm".to_owned());
         let options = "-accel tcg -cpu max -smp 2 -m 512 -object memory-backend-memfd,id=memory,size=512M,share=on \
             -chardev socket,id=vsock,path=vhost -device vhost-user-vsock-device,chardev=vsock -kernel kernel \
@@ -218,6 +227,7 @@ impl Machine {
                 machine.console().contains(guest::HEARTBEAT)
             })
             .await;
+
         machine
     }
 
@@ -235,6 +245,7 @@ impl Machine {
                 });
             }
         });
+
         self.path("keyholder")
     }
 
@@ -262,6 +273,7 @@ impl Machine {
             .append(true)
             .open(self.path("console"))
             .unwrap();
+
         command
             .current_dir(self.directory.path())
             .stdin(Stdio::null());
@@ -287,6 +299,7 @@ impl Machine {
             if done(self) {
                 return;
             }
+
             assert!(
                 runs && Instant::now() < deadline,
                 "waited in vain for {what}"

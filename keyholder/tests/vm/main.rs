@@ -46,9 +46,11 @@ fn tools() -> Tools {
 async fn without_an_nsm_the_enclave_says_so_and_ends() {
     let tools = tools();
     let (image, _) = tools.contents(b"{}".to_vec()).pack(None).unwrap();
+
     let test = "without_an_nsm_the_enclave_says_so_and_ends";
     let mut machine = Machine::boot(&tools, test, &image, &TestRoot::new().unwrap(), None).await;
     machine.ended().await;
+
     assert!(machine.console().contains("cannot open /dev/nsm"));
 }
 
@@ -62,6 +64,7 @@ async fn an_enclave_attests_signs_and_refuses_a_double_vote() {
         key_file_digest: Some(master_key.digest()),
         ..Settings::default()
     };
+
     let (image, measured) = tools
         .contents(serde_json::to_vec(&settings).unwrap())
         .pack(None)
@@ -79,6 +82,7 @@ async fn an_enclave_attests_signs_and_refuses_a_double_vote() {
     let (stream, identity) = connection::begin(stream, &node_key, Some(&expected))
         .await
         .unwrap();
+
     let keyholder = Keyholder::new();
     tokio::select! {
         why = keyholder.connect(stream, identity) => panic!("{why}"),
@@ -95,6 +99,7 @@ async fn unlock_and_sign(keyholder: &Keyholder, master_key: &MasterKey) {
     };
     let new_data_key =
         |key: &MasterKey| keyholder.ask(Request::NewDataKey(CLUSTER, Some(key.fingerprint())));
+
     let other_key = new_master_key();
     unlock(&other_key).await.unwrap();
     assert_eq!(
@@ -102,6 +107,7 @@ async fn unlock_and_sign(keyholder: &Keyholder, master_key: &MasterKey) {
         Err(Refusal::ForeignMasterKey.into()),
         "the image's settings count"
     );
+
     unlock(master_key).await.unwrap();
     let Ok(Answer::DataKey(data_key)) = new_data_key(master_key).await else {
         panic!("no data key")
@@ -136,6 +142,7 @@ async fn unlock_and_sign(keyholder: &Keyholder, master_key: &MasterKey) {
         &first.signing_root,
         &signature
     ));
+
     let second = keyholder.ask(Request::Sign(vote(public_key, 2))).await;
     assert!(
         matches!(second, Err(KeyholderError::Refused(Refusal::Slashable(..)))),
