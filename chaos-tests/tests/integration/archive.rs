@@ -24,12 +24,14 @@ async fn proved(way: ConnectionMode, troubles: &[DatabaseFault]) -> ArchiveRepor
         committees: 4,
         pause: Duration::from_millis(100),
     };
+
     let report = need::require(
         "postgres",
         run(&options).await.unwrap(),
         "install postgresql and pgbouncer",
     );
     println!("{report}");
+
     assert!(report.is_good(), "{report}");
     assert!(report.signed + report.refused >= DECISIONS, "{report}");
     assert!(
@@ -40,6 +42,7 @@ async fn proved(way: ConnectionMode, troubles: &[DatabaseFault]) -> ArchiveRepor
         report.batches >= troubles.len() as u64,
         "the mark moved after each of them: {report}"
     );
+
     report
 }
 
@@ -52,6 +55,7 @@ async fn every_decision_is_archived_once_while_postgres_and_leaders_die() {
         DatabaseFault::RotateServer,
         DatabaseFault::KillWithLeader,
     ];
+
     let report = proved(ConnectionMode::Direct, &troubles).await;
     assert_eq!(report.outages.len(), troubles.len());
 }
@@ -64,6 +68,7 @@ async fn every_decision_is_archived_once_through_a_pooler() {
         DatabaseFault::Stop,
         DatabaseFault::Untrusted,
     ];
+
     let report = proved(ConnectionMode::Pgbouncer, &troubles).await;
     assert_eq!(report.outages.len(), troubles.len());
 }

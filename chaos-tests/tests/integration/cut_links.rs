@@ -46,6 +46,7 @@ async fn isolated_nodes_sign_nothing_and_one_rival_wins_afterwards() {
     let mut verdicts = join_all(MEMBERS.map(|node| harness.verdict(node, contested, node))).await;
     verdicts.sort_unstable();
     assert_eq!(verdicts, [200, 412, 412]);
+
     for node in MEMBERS {
         assert_eq!(harness.verdict(node, before, 2).await, 412, "node {node}");
     }

@@ -36,6 +36,7 @@ async fn lodestar_finalizes_its_chain_through_every_fault() {
     if output.status.code() == Some(2) && journal.starts_with("SKIPPED") {
         need::missing("devnet", journal.trim());
     }
+
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     assert!(
         output.status.success(),
@@ -102,6 +103,7 @@ async fn what_cannot_be_played_is_refused_or_skipped_with_the_reason() {
             output.status
         );
     }
+
     assert_eq!(
         dir.path().read_dir().unwrap().count(),
         0,

@@ -36,6 +36,7 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
     harness
         .form(&MEMBERS.map(|id| keyholder::config(&harness, id, "child")))
         .await;
+
     let seed = seed();
     println!("seed {seed}");
     let generator =
@@ -58,16 +59,19 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
         } else {
             vec![leader]
         };
+
         for nodes in victims {
             let begun = harness.now();
             let mut children = Vec::new();
             for id in &nodes {
                 children.push(keyholder::child(&mut harness, *id).await);
             }
+
             storm.challenger().challenge();
             children
                 .iter()
                 .for_each(|pid| keyholder::signal(&harness, *pid, signal));
+
             for (id, pid) in nodes.into_iter().zip(children) {
                 if signal == Signal::KILL {
                     keyholder::until_replaced(&mut harness, id, pid).await;
@@ -86,6 +90,7 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
                 }
                 outages.push((id, begun..harness.now()));
             }
+
             storm.challenger().challenge();
             all_sign(&harness).await;
         }
@@ -107,6 +112,7 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
             "a false alarm on node {id}"
         );
     }
+
     let evidence = judged(harness, &MEMBERS).await;
     let is_excused = |one: &Exchange| {
         let meets = |outage: &Range<Duration>| {
@@ -127,6 +133,7 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
         [""; 0],
         "outages: {outages:?}"
     );
+
     let refused = evidence
         .exchanges
         .iter()
@@ -149,6 +156,7 @@ async fn a_child_signs_until_its_node_has_stopped_and_never_outlives_it() {
     let config = keyholder::config(&harness, 1, "child");
     harness.form(std::slice::from_ref(&config)).await;
     let child = keyholder::child(&mut harness, 1).await;
+
     harness.kill(1).await;
     until("the end of the child", async || {
         !keyholder::runs(&harness, child)
@@ -158,11 +166,12 @@ async fn a_child_signs_until_its_node_has_stopped_and_never_outlives_it() {
     harness.start_at(&config);
     harness.until_ready(&[1]).await;
     let child = keyholder::child(&mut harness, 1).await;
+
     // Holds a request between its record and its signature.
     keyholder::signal(&harness, child, Signal::STOP);
     let message = Arc::new(harness.chain.message(key(0), vote(&harness, 1), 1).unwrap());
     let recorder = harness.recorder.clone();
-    let asked = tokio::spawn(async move {
+    let request = tokio::spawn(async move {
         recorder
             .ask(1, &message, Agent::Unknown, Phase::Storm)
             .await
@@ -175,13 +184,15 @@ async fn a_child_signs_until_its_node_has_stopped_and_never_outlives_it() {
             .contains(&target)
     })
     .await;
+
     harness.node(1).signal_group(Signal::TERM).unwrap();
     keyholder::signal(&harness, child, Signal::CONT);
-    let reply = asked.await.unwrap();
+    let reply = request.await.unwrap();
     assert!(
         matches!(reply, Some(Reply::Answer { status: 200, .. })),
         "{reply:?}"
     );
+
     assert!(
         harness
             .node(1)
@@ -192,6 +203,7 @@ async fn a_child_signs_until_its_node_has_stopped_and_never_outlives_it() {
         "{}",
         harness.fleet.tail(1)
     );
+
     until("the end of the child", async || {
         !keyholder::runs(&harness, child)
     })
@@ -207,6 +219,7 @@ async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted
     let mut process = keyholder::listen(&harness);
     let config = keyholder::config(&harness, 1, SOCKET);
     harness.form(std::slice::from_ref(&config)).await;
+
     let manager = KeyManager::new(harness.recorder.clone());
     let deleted = import(&harness, 1_000).await;
     assert_eq!(sign(&harness, deleted, vote(&harness, 1), 1).await, 200);
@@ -222,9 +235,13 @@ async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted
         harness.metric(1, "consigner_keyholder_up").await == 0
     })
     .await;
-    let (status, why) = look(&harness, 1, "/ready").await;
-    assert!(status == 503 && why.contains("keyholder"), "{status} {why}");
+    let (status, reason) = look(&harness, 1, "/ready").await;
+    assert!(
+        status == 503 && reason.contains("keyholder"),
+        "{status} {reason}"
+    );
     assert_eq!(sign(&harness, key(0), vote(&harness, 3), 1).await, 503);
+
     assert_eq!(
         manager.delete(1, &[deleted]).await.unwrap().statuses,
         ["deleted"]
@@ -233,6 +250,7 @@ async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted
     let _process = keyholder::listen(&harness);
     harness.until_ready(&[1]).await;
     assert_eq!(sign(&harness, key(0), vote(&harness, 3), 1).await, 200);
+
     for content in [
         vote(&harness, 2),
         vote(&harness, 3),
@@ -242,6 +260,7 @@ async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted
     ] {
         assert_eq!(sign(&harness, deleted, content, 1).await, 404, "{content}");
     }
+
     until("the gauge", async || {
         harness.metric(1, "consigner_keyholder_up").await == 1
     })
@@ -268,6 +287,7 @@ async fn keys_are_imported_and_move_to_another_key_file_through_a_keyholder() {
     );
     restart(&mut harness, &both).await;
     harness.command(&[1], &["keys", "rewrap"], &[]).await;
+
     let keys = [key(0), before, import(&harness, 1_001).await];
     all_vote(&harness, &keys, 1).await;
 
@@ -287,6 +307,7 @@ async fn keys_are_imported_and_move_to_another_key_file_through_a_keyholder() {
         restart(&mut harness, &config).await;
         all_vote(&harness, &keys, step).await;
     }
+
     judged(harness, &[1]).await;
 }
 
@@ -296,8 +317,10 @@ async fn a_keyholder_refuses_the_rivals_that_a_cluster_without_its_history_agree
     let mut process = keyholder::listen(&harness);
     let config = keyholder::config(&harness, 1, SOCKET);
     harness.form(std::slice::from_ref(&config)).await;
+
     let messages = [vote(&harness, 1), block(&harness, 1)];
     assert_eq!(statuses(&harness, &messages, 1).await, [200, 200]);
+
     let epoch = first_epoch(&harness.chain);
     let around = Content::Attestation {
         source: epoch - 1,
@@ -314,6 +337,7 @@ async fn a_keyholder_refuses_the_rivals_that_a_cluster_without_its_history_agree
         assert_eq!(harness.metric(1, SLASHABLE).await, 2);
         until("the audit", async || is_on_the_audit(&harness)).await;
     }
+
     assert_eq!(
         statuses(&harness, &[vote(&harness, 2), block(&harness, 2)], 2).await,
         [200, 200]
@@ -347,11 +371,13 @@ async fn no_rival_is_signed_with_a_keyholder() {
 async fn rivals(harness: Harness) {
     let messages = [vote(&harness, 1), block(&harness, 1)];
     assert_eq!(statuses(&harness, &messages, 1).await, [200, 200]);
+
     let answers = statuses(&harness, &messages, 2).await;
     println!(
         "rivals: {answers:?}, {} refused by a keyholder",
         harness.metric(1, SLASHABLE).await
     );
+
     judged(harness, &[1]).await;
     assert_eq!(answers, [412, 412]);
 }
@@ -360,6 +386,7 @@ async fn rivals(harness: Harness) {
 /// knows the node still.
 async fn forget(harness: &mut Harness, config: &NodeConfig) {
     harness.kill(1).await;
+
     let data = harness.disk(1);
     let old = harness.shelf("old");
     disk::take_out(&data, &old).unwrap();
@@ -371,6 +398,7 @@ async fn forget(harness: &mut Harness, config: &NodeConfig) {
     )
     .unwrap();
     disk::wipe(&old).unwrap();
+
     harness.form(std::slice::from_ref(config)).await;
 }
 

@@ -36,14 +36,19 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
 
     let mut members = grown(&mut harness, vec![1], &[2, 3], &load).await;
     said(begun, "three members");
+
     members = wiped_and_replaced(&mut harness, members, 4, &load).await;
     said(begun, "a wiped disk was refused, its node replaced");
+
     older_copy(&mut harness, &members, &load).await;
     said(begun, "an older copy was refused");
+
     members = grown(&mut harness, members, &[5, 6], &load).await;
     said(begun, "five members");
+
     upgraded(&mut harness, &members, &load).await;
     said(begun, "all upgraded");
+
     let backup = disaster::back_up(&harness, &members).await;
     goes_on(&load).await;
     members = shrunk(&mut harness, members, &load).await;
@@ -67,6 +72,7 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
     disaster::freeze(&mut harness, survivor);
     goes_on(&load).await;
     let (last, _) = load.stop().await;
+
     for id in &lost {
         harness.kill(*id).await;
         disk::wipe(&harness.disk(*id)).unwrap();
@@ -77,10 +83,12 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
 
     let restored = disaster::restored(&mut harness, u64::from(NODE_COUNT), &backup, survivor).await;
     said(begun, "restored, and not signing yet");
+
     let epoch = disaster::resumed(&harness, &restored).await;
     let resumed = harness.now();
     harness.watch.look_once().await;
     disaster::nothing_from_before_is_signed(&harness, &restored).await;
+
     harness.targets.set(&[restored.node]);
     let load = harness.duties(epoch);
     goes_on(&load).await;
@@ -105,6 +113,7 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
         to,
         is_raised: true,
     };
+
     let mut evidence = harness.evidence(new).await;
     // Until the floor is set, the restored cluster lacks the records that no survivor saw; that is
     // why it waits.
@@ -112,6 +121,7 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
         .exports
         .retain(|export| export.answered_at < ended || export.asked_at >= resumed);
     assert_eq!(judge_life(&evidence, &[old, raised]), []);
+
     let refused = evidence
         .exchanges
         .iter()
@@ -171,13 +181,16 @@ async fn wiped_and_replaced(
 ) -> Vec<u64> {
     let victim = harness.follower(&members).await;
     let mut rest: Vec<u64> = members.into_iter().filter(|id| *id != victim).collect();
+
     harness.kill_noted(victim).await;
     harness.targets.set(&rest);
     disk::wipe(&harness.disk(victim)).unwrap();
+
     let node_config = harness.node_config(victim);
     harness
         .left_alone(&node_config, victim, load, REPLACE)
         .await;
+
     growth::replace(harness, &rest, victim, new).await;
     rest.push(new);
     harness.targets.set(&rest);
@@ -193,17 +206,20 @@ async fn older_copy(harness: &mut Harness, members: &[u64], load: &Duties) {
         harness.shelf("hour-old"),
         harness.shelf("newest"),
     );
+
     harness.targets.set(&rest);
     harness.stop(victim).await;
     disk::copy(&place, &old).unwrap();
     harness.start(victim);
     harness.until_ready(members).await;
     goes_on(load).await;
+
     harness.kill_noted(victim).await;
     disk::take_out(&place, &newest).unwrap();
     disk::put_in(&old, &place).unwrap();
     let node_config = harness.node_config(victim);
     harness.refused(&node_config, victim, load, REPLACE).await;
+
     disk::wipe(&place).unwrap();
     disk::take_out(&newest, &place).unwrap();
     harness.start(victim);
@@ -228,6 +244,7 @@ async fn upgraded(harness: &mut Harness, members: &[u64], load: &Duties) {
         harness.until_ready(members).await;
         goes_on(load).await;
     }
+
     harness.targets.set(members);
 }
 
@@ -238,6 +255,7 @@ async fn shrunk(harness: &mut Harness, mut members: Vec<u64>, load: &Duties) -> 
         } else {
             members[0]
         };
+
         members.retain(|id| *id != gone);
         harness.targets.set(&members);
         growth::remove(harness, &members, gone).await;

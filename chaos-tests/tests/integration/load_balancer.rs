@@ -45,11 +45,13 @@ async fn signing_goes_on_while_each_node_in_turn_is_stopped_and_killed() {
     let shipped = [HAPROXY, HAPROXY_LEADER, NGINX];
     let world = World::start(&overlay("forward"), CLIENTS * shipped.len() as u64).await;
     let lines: Vec<Line> = Line::all(&world, &shipped).await;
+
     for node in NODES {
         for signal in [Signal::TERM, Signal::KILL] {
             strike(&world, &lines, node, signal).await;
         }
     }
+
     finish(lines).await;
 }
 
@@ -60,8 +62,10 @@ async fn redirects_behind_a_balancer_lead_to_the_leader_itself() {
     // balancer.
     let world = World::start(&overlay("redirect"), CLIENTS).await;
     let lines = Line::all(&world, &[HAPROXY]).await;
+
     strike(&world, &lines, world.leader().await, Signal::TERM).await;
     strike(&world, &lines, world.leader().await, Signal::KILL).await;
+
     let redirected = lines[0]
         .exchanges()
         .iter()
@@ -69,6 +73,7 @@ async fn redirects_behind_a_balancer_lead_to_the_leader_itself() {
         .count();
     assert!(redirected > 0, "two of three nodes had to redirect");
     println!("redirected: {redirected}");
+
     finish(lines).await;
 }
 
@@ -85,6 +90,7 @@ impl Line {
     async fn all(world: &World, shipped: &[Shipped]) -> Vec<Self> {
         // A certificate that may not sign.
         let health = world.identity("health", &Subject::client("health"));
+
         let mut lines = Vec::new();
         for (place, one) in (0_u64..).zip(shipped) {
             let program = one.need();
@@ -94,6 +100,7 @@ impl Line {
                 *one,
                 &program,
             );
+
             let manifest = world.cluster.manifest();
             let nodes = manifest.nodes.iter().map(|node| Address {
                 node: node.id,
@@ -113,6 +120,7 @@ impl Line {
                 keys(place * CLIENTS..(place + 1) * CLIENTS),
             );
             balancer.until_it_carries(&recorder, BALANCER).await;
+
             let load = Steady::start(
                 &recorder,
                 &world.chain,
@@ -127,6 +135,7 @@ impl Line {
                 load,
             });
         }
+
         lines
     }
 
@@ -163,6 +172,7 @@ async fn strike(world: &World, lines: &[Line], node: u64, signal: Signal) {
         world.cluster.pid(node).unwrap() != pid
     })
     .await;
+
     let admin = world.admin();
     let ready = async || {
         admin
@@ -181,6 +191,7 @@ async fn strike(world: &World, lines: &[Line], node: u64, signal: Signal) {
             failed.len(),
             begun.elapsed()
         );
+
         let allowed = if signal == Signal::TERM {
             line.shipped.lost_by_a_stop
         } else {

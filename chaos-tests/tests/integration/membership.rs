@@ -13,6 +13,7 @@ async fn from_one_to_three_to_five_to_three_under_load_no_duty_fails() {
     let mut harness = Harness::found(5, &[1], "").await;
     let load = harness.duties(first_epoch(&harness.chain));
     goes_on(&load).await;
+
     let mut members = vec![1];
     for id in 2..=5 {
         growth::add(&mut harness, &members, id).await;
@@ -20,6 +21,7 @@ async fn from_one_to_three_to_five_to_three_under_load_no_duty_fails() {
         harness.targets.set(&members);
         goes_on(&load).await;
     }
+
     // The leader is among the removed nodes, so it transfers leadership first.
     let leader = harness.leader(&members).await;
     let other = members.iter().copied().find(|id| *id != leader).unwrap();
@@ -30,6 +32,7 @@ async fn from_one_to_three_to_five_to_three_under_load_no_duty_fails() {
         members = rest;
         goes_on(&load).await;
     }
+
     let (duties, _) = load.stop().await;
     let longest = longest(&duties);
     println!("{} duties, the longest took {longest:?}", duties.len());
@@ -37,6 +40,7 @@ async fn from_one_to_three_to_five_to_three_under_load_no_duty_fails() {
         longest < RESUME_MAX,
         "a duty took {longest:?}: longer than an election on a loaded machine"
     );
+
     harness.until_level(&members).await;
     let to = harness.now() + Duration::from_secs(1);
     let evidence = harness.evidence(members.clone()).await;

@@ -47,6 +47,7 @@ async fn no_mistake_of_an_operator_costs_duties_in_silence() {
     let binary = binary::under_test().unwrap();
     let vault = Vault::start().await.unwrap();
     let mut site = Site::new(&binary, &haproxy);
+
     a_node_of_another_network_is_refused(&mut site).await;
     a_policy_that_leaves_out_the_balancer_takes_no_node_out(&site).await;
     an_import_during_a_change_of_the_master_key_takes_no_node_out(&mut site, &vault).await;
@@ -58,6 +59,7 @@ async fn a_node_of_another_network_is_refused(site: &mut Site) {
     for id in NODES {
         site.start(id).await;
     }
+
     let members: Vec<String> = NODES
         .iter()
         .flat_map(|id| ["--member".to_owned(), site.node_configs[id].member()])
@@ -84,6 +86,7 @@ async fn a_node_of_another_network_is_refused(site: &mut Site) {
         "{}",
         node.said()
     );
+
     site.start(3).await;
     site.until_all_sign(HEALTHY).await;
 }
@@ -102,6 +105,7 @@ clients:
         "tight.yaml",
         &format!("{policy}future-slots: 64\nhosts: [127.0.0.1]\n"),
     );
+
     let warned = site
         .command(&[1], &["policy", "apply"], &[&tight, "--dry-run"])
         .await;
@@ -129,6 +133,7 @@ clients:
             "addresses.sign leaves out the balancer {HAPROXY_SOURCE}"
         )],
     );
+
     // Two refused checks would take a node out; only those that are let in are counted.
     for id in NODES {
         let before = site.health_checks(id, &tight).await;
@@ -137,6 +142,7 @@ clients:
         })
         .await;
     }
+
     site.recorder.reconnect(&site.balancer_url());
     site.until_all_sign(HEALTHY).await;
 }
@@ -159,6 +165,7 @@ async fn an_import_during_a_change_of_the_master_key_takes_no_node_out(
         site.write("keystore-2.json", &locked.keystore),
         site.write("password", &locked.password),
     );
+
     let imported = site
         .command(
             &[1],
@@ -171,6 +178,7 @@ async fn an_import_during_a_change_of_the_master_key_takes_no_node_out(
 
     let refused = site.command(&[1], &["keys", "rewrap"], &[]).await;
     assert_said(&refused, 1, &["vault-transit", "local"]);
+
     for id in [2, 3] {
         site.node_config(id).sealer.clone_from(&both);
         site.start(id).await;
@@ -181,6 +189,7 @@ async fn an_import_during_a_change_of_the_master_key_takes_no_node_out(
         0,
         &["0 left"],
     );
+
     // Every node starts without the old master key.
     for id in NODES {
         site.node_config(id).sealer = format!("{{use: vault-transit, {transit}}}");
@@ -197,6 +206,7 @@ async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
     let raise = [
         "--keys", &poisoned, "--slot", &slot, "--source", &source, "--target", &target, "--yes",
     ];
+
     assert_said(
         &site
             .command(&NODES, &["history", "watermark", "raise"], &raise)
@@ -204,6 +214,7 @@ async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
         1,
         &["2531-12-30", "--allow-future"],
     );
+
     let insisted = [&raise[..], &["--allow-future"]].concat();
     assert_said(
         &site
@@ -212,6 +223,7 @@ async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
         0,
         &["future"],
     );
+
     let passphrase = site.write("backup.pass", "six words that nobody would guess");
     let backup = site
         .fleet
@@ -219,14 +231,15 @@ async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
         .join("cluster.backup")
         .display()
         .to_string();
-    let made = site
+    let backed_up = site
         .command(
             &NODES,
             &["cluster", "backup"],
             &["--to", &backup, "--passphrase-file", &passphrase],
         )
         .await;
-    assert_said(&made, 0, &[]);
+    assert_said(&backed_up, 0, &[]);
+
     for node in std::mem::take(&mut site.nodes).into_values() {
         node.kill().await.unwrap();
     }
@@ -261,11 +274,13 @@ async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
         &sources[..],
     ]
     .concat();
+
     assert_said(
         &site.fleet.cli(&[RESTORED]).plainly(&restore).await.unwrap(),
         0,
         &[&poisoned],
     );
+
     site.node_configs.insert(RESTORED, node_config);
     site.start(RESTORED).await;
     until(
@@ -281,6 +296,7 @@ async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
         },
     )
     .await;
+
     let resumed = site
         .command(&[RESTORED], &["cluster", "resume"], &["--at-epoch", "now"])
         .await;
@@ -289,6 +305,7 @@ async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
         .until_ready(&site.recorder, &[RESTORED])
         .await
         .unwrap();
+
     let soon = present() + 5;
     for (validator, target, status) in [
         (HEALTHY, site.epoch, 412),
@@ -326,9 +343,11 @@ impl Site {
             ..fleet.node_config(id).with_validators(2)
         };
         let node_configs = NODES.into_iter().map(|id| (id, node_config(id))).collect();
+
         let apis =
             NODES.map(|id| SocketAddr::from((Ipv4Addr::LOCALHOST, fleet.node_config(id).port)));
         let balancer = Balancer::start(apis, &fleet.signer(), HAPROXY, haproxy);
+
         let nodes = (1..=RESTORED).map(|node| Address {
             node,
             url: fleet.node_config(node).api_url(),
@@ -345,6 +364,7 @@ impl Site {
             history,
         )
         .unwrap();
+
         Self {
             nodes: BTreeMap::new(),
             balancer,
@@ -369,6 +389,7 @@ impl Site {
         if let Some(node) = self.nodes.remove(&id) {
             node.stop(DEADLINE).await.unwrap();
         }
+
         let node_config = &self.node_configs[&id];
         let config = self
             .fleet
@@ -383,6 +404,7 @@ impl Site {
             .await
             .unwrap();
         assert_said(&checked, 0, &[]);
+
         self.nodes
             .insert(id, self.fleet.start(node_config).unwrap());
         until("a node to answer", async || {
@@ -402,17 +424,18 @@ impl Site {
     /// How many of the balancer's checks a node has admitted, according to the dry run of a policy
     /// that shuts it out.
     async fn health_checks(&self, id: u64, policy: &str) -> u64 {
-        let ended = self
+        let output = self
             .fleet
             .cli(&[id])
             .run(&["policy", "apply"], &[policy, "--dry-run"])
             .await
             .unwrap();
-        let said = format!("{}{}", ended.stdout, ended.stderr);
+
+        let text = format!("{}{}", output.stdout, output.stderr);
         let before_count = format!("{HAPROXY_SOURCE}, which sent this node ");
-        let (_, rest) = said
+        let (_, rest) = text
             .split_once(&before_count)
-            .unwrap_or_else(|| panic!("no count in:\n{said}"));
+            .unwrap_or_else(|| panic!("no count in:\n{text}"));
         rest.split(' ').next().unwrap().parse().unwrap()
     }
 
@@ -442,6 +465,7 @@ impl Site {
                 0,
             )
             .unwrap();
+
         match self
             .recorder
             .ask(node, &Arc::new(message), Agent::Unknown, Phase::Storm)
@@ -458,6 +482,7 @@ impl Site {
             .until_ready(&self.recorder, &NODES)
             .await
             .unwrap();
+
         for place in NODES.into_iter().chain([BALANCER]) {
             let signs = async || self.vote(place, validator, self.epoch).await == Some(200);
             until(
@@ -471,12 +496,12 @@ impl Site {
 
 /// The command ended with this code, and printed each of these.
 #[track_caller]
-fn assert_said(ended: &CommandOutput, code: i32, parts: &[&str]) {
-    let said = format!("{}{}", ended.stdout, ended.stderr);
-    print!("{said}");
-    assert_eq!(ended.code, Some(code), "{said}");
+fn assert_said(output: &CommandOutput, code: i32, parts: &[&str]) {
+    let text = format!("{}{}", output.stdout, output.stderr);
+    print!("{text}");
+    assert_eq!(output.code, Some(code), "{text}");
     for part in parts {
-        assert!(said.contains(part), "{part:?} is missing in:\n{said}");
+        assert!(text.contains(part), "{part:?} is missing in:\n{text}");
     }
 }
 

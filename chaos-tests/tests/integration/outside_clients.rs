@@ -51,12 +51,14 @@ struct Scene {
 impl Scene {
     async fn start() -> Self {
         let world = World::start(&format!("{OVERLAY}{LONG_LEASE}"), 2).await;
+
         let revoked = world.identity("revoked", &Subject::client(LISTED));
         let list = world.credentials.clients.revoked(&[revoked.leaf.serial]);
         world.lay(&[("certs/clients.crl".to_owned(), list)]);
         let strangers = Authority::new("strangers");
         let stranger = strangers.issue(&Subject::client(LISTED));
         let foreign = credentials::identity(world.cluster.dir(), "foreign", stranger).unwrap();
+
         Self {
             good: world.identity("good", &Subject::client(LISTED)),
             unlisted: world.identity("unlisted", &Subject::client("nobody")),
@@ -128,8 +130,9 @@ impl Scene {
             &["-out", text(&store), "-passout", &password],
         ]
         .concat();
-        let made = openssl.run(&arguments, "").await.unwrap();
-        assert_eq!(made.code, Some(0), "{}", made.text);
+        let exported = openssl.run(&arguments, "").await.unwrap();
+        assert_eq!(exported.code, Some(0), "{}", exported.text);
+
         let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/outside/Signer.java");
         let vote = self.vote();
         let url = self.sign_url(self.follower().await);
@@ -142,9 +145,10 @@ impl Scene {
             text(&files.ca),
             text(&body),
         ];
-        let said = java.run(&arguments, "").await.unwrap();
-        assert!(said.text.starts_with("TLSv1.2\n200\n"), "{}", said.text);
-        holds_a_signature(&vote, &said.text);
+
+        let output = java.run(&arguments, "").await.unwrap();
+        assert!(output.text.starts_with("TLSv1.2\n200\n"), "{}", output.text);
+        holds_a_signature(&vote, &output.text);
     }
 
     async fn fetch_follows_the_redirect(&self, node: &Tool) {
@@ -185,19 +189,26 @@ impl Scene {
                     "-d",
                     &body,
                 ];
-                let said = self
+
+                let output = self
                     .curled(curl, version, Some(&self.good), &self.sign_url(node), &more)
                     .await;
-                assert_eq!(said.0, Some(0), "node {node}, TLS {version}: {}", said.1);
-                assert!(
-                    said.1.ends_with("200"),
+                assert_eq!(
+                    output.0,
+                    Some(0),
                     "node {node}, TLS {version}: {}",
-                    said.1
+                    output.1
                 );
-                holds_a_signature(&vote, &said.1);
+                assert!(
+                    output.1.ends_with("200"),
+                    "node {node}, TLS {version}: {}",
+                    output.1
+                );
+                holds_a_signature(&vote, &output.1);
                 self.curl_is_refused(curl, node, version).await;
             }
-            let said = self
+
+            let output = self
                 .curled(
                     curl,
                     "1.1",
@@ -206,26 +217,32 @@ impl Scene {
                     &[],
                 )
                 .await;
-            assert_ne!(said.0, Some(0), "node {node} speaks TLS 1.1: {}", said.1);
+            assert_ne!(
+                output.0,
+                Some(0),
+                "node {node} speaks TLS 1.1: {}",
+                output.1
+            );
         }
     }
 
     async fn curl_is_refused(&self, curl: &Tool, node: u64, version: &str) {
         let url = self.url(node, "/api/v1/eth2/publicKeys");
         let all = self.outsiders().map(async |(kind, identity)| {
-            let said = self.curled(curl, version, identity, &url, &[]).await;
+            let output = self.curled(curl, version, identity, &url, &[]).await;
             assert_ne!(
-                said.0,
+                output.0,
                 Some(0),
                 "node {node}, TLS {version}, {kind}: {}",
-                said.1
+                output.1
             );
         });
         join_all(all).await;
+
         let vote = self.vote();
         let body = format!("@{}", text(&self.body(&vote)));
         let more = ["-H", "Content-Type: application/json", "-d", &body];
-        let said = self
+        let output = self
             .curled(
                 curl,
                 version,
@@ -234,15 +251,16 @@ impl Scene {
                 &more,
             )
             .await;
+
         assert!(
-            said.0 == Some(0) && said.1.ends_with("403"),
+            output.0 == Some(0) && output.1.ends_with("403"),
             "node {node}, TLS {version}: {}",
-            said.1
+            output.1
         );
         assert!(
-            said.1.contains("nobody"),
+            output.1.contains("nobody"),
             "the answer names the identity that the node saw: {}",
-            said.1
+            output.1
         );
     }
 
@@ -285,35 +303,38 @@ impl Scene {
         }
         arguments.extend(more);
         arguments.push(url);
-        let said = curl.run(&arguments, "").await.unwrap();
-        (said.code, said.text)
+
+        let output = curl.run(&arguments, "").await.unwrap();
+        (output.code, output.text)
     }
 
     async fn openssl(&self, openssl: &Tool) {
         for node in NODES {
             for version in ["-tls1_2", "-tls1_3"] {
-                let said = self
+                let output = self
                     .shaken(openssl, node, version, Some(&self.good), &[])
                     .await;
                 assert!(
-                    said.contains("HTTP/1.1 200 "),
-                    "node {node}, {version}: {said}"
+                    output.contains("HTTP/1.1 200 "),
+                    "node {node}, {version}: {output}"
                 );
+
                 let all = self.outsiders().map(async |(kind, identity)| {
-                    let said = self.shaken(openssl, node, version, identity, &[]).await;
+                    let output = self.shaken(openssl, node, version, identity, &[]).await;
                     assert!(
-                        !said.contains("HTTP/1.1"),
-                        "node {node}, {version}, {kind}: {said}"
+                        !output.contains("HTTP/1.1"),
+                        "node {node}, {version}, {kind}: {output}"
                     );
                 });
                 join_all(all).await;
             }
-            let said = self
+
+            let output = self
                 .shaken(openssl, node, "-tls1_1", Some(&self.good), &[])
                 .await;
             assert!(
-                !said.contains("HTTP/1.1"),
-                "node {node} speaks TLS 1.1: {said}"
+                !output.contains("HTTP/1.1"),
+                "node {node} speaks TLS 1.1: {output}"
             );
         }
     }
@@ -329,7 +350,7 @@ impl Scene {
                     .cluster
                     .dir()
                     .join(format!("session{node}{version}"));
-                let said = self
+                let output = self
                     .shaken(
                         openssl,
                         node,
@@ -339,12 +360,13 @@ impl Scene {
                     )
                     .await;
                 assert!(
-                    said.contains("HTTP/1.1 200 "),
-                    "node {node}, {version}: {said}"
+                    output.contains("HTTP/1.1 200 "),
+                    "node {node}, {version}: {output}"
                 );
                 sessions.push((node, version, file));
             }
         }
+
         let serials = [self.revoked.leaf.serial, leaver.leaf.serial];
         let list = self.world.credentials.clients.revoked(&serials);
         self.world.lay(&[("certs/clients.crl".to_owned(), list)]);
@@ -357,6 +379,7 @@ impl Scene {
             })
             .await;
         }
+
         for (node, version, file) in sessions {
             // With TLS 1.2 the server issues no session, so only the certificate is presented
             // again.
@@ -366,12 +389,15 @@ impl Scene {
                 &[]
             };
             for identity in [Some(&leaver), None] {
-                let said = self.shaken(openssl, node, version, identity, shown).await;
+                let output = self.shaken(openssl, node, version, identity, shown).await;
                 assert!(
-                    !said.contains("HTTP/1.1"),
-                    "node {node}, {version}: a session outlived its client: {said}"
+                    !output.contains("HTTP/1.1"),
+                    "node {node}, {version}: a session outlived its client: {output}"
                 );
-                assert!(!said.contains("Reused,"), "node {node}, {version}: {said}");
+                assert!(
+                    !output.contains("Reused,"),
+                    "node {node}, {version}: {output}"
+                );
             }
         }
     }

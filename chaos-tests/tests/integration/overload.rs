@@ -37,6 +37,7 @@ async fn a_leader_stays_and_signs_blocks_under_ten_times_the_requests_that_it_se
         .recorder
         .open_connections(leader, 10 * SERVED_AT_ONCE)
         .await;
+
     let epoch = first_epoch(&harness.chain);
     let end = harness.now() + FLOOD;
     let votes = (0..100_000).take_while(|_| harness.now() < end);
@@ -53,6 +54,7 @@ async fn a_leader_stays_and_signs_blocks_under_ten_times_the_requests_that_it_se
     let flood = stream::iter(votes)
         .buffer_unordered(10 * SERVED_AT_ONCE)
         .collect::<BTreeSet<_>>();
+
     let blocks = async {
         let block = Content::Block {
             slot: epoch * harness.chain.slots_per_epoch(),

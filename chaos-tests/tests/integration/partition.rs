@@ -31,10 +31,12 @@ async fn holds(nodes: u64, faults: &str) -> Value {
     .output()
     .await
     .unwrap();
+
     let journal = String::from_utf8_lossy(&output.stderr);
     if output.status.code() == Some(2) && journal.contains("SKIPPED") {
         need::missing("namespaces", journal.trim());
     }
+
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     assert!(
         output.status.success(),
@@ -43,6 +45,7 @@ async fn holds(nodes: u64, faults: &str) -> Value {
         report["unexpected"],
         report["kept"]
     );
+
     let played: Vec<_> = report["faults"]
         .as_array()
         .unwrap()
@@ -55,6 +58,7 @@ async fn holds(nodes: u64, faults: &str) -> Value {
             .unwrap()
             .contains("every promise held")
     );
+
     report
 }
 
@@ -66,6 +70,7 @@ async fn a_connected_quorum_signs_in_every_topology() {
         "split,one-way,ring,star,chain,bridge,lone-leader,flap,loss,delay",
     )
     .await;
+
     // The faults were real.
     let timeline = &report["timeline"];
     assert!(
@@ -116,13 +121,15 @@ async fn what_cannot_be_played_is_refused_or_skipped_with_the_reason() {
             .output()
             .await
             .unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
+
+        let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(
-            output.status.code() == Some(2) && said.contains(reason),
-            "{arguments}: {}: {said}",
+            output.status.code() == Some(2) && stderr.contains(reason),
+            "{arguments}: {}: {stderr}",
             output.status
         );
     }
+
     assert_eq!(
         dir.path().read_dir().unwrap().count(),
         0,

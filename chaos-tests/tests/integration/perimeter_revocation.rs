@@ -67,6 +67,7 @@ async fn after_an_acknowledged_revocation_no_node_signs_for_the_client() {
             &[world.cluster.dir().join("policy.yaml").to_str().unwrap()],
         )
         .await;
+
     let stays = world.identity("stays", &Subject::client("vc-stays"));
     for ((name, frozen), number) in LEAVERS.into_iter().zip(0..) {
         let leaver = Leaver::new(&world, name, number);
@@ -82,6 +83,7 @@ async fn after_an_acknowledged_revocation_no_node_signs_for_the_client() {
                 epoch,
             )
         });
+
         inside.retain(|other| *other != name);
         leaver.leaves(&inside, frozen).await;
         if let Some(others) = others {
@@ -94,6 +96,7 @@ async fn after_an_acknowledged_revocation_no_node_signs_for_the_client() {
             );
         }
     }
+
     // The audit logs of all nodes, frozen ones included, are complete.
     world.command(&["audit", "verify"], &[]).await;
 }
@@ -123,20 +126,23 @@ impl<'w> Leaver<'w> {
             everything(chain, key(self.number), chain.modern_epoch() + 10, seed).unwrap();
         let mut rush = Rush::start(&self.recorder, &everything, CLIENTS, CALM);
         self.until_answered(&NODES, self.now(), 200).await;
+
         let freeze = self.freeze(frozen, &mut rush).await;
-        let asked = NODES.into_iter().find(|node| {
+        let reachable = NODES.into_iter().find(|node| {
             freeze
                 .as_ref()
                 .is_none_or(|fault| !fault.nodes.contains(node))
         });
+
         let sent_at = self.now();
         let policy = everybody(inside);
-        let applied = apply(self.world, self.world.api(asked.unwrap()), &policy);
+        let applied = apply(self.world, self.world.api(reachable.unwrap()), &policy);
         tokio::join!(applied, self.thaw_soon(frozen, freeze.as_ref()));
         let revocation = Revocation {
             sent_at,
             at: self.recorder.history().acknowledged().await,
         };
+
         // If a node has been silent until now, the change must have waited for its lease. The lease
         // runs from the freeze, which on a starved machine is well before the policy is sent.
         let was_silent = matches!(frozen, Frozen::Follower | Frozen::Leader);
@@ -147,12 +153,14 @@ impl<'w> Leaver<'w> {
             !was_silent || silent >= LEASE,
             "a frozen node was not waited for: {silent:?}"
         );
+
         let faults: Vec<Fault> = match freeze {
             None => Vec::new(),
             Some(freeze) => vec![self.thaw(freeze).await],
         };
         self.until_answered(&NODES, self.now(), 403).await;
         rush.stop().await;
+
         let violations = s9::check(
             &NODES,
             &self.recorder.history().exchanges(),
@@ -178,10 +186,12 @@ impl<'w> Leaver<'w> {
             }
             Frozen::Leader => leader,
         };
+
         rush.burst(victim, BURST);
         self.until_answered(&[victim], self.now(), 200).await;
         rush.burst(victim, BURST);
         tokio::task::yield_now().await;
+
         let pid = self.world.cluster.pid(victim).unwrap();
         self.world.cluster.signal(pid, Signal::STOP).unwrap();
         let at = self.now();
@@ -217,6 +227,7 @@ impl<'w> Leaver<'w> {
             .filter(|node| !freeze.nodes.contains(node))
             .collect();
         self.until_answered(&others, self.now(), 403).await;
+
         self.go_on(&freeze);
         until_restarted(&self.world.cluster, &self.world.recorder(), &[])
             .await

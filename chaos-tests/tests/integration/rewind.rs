@@ -42,6 +42,7 @@ async fn restored_volume(away: Away) {
     else {
         panic!("three members")
     };
+
     let load = harness.duties(first_epoch(&harness.chain));
     goes_on(&load).await;
     tokio::time::sleep(A_WHILE).await;
@@ -53,6 +54,7 @@ async fn restored_volume(away: Away) {
     harness.node(restored).signal(Signal::STOP).unwrap();
     disk::copy(&place, &older).unwrap();
     harness.node(restored).signal(Signal::CONT).unwrap();
+
     let epoch = first_epoch(&harness.chain);
     for content in rivals(&harness, epoch) {
         until("the original to be signed", async || {
@@ -60,6 +62,7 @@ async fn restored_volume(away: Away) {
         })
         .await;
     }
+
     goes_on(&load).await;
     tokio::time::sleep(A_WHILE).await;
     load.stop().await;
@@ -73,8 +76,10 @@ async fn restored_volume(away: Away) {
     disk::put_in(&older, &place).unwrap();
     harness.start(restored);
     harness.start(maintained);
+
     // Each answer takes as long as a request waits for a leader.
     no_rival(&harness, epoch, &[restored, maintained]).await;
+
     match away {
         Away::BootsLater => harness.start(complete),
         Away::Hangs => harness.node(complete).signal(Signal::CONT).unwrap(),
@@ -91,6 +96,7 @@ async fn restored_volume(away: Away) {
             return no_rival(&harness, epoch, &[restored, maintained]).await;
         }
     }
+
     until("the restored volume to be refused", async || {
         harness.node(restored).is_over()
     })
@@ -100,6 +106,7 @@ async fn restored_volume(away: Away) {
         "{}",
         harness.node(restored).said()
     );
+
     harness.until_ready(&[complete, maintained]).await;
     no_rival(&harness, epoch, &[complete, maintained]).await;
     let next = Content::Attestation {
@@ -127,7 +134,7 @@ fn rivals(harness: &Harness, epoch: Epoch) -> [Content; 2] {
 /// Asks for another vote of the epoch, and another block at the slot.
 async fn no_rival(harness: &Harness, epoch: Epoch, nodes: &[u64]) {
     let rivals = rivals(harness, epoch);
-    let asked = nodes.iter().flat_map(|node| {
+    let requests = nodes.iter().flat_map(|node| {
         rivals.map(|content| async move {
             assert_ne!(
                 harness.asked(*node, content, 2).await,
@@ -136,5 +143,5 @@ async fn no_rival(harness: &Harness, epoch: Epoch, nodes: &[u64]) {
             );
         })
     });
-    futures::future::join_all(asked).await;
+    futures::future::join_all(requests).await;
 }

@@ -27,6 +27,7 @@ async fn a_wiped_disk_an_older_copy_and_a_foreign_disk_are_refused() {
     let mut harness = Harness::found(3, &MEMBERS, "").await;
     let load = harness.duties(first_epoch(&harness.chain));
     goes_on(&load).await;
+
     let (place, old, newest) = (
         harness.disk(VICTIM),
         harness.shelf("old"),
@@ -34,6 +35,7 @@ async fn a_wiped_disk_an_older_copy_and_a_foreign_disk_are_refused() {
     );
     take_out(&mut harness, &load).await;
     disk::copy(&place, &old).unwrap();
+
     // One more start than the copy will have, so that it cannot be mistaken for a clone of the same
     // start.
     for _ in 0..2 {
@@ -44,15 +46,15 @@ async fn a_wiped_disk_an_older_copy_and_a_foreign_disk_are_refused() {
 
     // The directory is empty: a new disk under the old name.
     let node_config = harness.node_config(VICTIM);
-    let said = harness
+    let output = harness
         .left_alone(&node_config, VICTIM, &load, REPLACE)
         .await;
-    println!("wiped: {}", last_line(&said));
+    println!("wiped: {}", last_line(&output));
 
     disk::put_in(&old, &place).unwrap();
-    let said = harness.refused(&node_config, VICTIM, &load, REPLACE).await;
-    assert!(said.contains("older copy"), "{said}");
-    println!("older copy: {}", last_line(&said));
+    let output = harness.refused(&node_config, VICTIM, &load, REPLACE).await;
+    assert!(output.contains("older copy"), "{output}");
+    println!("older copy: {}", last_line(&output));
 
     // A disk that another cluster's node 3 has initialised.
     disk::wipe(&place).unwrap();
@@ -64,10 +66,10 @@ async fn a_wiped_disk_an_older_copy_and_a_foreign_disk_are_refused() {
     })
     .await;
     harness.kill(VICTIM).await;
-    let said = harness
+    let output = harness
         .refused(&node_config, VICTIM, &load, &foreign.cluster_id)
         .await;
-    println!("foreign: {}", last_line(&said));
+    println!("foreign: {}", last_line(&output));
 
     // None of that spoils the real disk.
     disk::wipe(&place).unwrap();
@@ -87,12 +89,12 @@ async fn one_disk_in_two_processes_is_refused_in_the_second() {
     let node_config = harness.node_config(VICTIM);
     let mut second = harness.fleet.start(&node_config).unwrap();
     let status = second.ended(DEADLINE).await.unwrap();
-    let said = second.said();
+    let output = second.said();
     assert!(
-        !status.success() && said.contains("in use by another process"),
-        "{status}: {said}"
+        !status.success() && output.contains("in use by another process"),
+        "{status}: {output}"
     );
-    println!("twice: {}", last_line(&said));
+    println!("twice: {}", last_line(&output));
     drop(second);
     goes_on(&load).await;
 
@@ -104,8 +106,9 @@ async fn one_disk_in_two_processes_is_refused_in_the_second() {
     let twin = harness.fleet.twin(VICTIM, 4);
     std::fs::create_dir_all(twin.dir(harness.fleet.dir())).unwrap();
     disk::put_in(&image, &harness.fleet.data(&twin)).unwrap();
-    let said = harness.refused(&twin, 4, &load, REPLACE).await;
-    println!("twin: {}", last_line(&said));
+
+    let output = harness.refused(&twin, 4, &load, REPLACE).await;
+    println!("twin: {}", last_line(&output));
     assert!(
         !harness.node(VICTIM).is_over(),
         "the original was refused instead:\n{}",
@@ -120,13 +123,16 @@ async fn one_disk_in_two_processes_is_refused_in_the_second() {
 async fn the_copy_of_a_single_nodes_disk_signs_only_by_the_operators_word() {
     const ALONE: u64 = 1;
     const PLACE: u64 = 2;
+
     let mut harness = Harness::found(2, &[ALONE], "").await;
     let load = harness.duties(first_epoch(&harness.chain));
     goes_on(&load).await;
+
     let image = harness.shelf("image");
     harness.node(ALONE).signal(Signal::STOP).unwrap();
     disk::copy(&harness.disk(ALONE), &image).unwrap();
     harness.node(ALONE).signal(Signal::CONT).unwrap();
+
     let twin = harness.fleet.twin(ALONE, PLACE);
     std::fs::create_dir_all(twin.dir(harness.fleet.dir())).unwrap();
     disk::put_in(&image, &harness.fleet.data(&twin)).unwrap();
@@ -142,6 +148,7 @@ async fn the_copy_of_a_single_nodes_disk_signs_only_by_the_operators_word() {
         harness.node(ALONE).said().contains(ACCEPT)
     })
     .await;
+
     let epoch = first_epoch(&harness.chain);
     let below = Content::Attestation {
         source: epoch + 800,
@@ -159,6 +166,7 @@ async fn the_copy_of_a_single_nodes_disk_signs_only_by_the_operators_word() {
             "{content}"
         );
     }
+
     harness
         .command(&[PLACE], &["cluster", "accept-restart"], &["--id", "1"])
         .await;
@@ -196,6 +204,7 @@ async fn judged(harness: Harness, load: Duties) {
         duties.len(),
         longest(&duties)
     );
+
     harness.until_level(&MEMBERS).await;
     let (to, nodes) = (harness.now() + Duration::from_secs(1), MEMBERS.to_vec());
     let evidence = harness.evidence(nodes.clone()).await;
@@ -204,6 +213,7 @@ async fn judged(harness: Harness, load: Duties) {
             .genuine()
             .any(|release| release.validator == key(ATTACKED))
     );
+
     let era = Era {
         members: nodes.clone(),
         nodes,
@@ -214,6 +224,6 @@ async fn judged(harness: Harness, load: Duties) {
     assert_eq!(judge_life(&evidence, &[era]), []);
 }
 
-fn last_line(said: &str) -> &str {
-    said.lines().last().unwrap_or_default()
+fn last_line(output: &str) -> &str {
+    output.lines().last().unwrap_or_default()
 }

@@ -36,6 +36,7 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     let mut harness = Harness::found(3, &MEMBERS, "").await;
     let next = binary::next_release(harness.fleet.dir()).unwrap();
     let old = harness.fleet.binary().to_owned();
+
     let load = harness.duties(first_epoch(&harness.chain));
     goes_on(&load).await;
     until("the rules of this binary", async || {
@@ -80,11 +81,12 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     harness.stop(late).await;
     harness.fleet.upgrade(&old);
     let node_config = harness.node_config(late);
-    let said = harness.refused(&node_config, late, &load, WAY_OUT).await;
+    let output = harness.refused(&node_config, late, &load, WAY_OUT).await;
     println!(
         "the old binary: {}",
-        said.lines().last().unwrap_or_default()
+        output.lines().last().unwrap_or_default()
     );
+
     harness.fleet.upgrade(&next);
     harness.start(late);
     harness.until_ready(&MEMBERS).await;
@@ -188,6 +190,7 @@ async fn mixed(harness: &Harness, load: &Duties, last: u64) {
         seen,
         MEMBERS.into_iter().map(|id| (id, expected(id))).collect()
     );
+
     // Far longer than a leader takes to poll all members: a round of duties per check.
     for _ in 0..3 {
         goes_on(load).await;
@@ -206,14 +209,15 @@ async fn all_judge_by(harness: &Harness, rules: u64) -> bool {
 
 /// For each member that answers: its active rules version, and the newest that its binary knows.
 async fn known(harness: &Harness) -> BTreeMap<u64, (u64, u64)> {
-    let ended = harness
+    let output = harness
         .fleet
         .cli(&MEMBERS)
         .run(&["cluster", "status"], &["--json"])
         .await
         .unwrap();
-    let told: Value = serde_json::from_str(&ended.stdout).unwrap_or_default();
-    let nodes = told["nodes"].as_array().cloned().unwrap_or_default();
+
+    let report: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
+    let nodes = report["nodes"].as_array().cloned().unwrap_or_default();
     let of = |node: &Value| {
         let status = &node["status"];
         Some((
@@ -233,6 +237,7 @@ async fn judged(harness: Harness, load: Duties) {
         longest < RESUME_MAX,
         "a duty took {longest:?}: longer than an election on a loaded machine"
     );
+
     harness.until_level(&MEMBERS).await;
     let (to, nodes) = (harness.now() + Duration::from_secs(1), MEMBERS.to_vec());
     let evidence = harness.evidence(nodes.clone()).await;
@@ -242,6 +247,7 @@ async fn judged(harness: Harness, load: Duties) {
             .iter()
             .all(|key| evidence.genuine().any(|release| release.validator == *key))
     );
+
     // Marked as raised: there was no final probe, so S4 has nothing to check.
     let era = Era {
         members: nodes.clone(),

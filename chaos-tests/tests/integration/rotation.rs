@@ -43,6 +43,7 @@ async fn authorities_roll_over_under_load_and_a_revoked_client_is_out() {
         )]
     })
     .await;
+
     let old = &world.credentials;
     let load = load_of(&world, &world.cluster.manifest().client(), [0, 1]);
     until_signed(&load, SIGNED_MIN).await;
@@ -69,6 +70,7 @@ async fn authorities_roll_over_under_load_and_a_revoked_client_is_out() {
     world.lay(&next.node_files());
     reloaded_since(&world, &before).await;
     only_the_new_servers_are_shown(&world, &next).await;
+
     let renewed = next
         .client(world.cluster.dir(), "renewed", &Subject::client(CLIENT))
         .unwrap();
@@ -88,12 +90,14 @@ async fn authorities_roll_over_under_load_and_a_revoked_client_is_out() {
     reloaded_since(&world, &before).await;
     until_signed(&load_renewed, SIGNED_MIN).await;
     nobody_of_the_old_authority_comes_in(&world).await;
+
     let leaver = next
         .client(world.cluster.dir(), "leaver", &Subject::client(CLIENT))
         .unwrap();
     a_revoked_client_is_out(&world, &next, &leaver).await;
     until_signed(&load_renewed, SIGNED_MIN).await;
     without_failure(&world, load_renewed).await;
+
     every_step_is_recorded(&world, &leaver).await;
 }
 
@@ -166,6 +170,7 @@ async fn only_the_new_servers_are_shown(world: &World, next: &Credentials) {
             next.servers.pem().to_owned(),
         ),
     ]);
+
     let client = world.cluster.manifest().client();
     let believing = |ca| {
         Caller::new(&ClientTls {
@@ -175,13 +180,14 @@ async fn only_the_new_servers_are_shown(world: &World, next: &Credentials) {
         .unwrap()
     };
     let (old, new) = (believing("old-ca.pem"), believing("new-ca.pem"));
+
     for node in NODES {
-        let came = new.call(world.api(node), &Call::get("/upcheck")).await;
-        assert_eq!(came.status(), Some(200), "node {node}: {came}");
-        let came = old.call(world.api(node), &Call::get("/upcheck")).await;
+        let outcome = new.call(world.api(node), &Call::get("/upcheck")).await;
+        assert_eq!(outcome.status(), Some(200), "node {node}: {outcome}");
+        let outcome = old.call(world.api(node), &Call::get("/upcheck")).await;
         assert!(
-            came.text().contains("UnknownIssuer"),
-            "node {node} shows its old certificate: {came}"
+            outcome.text().contains("UnknownIssuer"),
+            "node {node} shows its old certificate: {outcome}"
         );
     }
 }
@@ -189,8 +195,8 @@ async fn only_the_new_servers_are_shown(world: &World, next: &Credentials) {
 async fn nobody_of_the_old_authority_comes_in(world: &World) {
     let old = Caller::new(&world.cluster.manifest().client()).unwrap();
     for node in NODES {
-        let came = old.call(world.api(node), &Call::get("/upcheck")).await;
-        assert_eq!(came.status(), None, "node {node}: {came}");
+        let outcome = old.call(world.api(node), &Call::get("/upcheck")).await;
+        assert_eq!(outcome.status(), None, "node {node}: {outcome}");
     }
 }
 
@@ -206,6 +212,7 @@ async fn a_revoked_client_is_out(world: &World, next: &Credentials, leaver: &Ide
         };
         let relay = Relay::start(route).await.unwrap();
         let client = caller.keeping(HELD);
+
         // At once, so that each needs a connection of its own.
         let calls = (0..HELD).map(|_| upcheck(&client, relay.address()));
         let statuses = futures::future::join_all(calls).await;
@@ -216,6 +223,7 @@ async fn a_revoked_client_is_out(world: &World, next: &Credentials, leaver: &Ide
         assert!(relay.open() > 0, "node {node} closed what is idle at once");
         held.push((node, relay, client));
     }
+
     let lists = [
         world.credentials.clients.revoked(&[]),
         next.clients.revoked(&[leaver.leaf.serial]),
@@ -223,6 +231,7 @@ async fn a_revoked_client_is_out(world: &World, next: &Credentials, leaver: &Ide
     let talkers: Vec<_> = NODES
         .map(|node| tokio::spawn(talk(caller.clone(), world.api(node))))
         .into();
+
     world.lay(&[("certs/clients.crl".to_owned(), lists.concat())]);
     let revoked = Instant::now();
     let mut last = revoked;
@@ -233,6 +242,7 @@ async fn a_revoked_client_is_out(world: &World, next: &Credentials, leaver: &Ide
         "the last answer to the revoked client came {:?} after the list",
         last - revoked
     );
+
     for (node, relay, client) in held {
         until("the revoked client's connections are closed", async || {
             relay.open() == 0
@@ -273,6 +283,7 @@ async fn upcheck(client: &HttpsClient, listener: SocketAddr) -> Option<u16> {
 async fn every_step_is_recorded(world: &World, leaver: &Identity) {
     // Offline: the certificate of `consigner dev` for operators went with the old authority.
     world.command(&["audit", "verify"], &["--offline"]).await;
+
     for node in NODES {
         let dir = world.cluster.dir().join(format!("node{node}/data"));
         let show = [
@@ -294,6 +305,7 @@ async fn every_step_is_recorded(world: &World, leaver: &Identity) {
             read.stdout,
             read.stderr
         );
+
         let out = [
             "connection",
             "--outcome",

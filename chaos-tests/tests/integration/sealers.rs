@@ -34,18 +34,23 @@ async fn keys_move_between_sealers_under_load_and_a_failing_sealer_stops_nobody(
     let kms = Kms::start().await.unwrap();
     let vault = Vault::start().await.unwrap();
     let mut world = World::start(kms, vault).await;
+
     world.moved_under_load("aws-kms").await;
     world.bench.restart(&[1, 2, 3]).await;
+
     world.moved_under_load("vault-transit").await;
     world.bench.restart(&[1, 2, 3]).await;
+
     world.a_hanging_kms_stops_nobody().await;
     world
         .a_node_that_cannot_open_its_keys_waits_for_vault()
         .await;
+
     world.moved_under_load("local").await;
     world.bench.restart(&[1, 2, 3]).await;
     let load = world.load(&[1, 2, 3]);
     signs_without_failure(load).await;
+
     world.bench.cluster.stop().await.unwrap();
 }
 
@@ -74,6 +79,7 @@ impl World {
             environment: Kms::environment(),
         };
         let bench = Bench::start(&setup, None).await;
+
         let locked: Vec<LockedKey> = (0..KEYS)
             .map(|number| LockedKey::new(&interop_secret(2_000 + number), "a password").unwrap())
             .collect();
@@ -85,6 +91,7 @@ impl World {
             statuses.iter().all(|status| status == "imported"),
             "{statuses:?}"
         );
+
         let keys = locked.iter().map(|key| key.validator).collect();
         Self {
             bench,
@@ -111,12 +118,14 @@ impl World {
     async fn moved_under_load(&mut self, kind: &str) {
         let load = self.load(&[1, 2, 3]);
         until_signed(&load).await;
+
         let moved = self
             .bench
             .command(&["keys", "rewrap"], &["--to", kind, "--json"])
             .await;
         let report: Value = serde_json::from_str(&moved.stdout).unwrap();
         assert_eq!(report["remaining"], 0, "{report}");
+
         for node in 1..=3 {
             let seen = self.data_keys(node).await;
             let data_keys = seen["data"].as_array().unwrap();
@@ -135,6 +144,7 @@ impl World {
                 "{seen}"
             );
         }
+
         signs_without_failure(load).await;
     }
 
@@ -149,6 +159,7 @@ impl World {
     async fn a_hanging_kms_stops_nobody(&mut self) {
         let load = self.load(&[1, 2, 3]);
         self.kms.hang();
+
         let body = r#"{"sealer":"aws-kms"}"#.to_owned();
         let (status, answer) = self
             .bench
@@ -159,6 +170,7 @@ impl World {
             status == 503 && answer.contains("GenerateDataKey"),
             "{status}: {answer}"
         );
+
         until_signed(&load).await;
         self.kms.go_on();
         signs_without_failure(load).await;
@@ -171,22 +183,25 @@ impl World {
         let id = seen["data"][0]["id"].as_str().unwrap().to_owned();
         let load = self.load(&[1, 2]);
         until_signed(&load).await;
+
         self.vault.revoke().await.unwrap();
         let victims = self.bench.kill(&[3]);
-        let said = self.until_not_opened(&id).await;
+        let error = self.until_not_opened(&id).await;
         assert!(
-            said.contains("decrypt") && said.contains("policy"),
-            "no call and no hint in {said}"
+            error.contains("decrypt") && error.contains("policy"),
+            "no call and no hint in {error}"
         );
         self.until_not_ready_for(&id).await;
         until_signed(&load).await;
         signs_without_failure(load).await;
+
         let load = self.load(&[1, 2]);
         self.vault.restore().await.unwrap();
         until_restarted(&self.bench.cluster, &self.bench.recorder, &victims)
             .await
             .unwrap();
         signs_without_failure(load).await;
+
         let load = self.load(&[3]);
         signs_without_failure(load).await;
     }
@@ -221,6 +236,7 @@ impl World {
                 .recorder
                 .look(url, "/admin/v1/keys/data-keys")
                 .await;
+
             if let Ok(answer) = answer.as_ref().map(|answer| &answer.body) {
                 let seen: Value = serde_json::from_slice(answer).unwrap_or_default();
                 let mut data_keys = seen["data"]
@@ -233,6 +249,7 @@ impl World {
                     return error.to_owned();
                 }
             }
+
             deadline
                 .pause(format!(
                     "node 3 does not say that {id} does not open: {answer:?}"

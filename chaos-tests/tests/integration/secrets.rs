@@ -125,6 +125,7 @@ async fn no_secret_is_left_anywhere_by_a_full_run_with_all_logging_on() {
     behind_a_token(&bench, &mut vault, &mut heard).await;
     refused(&bench, &mut vault, &mut heard).await;
     sign(&bench, &[deleted, raw, by_command, generated], 0).await;
+
     let answer = bench
         .operate(
             1,
@@ -135,10 +136,12 @@ async fn no_secret_is_left_anywhere_by_a_full_run_with_all_logging_on() {
         .await;
     assert_eq!(answer.0, 200);
     heard.hear("DELETE", answer.1);
+
     let moved = bench
         .command(&["keys", "rewrap"], &["--force-new-data-key"])
         .await;
     heard.hear("keys rewrap", moved.stdout + &moved.stderr);
+
     bench.restart(&[1, 2, 3]).await;
     sign(&bench, &[raw, by_command], 10_000).await;
     look_around(&bench, &mut heard).await;
@@ -162,6 +165,7 @@ async fn import_by_keystore(bench: &Bench, vault: &mut Vault, heard: &mut Heard)
     );
     let locked = LockedKey::new(&secret, &password).unwrap();
     let manager = KeyManager::new(bench.recorder.clone());
+
     assert_eq!(
         manager
             .import(2, std::slice::from_ref(&locked), None)
@@ -176,6 +180,7 @@ async fn import_by_keystore(bench: &Bench, vault: &mut Vault, heard: &mut Heard)
             .unwrap(),
         ["duplicate"]
     );
+
     // A keystore with another password, and one that names another validator.
     let other = LockedKey::new(&vault.key("key behind a wrong password").0, &password).unwrap();
     let wrong = vault.text("wrong password");
@@ -192,12 +197,14 @@ async fn import_by_keystore(bench: &Bench, vault: &mut Vault, heard: &mut Heard)
         .await;
     assert_eq!(answer.0, 200, "{}", String::from_utf8_lossy(&answer.1));
     heard.hear("POST of bad keystores", answer.1);
+
     locked.validator
 }
 
 async fn import_in_the_clear(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
     let (secret, text) = vault.key("key in the clear");
     let body = json!({"keys": [{"secret": format!("0x{text}")}]}).to_string();
+
     let answer = bench
         .must(1, Method::POST, "/admin/v1/keys/import", body)
         .await;
@@ -212,6 +219,7 @@ async fn import_by_command(bench: &Bench, vault: &mut Vault, heard: &mut Heard) 
         vault.text("password by command"),
     );
     let locked = LockedKey::new(&secret, &password).unwrap();
+
     let from = tempfile::tempdir().unwrap();
     std::fs::write(from.path().join("keystore-1.json"), &locked.keystore).unwrap();
     std::fs::write(from.path().join("keystore-2.json"), &locked.keystore[2..]).unwrap();
@@ -220,7 +228,8 @@ async fn import_by_command(bench: &Bench, vault: &mut Vault, heard: &mut Heard) 
         from.path().to_str().unwrap(),
         password_file.to_str().unwrap(),
     );
-    let ended = bench
+
+    let output = bench
         .cli
         .run(
             &["keys", "import"],
@@ -229,13 +238,14 @@ async fn import_by_command(bench: &Bench, vault: &mut Vault, heard: &mut Heard) 
         .await
         .unwrap();
     assert_eq!(
-        ended.code,
+        output.code,
         Some(3),
         "one of two is damaged: {}{}",
-        ended.stdout,
-        ended.stderr
+        output.stdout,
+        output.stderr
     );
-    heard.hear("keys import", ended.stdout + &ended.stderr);
+
+    heard.hear("keys import", output.stdout + &output.stderr);
     locked.validator
 }
 
@@ -246,6 +256,7 @@ async fn generate(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> Public
     let file = private_file(home.path(), "pw", &password);
     let (out, words) = (home.path().join("out"), home.path().join("words"));
     let (out, words) = (out.to_str().unwrap(), words.to_str().unwrap());
+
     let of_cluster = ["--import", "--json"];
     let of_keys = [
         "--count",
@@ -263,13 +274,15 @@ async fn generate(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> Public
         "--mnemonic-out",
         words,
     ];
-    let ended = bench
+
+    let output = bench
         .command(
             &["keys", "generate"],
             &[&of_keys[..], &of_secrets, &of_cluster].concat(),
         )
         .await;
-    heard.hear("keys generate", ended.stdout + &ended.stderr);
+    heard.hear("keys generate", output.stdout + &output.stderr);
+
     let words = std::fs::read_to_string(words).unwrap();
     vault.needles.add_text("mnemonic", words.trim());
     for (number, part) in words
@@ -282,6 +295,7 @@ async fn generate(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> Public
             .needles
             .add_text(&format!("words {number} of the mnemonic"), &part.join(" "));
     }
+
     let is_keystore = |name: &str| name.starts_with("keystore") && name.ends_with(".json");
     let mut files = std::fs::read_dir(out)
         .unwrap()
@@ -319,11 +333,13 @@ async fn behind_a_token(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
         assert!(config.contains(WITHOUT_TOKEN), "{config}");
         std::fs::write(&file, config.replace(WITHOUT_TOKEN, WITH_TOKEN)).unwrap();
     }
+
     bench.restart(&[1, 2, 3]).await;
     let wrong = vault.text("wrong token");
     let answer = bench.operate_with(&wrong, 1, Method::GET, KEYSTORES).await;
     assert!(matches!(answer.0, 401 | 403), "{}", answer.0);
     heard.hear("a wrong token", answer.1);
+
     assert_eq!(
         bench
             .operate(1, Method::GET, KEYSTORES, String::new())
@@ -339,6 +355,7 @@ async fn behind_a_token(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
 async fn refused(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
     let (_, refused) = vault.key("key in a refused body");
     let password = vault.text("password in a refused body");
+
     let bodies = [
         (
             Method::POST,
@@ -386,6 +403,7 @@ async fn refused(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
             json!({"keystores": ["{}"], "passwords": [{"word": password}]}).to_string(),
         ),
     ];
+
     for (method, path, body) in bodies {
         let (status, answer) = bench.operate(1, method.clone(), path, body).await;
         assert!(
@@ -398,6 +416,7 @@ async fn refused(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
             answer.clone(),
         );
     }
+
     for secret in [
         format!("0x{refused}00"),
         format!("0x{refused}zz"),
@@ -414,6 +433,7 @@ async fn refused(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
 async fn sign(bench: &Bench, keys: &[PublicKey], epochs: u64) {
     let epoch = bench.chain.modern_epoch() + epochs;
     let load = Steady::start(&bench.recorder, &bench.chain, keys, &[1, 2, 3], epoch);
+
     let deadline = Deadline::default();
     while load.signed() < SIGNED_MIN {
         deadline
@@ -429,11 +449,13 @@ async fn look_around(bench: &Bench, heard: &mut Heard) {
         let metrics = bench.recorder.look(&node.metrics_url, "").await.unwrap();
         assert!(metrics.status == 200 && !metrics.body.is_empty());
         heard.hear("metrics", metrics.body);
+
         let pid = bench.cluster.pid(node.id).unwrap();
         heard.hear(
             "a command line",
             std::fs::read(format!("/proc/{pid}/cmdline")).unwrap(),
         );
+
         let paths = [
             "/admin/v1/keys",
             "/admin/v1/keys/data-keys",
@@ -454,6 +476,7 @@ async fn look_around(bench: &Bench, heard: &mut Heard) {
             );
         }
     }
+
     for exchange in bench.recorder.history().exchanges() {
         heard.hear("an answer to a request to sign", exchange.to_string());
     }
@@ -467,6 +490,7 @@ fn search(bench: &Bench, needles: &Needles, heard: &Heard) -> BTreeSet<Finding> 
         needles.len(),
         heard.0.len()
     );
+
     let seen = |part: &str| {
         searched
             .files
@@ -488,6 +512,7 @@ fn search(bench: &Bench, needles: &Needles, heard: &Heard) -> BTreeSet<Finding> 
             searched.files
         );
     }
+
     let mut found = searched.found;
     for (place, text) in &heard.0 {
         found.extend(needles.find(place, text));
@@ -504,6 +529,7 @@ fn planted_secrets_are_found(bench: &Bench, needles: &Needles) {
         hex::decode(key.trim()).unwrap(),
         format!("{:?}", hex::decode(key.trim()).unwrap()).into(),
     ];
+
     for form in forms {
         std::fs::write(&file, [&[0_u8; 4096][..], &form].concat()).unwrap();
         let found = needles
@@ -516,6 +542,7 @@ fn planted_secrets_are_found(bench: &Bench, needles: &Needles) {
             "{found:?}"
         );
     }
+
     std::fs::remove_file(&file).unwrap();
     for name in [SEALING_KEY, TOKEN_FILE] {
         let mode = std::fs::metadata(bench.cluster.dir().join(name))
@@ -531,6 +558,7 @@ fn hardened(bench: &Bench) {
     // Hardens this process like a node, to learn what hardening achieves on this system.
     let own = consigner_keys::harden_process();
     assert!(own.complete(), "{own}");
+
     if equals_can_look_into(std::process::id()) {
         need::missing(
             "tracing-protection",
@@ -575,6 +603,7 @@ fn equals_can_look_into(pid: u32) -> bool {
 #[ignore = "needs root"]
 async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
     let mut harness = Harness::idle(1, &[1], "").await;
+
     let mut needles = Needles::default();
     let [imported, in_directory] = ["imported key", "key of the directory"].map(|name| {
         let (secret, bytes) = random_key();
@@ -582,6 +611,7 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
         LockedKey::new(&secret, "a password").unwrap()
     });
     let keys = [imported.validator, in_directory.validator];
+
     std::fs::create_dir(harness.shelf("keystores")).unwrap();
     private_file(
         &harness.shelf("keystores"),
@@ -594,6 +624,7 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
             "source: {keystores-path: ../keystores, keystores-password-file: ../password}",
         )
     };
+
     let with_keyholder = with_source(keyholder::config(&harness, 1, "child"));
     harness.form(std::slice::from_ref(&with_keyholder)).await;
     KeyManager::new(harness.recorder.clone())
@@ -610,6 +641,7 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
         ),
         image => image.unwrap(),
     };
+
     let master_key = std::fs::read_to_string(harness.shelf(SEALING_KEY)).unwrap();
     let master_key = hex::decode(master_key.trim()).unwrap().try_into().unwrap();
     needles.add_halves("master key", &master_key);
@@ -617,18 +649,21 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
         .await
         .iter()
         .for_each(|key| needles.add_halves("data key", key));
+
     let none = BTreeSet::new();
     assert_eq!(find(&needles, &first), none, "after the imports");
 
     harness.kill(1).await;
     harness.start_at(&with_keyholder);
     harness.until_ready(&[1]).await;
+
     let node = harness.node(1).pid();
     let held_by =
         async |harness: &Harness, pid| find(&needles, &image_of(harness, pid).await.unwrap());
     assert_eq!(held_by(&harness, node).await, none, "after a restart");
     sign_with_all(&harness, &keys, 1).await;
     assert_eq!(held_by(&harness, node).await, none, "after signing");
+
     let child = keyholder::child(&mut harness, 1).await;
     let in_keyholder = held_by(&harness, child).await;
     keyholder::signal(&harness, child, Signal::KILL);
@@ -645,6 +680,7 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
     harness.start_at(&with_source(harness.node_config(1)));
     harness.until_ready(&[1]).await;
     let node = harness.node(1).pid();
+
     for found in [in_keyholder, held_by(&harness, node).await] {
         let names: BTreeSet<&str> = found
             .iter()
@@ -691,6 +727,7 @@ async fn sign_with_all(harness: &Harness, keys: &[PublicKey], step: u64) {
 /// Stops the process meanwhile, so that no secret moves from what is not read yet to what is.
 async fn image_of(harness: &Harness, pid: u32) -> std::io::Result<image::Image> {
     let signal = |signal| process::signal(pid, harness.fleet.dir(), signal).unwrap();
+
     signal(Signal::STOP);
     until("all threads to stop", async || image::is_stopped(pid)).await;
     let image = image::of(pid);
@@ -719,6 +756,7 @@ async fn data_keys(
         .await
         .unwrap();
     let listed: Value = serde_json::from_slice(&listed.body).unwrap();
+
     let fingerprint = MasterKey::from_key_file(&harness.shelf(SEALING_KEY))
         .unwrap()
         .fingerprint();
@@ -728,6 +766,7 @@ async fn data_keys(
         &hex::decode(&config.cluster_id).unwrap(),
     ]
     .concat();
+
     let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, master_key).unwrap());
     let open = |record: &[u8], context: &[u8]| {
         let (nonce, sealed) = record.strip_prefix(&header[..])?.split_first_chunk()?;
@@ -739,6 +778,7 @@ async fn data_keys(
         );
         <[u8; 32]>::try_from(&*opened.ok()?).ok()
     };
+
     let secret = |listed: &Value| {
         let context = [
             b"consigner data key",
@@ -753,6 +793,7 @@ async fn data_keys(
             .find_map(|record| open(record, &context))
             .expect("no wrapped data key")
     };
+
     listed["data"]
         .as_array()
         .unwrap()

@@ -64,6 +64,7 @@ impl Shipped {
         if self.program == "nginx" && !Path::new(STREAM_MODULE).is_file() {
             need::missing("nginx", "install nginx and libnginx-mod-stream");
         }
+
         need::program(self.program)
     }
 }
@@ -86,6 +87,7 @@ impl Balancer {
         let dir = tempfile::tempdir().unwrap();
         let port = reserve_port();
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+
         let example = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("../deploy")
             .join(shipped.file);
@@ -97,6 +99,7 @@ impl Balancer {
         for (node, api) in (1..).zip(nodes) {
             put(&format!("10.0.0.{node}:9000"), &api.to_string());
         }
+
         let file = dir.path().join("config");
         let mut command = async_command(program);
         if shipped.program == "haproxy" {
@@ -127,11 +130,13 @@ impl Balancer {
                 ])
                 .arg(&file);
         }
+
         std::fs::write(&file, config).unwrap();
         command
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null());
+
         Self {
             _process: command.spawn().unwrap(),
             address,
@@ -153,6 +158,7 @@ impl Balancer {
             .unwrap()
             .url
             .clone();
+
         let deadline = Deadline::default();
         while !recorder
             .look(&url, "/upcheck")

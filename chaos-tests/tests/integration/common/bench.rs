@@ -34,6 +34,7 @@ impl Bench {
     pub async fn start(setup: &Setup, token: Option<&str>) -> Self {
         let binary = binary::under_test().unwrap();
         let cluster = Cluster::start_with(&binary, setup).await.unwrap();
+
         let recorder =
             RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start())))
                 .unwrap();
@@ -42,6 +43,7 @@ impl Bench {
             None => recorder,
         });
         let cli = Cli::new(&binary, cluster.dir());
+
         Self {
             cluster,
             recorder,
@@ -64,9 +66,11 @@ impl Bench {
             .iter()
             .map(|node| (*node, self.cluster.pid(*node).unwrap()))
             .collect();
+
         for (_, pid) in &victims {
             self.cluster.signal(*pid, Signal::KILL).unwrap();
         }
+
         victims
     }
 
@@ -99,6 +103,7 @@ impl Bench {
             Arc::new(History::new(Clock::start())),
         )
         .unwrap();
+
         let answer = recorder
             .with_bearer(token)
             .operate(node, method, path, Bytes::new(), CALL_DEADLINE)
@@ -116,14 +121,15 @@ impl Bench {
 
     /// A command that must succeed.
     pub async fn command(&self, arguments: &[&str], more: &[&str]) -> CommandOutput {
-        let ended = self.cli.run(arguments, more).await.unwrap();
+        let output = self.cli.run(arguments, more).await.unwrap();
         assert_eq!(
-            ended.code,
+            output.code,
             Some(0),
             "{arguments:?} {more:?}: {}{}",
-            ended.stdout,
-            ended.stderr
+            output.stdout,
+            output.stderr
         );
-        ended
+
+        output
     }
 }

@@ -32,10 +32,12 @@ pub async fn back_up(harness: &Harness, members: &[u64]) -> Backup {
         harness.shelf("backup.pass"),
     );
     private(&passphrase, "six words that nobody would guess");
+
     let flags = ["--to", text(&file), "--passphrase-file", text(&passphrase)];
     harness
         .command(members, &["cluster", "backup"], &flags)
         .await;
+
     let verify = [
         "cluster",
         "backup",
@@ -45,6 +47,7 @@ pub async fn back_up(harness: &Harness, members: &[u64]) -> Backup {
         text(&passphrase),
     ];
     plainly(harness, &verify).await;
+
     Backup { file, passphrase }
 }
 
@@ -64,6 +67,7 @@ pub async fn restored(
     let mut node_config = harness.fleet.node_config(id);
     node_config.cluster_id = new_cluster_id().unwrap();
     let config = harness.fleet.configure(&node_config).unwrap();
+
     let disk = harness.disk(survivor);
     let (file, passphrase) = (text(&backup.file), text(&backup.passphrase));
     let sources = [
@@ -80,6 +84,7 @@ pub async fn restored(
         .collect();
     let report = plainly(harness, &restore).await;
     println!("{report}");
+
     harness.start_at(&node_config);
     let waits = async || {
         let reply = ask(
@@ -92,6 +97,7 @@ pub async fn restored(
             if String::from_utf8_lossy(&body).contains("cluster resume"))
     };
     until("a refusal to sign that names `cluster resume`", waits).await;
+
     node_config
 }
 
@@ -110,6 +116,7 @@ pub async fn resumed(harness: &Harness, node_config: &NodeConfig) -> Epoch {
         signed < Some(epoch),
         "the load of this test has left the present behind"
     );
+
     harness
         .command(
             &[node_config.node],
@@ -118,6 +125,7 @@ pub async fn resumed(harness: &Harness, node_config: &NodeConfig) -> Epoch {
         )
         .await;
     harness.until_ready(&[node_config.node]).await;
+
     epoch
 }
 
@@ -126,6 +134,7 @@ pub async fn resumed(harness: &Harness, node_config: &NodeConfig) -> Epoch {
 pub async fn nothing_from_before_is_signed(harness: &Harness, node_config: &NodeConfig) {
     let exchanges = harness.recorder.history().exchanges();
     let keys: Vec<PublicKey> = (0..ATTACKED + PERFORMING).map(key).collect();
+
     for key in keys {
         let signed = exchanges
             .iter()
@@ -133,10 +142,12 @@ pub async fn nothing_from_before_is_signed(harness: &Harness, node_config: &Node
         let Some(newest) = signed.max_by_key(|one| one.sent_at) else {
             panic!("{key} never signed")
         };
+
         let rival = harness
             .chain
             .message(key, newest.message.content, u64::MAX - 1)
             .unwrap();
+
         for message in [newest.message.clone(), Arc::new(rival)] {
             let reply = ask(harness, node_config, &message).await;
             assert!(
@@ -183,15 +194,16 @@ fn present() -> Epoch {
 }
 
 async fn plainly(harness: &Harness, arguments: &[&str]) -> String {
-    let ended = harness.fleet.cli(&[1]).plainly(arguments).await.unwrap();
+    let output = harness.fleet.cli(&[1]).plainly(arguments).await.unwrap();
     assert_eq!(
-        ended.code,
+        output.code,
         Some(0),
         "{arguments:?}: {}{}",
-        ended.stdout,
-        ended.stderr
+        output.stdout,
+        output.stderr
     );
-    ended.stdout
+
+    output.stdout
 }
 
 fn private(file: &Path, content: &str) {

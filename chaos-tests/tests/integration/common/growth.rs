@@ -8,6 +8,7 @@ use serde_json::Value;
 /// Starts node `id` with a join token and adds it through `members`, until it is a voter.
 pub async fn add(harness: &mut Harness, members: &[u64], id: u64) {
     let node_config = newcomer(harness, members, id).await;
+
     let (peer, url) = (node_config.peer_addr(), node_config.api_url());
     let number = id.to_string();
     let more = [
@@ -20,6 +21,7 @@ pub async fn add(harness: &mut Harness, members: &[u64], id: u64) {
         "--json",
     ];
     harness.command(members, &["cluster", "add"], &more).await;
+
     let mut all = members.to_vec();
     all.push(id);
     harness.until_ready(&all).await;
@@ -29,6 +31,7 @@ pub async fn add(harness: &mut Harness, members: &[u64], id: u64) {
 /// Puts node `new` in the place of `old`, which is gone.
 pub async fn replace(harness: &mut Harness, rest: &[u64], old: u64, new: u64) {
     let node_config = newcomer(harness, rest, new).await;
+
     let (peer, url) = (node_config.peer_addr(), node_config.api_url());
     let (old, number) = (old.to_string(), new.to_string());
     let more = [
@@ -43,6 +46,7 @@ pub async fn replace(harness: &mut Harness, rest: &[u64], old: u64, new: u64) {
         "--json",
     ];
     harness.command(rest, &["cluster", "replace"], &more).await;
+
     let mut all = rest.to_vec();
     all.push(new);
     harness.until_ready(&all).await;
@@ -58,6 +62,7 @@ pub async fn remove(harness: &mut Harness, rest: &[u64], id: u64) {
             &["--id", &id.to_string(), "--json"],
         )
         .await;
+
     let gone = async || {
         members(harness, rest)
             .await
@@ -65,44 +70,49 @@ pub async fn remove(harness: &mut Harness, rest: &[u64], id: u64) {
             .all(|member| member["id"].as_u64() != Some(id))
     };
     until("the removal in the status", gone).await;
+
     harness.dismiss(id).await;
 }
 
 /// A fresh node that waits to be added, with a token of its own.
 async fn newcomer(harness: &mut Harness, members: &[u64], id: u64) -> NodeConfig {
-    let made = harness
+    let issued = harness
         .command(
             members,
             &["cluster", "join-token"],
             &["--id", &id.to_string(), "--json"],
         )
         .await;
-    let made: Value = serde_json::from_str(&made.stdout).unwrap();
+    let issued: Value = serde_json::from_str(&issued.stdout).unwrap();
+
     let file = harness.shelf(&format!("join-{id}.token"));
-    let token = made["token"]
+    let token = issued["token"]
         .as_str()
-        .unwrap_or_else(|| panic!("no token in {made}"));
+        .unwrap_or_else(|| panic!("no token in {issued}"));
     private(&file, token);
+
     let node_config = harness.node_config(id).joining_by(&file);
     harness.start_at(&node_config);
+
     let url = node_config.api_url();
     let recorder = harness.recorder.clone();
     until("the newcomer's listener", async || {
         recorder.look(&url, "/upcheck").await.is_ok()
     })
     .await;
+
     node_config
 }
 
 /// The members, as a node of the cluster reports them.
 pub async fn members(harness: &Harness, through: &[u64]) -> Vec<Value> {
-    let ended = harness
+    let output = harness
         .fleet
         .cli(through)
         .run(&["cluster", "status"], &["--json"])
         .await
         .unwrap();
-    let status: Value = serde_json::from_str(&ended.stdout).unwrap_or_default();
+    let status: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
     status["nodes"].as_array().cloned().unwrap_or_default()
 }
 

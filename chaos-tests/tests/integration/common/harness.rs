@@ -87,6 +87,7 @@ impl Harness {
         let (chain, targets) = (Chain::mainnet().unwrap(), Targets::to(members));
         let watch = Watch::start(recorder.clone());
         let overlay = overlay.to_owned();
+
         Self {
             nodes: BTreeMap::new(),
             fleet,
@@ -104,6 +105,7 @@ impl Harness {
         node_configs
             .iter()
             .for_each(|node_config| self.start_at(node_config));
+
         let members: Vec<u64> = node_configs
             .iter()
             .map(|node_config| node_config.node)
@@ -225,15 +227,16 @@ impl Harness {
         arguments: &[&str],
         more: &[&str],
     ) -> CommandOutput {
-        let ended = self.fleet.cli(through).run(arguments, more).await.unwrap();
+        let output = self.fleet.cli(through).run(arguments, more).await.unwrap();
         assert_eq!(
-            ended.code,
+            output.code,
             Some(0),
             "{arguments:?} {more:?}: {}{}",
-            ended.stdout,
-            ended.stderr
+            output.stdout,
+            output.stderr
         );
-        ended
+
+        output
     }
 
     /// Starts a node with this configuration while a client asks it for signatures. It must refuse
@@ -246,24 +249,28 @@ impl Harness {
         way_out: &str,
     ) -> String {
         let (since, asking) = (self.now(), self.asking(place, self.bait()));
+
         let mut node = self.fleet.start(node_config).unwrap();
         let ended = node.ended(DEADLINE).await;
-        let said = node.said();
+        let output = node.said();
         let status = ended.unwrap_or_else(|error| {
             panic!("{}: {error}\n{}", node_config.name, self.statuses(place))
         });
+
         assert!(
             !status.success(),
-            "{} ended with {status}:\n{said}",
+            "{} ended with {status}:\n{output}",
             node_config.name
         );
         assert!(
-            said.contains(way_out),
-            "{} does not name {way_out:?}:\n{said}",
+            output.contains(way_out),
+            "{} does not name {way_out:?}:\n{output}",
             node_config.name
         );
-        self.signs_nothing(place, since, asking, load, &said).await;
-        said
+
+        self.signs_nothing(place, since, asking, load, &output)
+            .await;
+        output
     }
 
     /// Like [`Harness::refused`], for a node with an empty disk, which knows no peer that it could
@@ -276,6 +283,7 @@ impl Harness {
         way_out: &str,
     ) -> String {
         let (since, asking) = (self.now(), self.asking(place, self.bait()));
+
         let mut node = self.fleet.start(node_config).unwrap();
         until("the way out to be named", async || {
             node.said().contains(way_out)
@@ -287,10 +295,12 @@ impl Harness {
             node_config.name,
             node.said()
         );
-        let said = node.said();
-        self.signs_nothing(place, since, asking, load, &said).await;
+
+        let output = node.said();
+        self.signs_nothing(place, since, asking, load, &output)
+            .await;
         node.kill().await.unwrap();
-        said
+        output
     }
 
     /// Asserts that this node signs nothing while the cluster keeps signing.
@@ -300,15 +310,16 @@ impl Harness {
         since: Duration,
         asking: Steady,
         load: &Duties,
-        said: &str,
+        output: &str,
     ) {
         goes_on(load).await;
         asking.stop().await;
+
         let exchanges = self.recorder.history().exchanges();
         let mut signed = exchanges
             .iter()
             .filter(|one| one.node == place && one.sent_at >= since && one.is_ok());
-        assert!(signed.next().is_none(), "place {place} signed:\n{said}");
+        assert!(signed.next().is_none(), "place {place} signed:\n{output}");
     }
 
     /// An epoch for requests that must not be signed: above all requested for that key so far.
@@ -336,6 +347,7 @@ impl Harness {
                 .message(key(ATTACKED - 1), content, root)
                 .unwrap(),
         );
+
         match self
             .recorder
             .ask(node, &message, Agent::Unknown, Phase::Storm)
@@ -384,6 +396,7 @@ impl Harness {
                     .windows(2)
                     .all(|pair| pair[0].applied_index == pair[1].applied_index)
         };
+
         until("one applied index on all nodes", level).await;
         self.watch.look_once().await;
     }
@@ -393,6 +406,7 @@ impl Harness {
         let history = self.recorder.clone();
         let seen = self.watch.stop().await;
         assert_eq!(seen.problems, Vec::<String>::new());
+
         Evidence::new(
             nodes,
             history.history(),

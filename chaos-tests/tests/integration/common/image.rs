@@ -31,6 +31,7 @@ pub fn is_stopped(pid: u32) -> bool {
 pub fn of(pid: u32) -> io::Result<Image> {
     let memory = File::open(format!("/proc/{pid}/mem"))?;
     let pagemap = File::open(format!("/proc/{pid}/pagemap"))?;
+
     let mut image = Vec::new();
     for line in std::fs::read_to_string(format!("/proc/{pid}/maps"))?.lines() {
         let fields: Vec<&str> = line.split_whitespace().collect();
@@ -38,12 +39,14 @@ pub fn of(pid: u32) -> io::Result<Image> {
         if !fields[1].starts_with('r') || OF_THE_KERNEL.iter().any(|own| name.starts_with(own)) {
             continue;
         }
+
         let (begin, end) = fields[0].split_once('-').unwrap();
         let [begin, end] = [begin, end].map(|address| u64::from_str_radix(address, 16).unwrap());
         let mut bytes = Vec::new();
         let mut page = vec![0; rustix::param::page_size()];
         let mut entries = vec![0; usize::try_from(end - begin).unwrap() / page.len() * 8];
         pagemap.read_exact_at(&mut entries, begin / page.len() as u64 * 8)?;
+
         let is_shared = fields[1].ends_with('s');
         for (address, entry) in (begin..end).step_by(page.len()).zip(entries.as_chunks().0) {
             let entry = u64::from_ne_bytes(*entry);
@@ -52,7 +55,9 @@ pub fn of(pid: u32) -> io::Result<Image> {
                 bytes.extend_from_slice(&page);
             }
         }
+
         image.push((format!("{name} at {}", fields[0]), bytes));
     }
+
     Ok(image)
 }

@@ -34,13 +34,14 @@ pub async fn apply(world: &World, listener: SocketAddr, policy: &str) -> Value {
         APPLY,
         json!({"policy": policy, "dry_run": false}).to_string(),
     );
+
     let begun = Instant::now();
     loop {
-        let came = world.admin().call(listener, &call).await;
-        match came.status() {
-            Some(200) => return serde_json::from_str(&came.text()).unwrap(),
+        let outcome = world.admin().call(listener, &call).await;
+        match outcome.status() {
+            Some(200) => return serde_json::from_str(&outcome.text()).unwrap(),
             Some(503) if begun.elapsed() < DEADLINE => tokio::time::sleep(POLL).await,
-            _ => panic!("apply through {listener}: {came}\n{policy}"),
+            _ => panic!("apply through {listener}: {outcome}\n{policy}"),
         }
     }
 }

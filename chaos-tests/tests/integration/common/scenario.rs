@@ -31,9 +31,11 @@ pub async fn storm(scenario: Scenario) -> Report {
         validators: VALIDATORS,
         rounds_per_second,
     };
+
     println!("again: {}", options.command());
     let report = run(&options).await.unwrap();
     println!("{report}");
+
     assert!(
         report.held(),
         "violated; `{}` does it again:\n{report}",
@@ -45,5 +47,6 @@ pub async fn storm(scenario: Scenario) -> Report {
         "`{}` does it again",
         report.command
     );
+
     report
 }

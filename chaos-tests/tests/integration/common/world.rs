@@ -62,6 +62,7 @@ impl World {
         let (mut files, more) = (credentials.files(), more(&credentials));
         files.retain(|(name, _)| more.iter().all(|(other, _)| other != name));
         files.extend(more);
+
         let overlay = overlay
             .replace("API_TLS", API_TLS)
             .replace("PEER_TLS", PEER_TLS);
@@ -71,6 +72,7 @@ impl World {
             private_files: files,
             ..Setup::default()
         };
+
         let cluster = Cluster::start_with(&binary, &setup).await.unwrap();
         let cli = Cli::new(&binary, cluster.dir());
         Self {
@@ -182,6 +184,7 @@ impl World {
                     return node;
                 }
             }
+
             assert!(
                 begun.elapsed() < DEADLINE,
                 "nobody leads\n{}",
@@ -193,15 +196,16 @@ impl World {
 
     /// A command that must succeed.
     pub async fn command(&self, arguments: &[&str], more: &[&str]) -> CommandOutput {
-        let ended = self.cli.run(arguments, more).await.unwrap();
+        let output = self.cli.run(arguments, more).await.unwrap();
         assert_eq!(
-            ended.code,
+            output.code,
             Some(0),
             "{arguments:?} {more:?}: {}{}",
-            ended.stdout,
-            ended.stderr
+            output.stdout,
+            output.stderr
         );
-        ended
+
+        output
     }
 }
 

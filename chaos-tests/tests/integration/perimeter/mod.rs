@@ -29,12 +29,14 @@ async fn every_node_answers_and_records_as_the_table_says_before_and_after_a_pol
     let begun = Instant::now();
     let mut scene = Scene::start().await;
     println!("the cluster with all its listeners: {:?}", begun.elapsed());
+
     as_the_table_says(&scene, &NODES, Phase::Before).await;
     println!(
         "{} rows on 3 nodes without a policy: {:?}",
         rows().len(),
         begun.elapsed()
     );
+
     // Not the leader, and not node 1, through which the policy is applied.
     let leader = scene.world.leader().await;
     let down = NODES
@@ -46,9 +48,12 @@ async fn every_node_answers_and_records_as_the_table_says_before_and_after_a_pol
     scene.apply(1).await;
     let acknowledged = absent.now();
     scene.make_tokens(up[1]).await;
+
     as_the_table_says(&scene, &up, Phase::After).await;
+
     absent.comes_back(&scene, acknowledged).await;
     as_the_table_says(&scene, &[down], Phase::After).await;
+
     every_chain_is_whole(&scene).await;
 }
 
@@ -64,6 +69,7 @@ async fn as_the_table_says(scene: &Scene, nodes: &[u64], phase: Phase) {
     for node in nodes {
         differences.extend(scene.differences(*node, phase, &rows()).await);
     }
+
     assert!(
         differences.is_empty(),
         "{} differences:\n{}",
@@ -98,11 +104,13 @@ impl Absent {
             asking.signed() >= ANSWERS_MIN
         })
         .await;
+
         let pid = world.cluster.pid(node).unwrap();
         let file = scene.config(node);
         std::fs::rename(&file, file.with_extension("away")).unwrap();
         world.cluster.signal(pid, Signal::KILL).unwrap();
         scene.until_gone(pid).await;
+
         Self {
             node,
             pid,
@@ -120,6 +128,7 @@ impl Absent {
         let file = scene.config(self.node);
         std::fs::rename(file.with_extension("away"), &file).unwrap();
         scene.until_back(&[(self.node, self.pid)]).await;
+
         let answers = || {
             self.recorder
                 .history()
@@ -135,6 +144,7 @@ impl Absent {
             refused() >= ANSWERS_MIN
         })
         .await;
+
         let signed: Vec<String> = answers()
             .iter()
             .filter(|one| one.is_ok())
@@ -159,6 +169,7 @@ async fn every_chain_is_whole(scene: &Scene) {
             lines > rows().len() / 2,
             "node {node} recorded {lines} events only"
         );
+
         let other = scene.address(node % 3 + 1, Listener::Admin);
         let dir = scene.world.cluster.dir().join(format!("node{node}/data"));
         let verify = [
@@ -166,16 +177,17 @@ async fn every_chain_is_whole(scene: &Scene) {
             &operator(scene, other),
         ]
         .concat();
-        let ended = scene.world.cli.plainly(&verify).await.unwrap();
+        let output = scene.world.cli.plainly(&verify).await.unwrap();
         assert_eq!(
-            ended.code,
+            output.code,
             Some(0),
             "node {node}: {}{}",
-            ended.stdout,
-            ended.stderr
+            output.stdout,
+            output.stderr
         );
-        println!("node {node}, {lines} events: {}", ended.stdout.trim_end());
+        println!("node {node}, {lines} events: {}", output.stdout.trim_end());
     }
+
     why_was_it_refused(scene).await;
     a_line_less_is_noticed(scene).await;
 }
@@ -202,7 +214,7 @@ fn operator(scene: &Scene, listener: SocketAddr) -> Vec<&'static str> {
 /// An operator can find out why a request was refused.
 async fn why_was_it_refused(scene: &Scene) {
     let second = key(2).to_string();
-    let ended = scene
+    let output = scene
         .world
         .cli
         .run(
@@ -210,17 +222,18 @@ async fn why_was_it_refused(scene: &Scene) {
             &["--key", &second, "--outcome", "refused", "--json"],
         )
         .await;
-    let ended = ended.unwrap();
-    let lines: Vec<&str> = ended
+    let output = output.unwrap();
+
+    let lines: Vec<&str> = output
         .stdout
         .lines()
         .filter(|line| line.contains("does not grant ATTESTATION"))
         .collect();
     assert!(
-        ended.code == Some(0) && lines.len() >= NODES.len(),
+        output.code == Some(0) && lines.len() >= NODES.len(),
         "{}{}",
-        ended.stdout,
-        ended.stderr
+        output.stdout,
+        output.stderr
     );
 }
 
@@ -228,6 +241,7 @@ async fn a_line_less_is_noticed(scene: &Scene) {
     let copy = scene.world.cluster.dir().join("a-line-less");
     let whole = scene.world.cluster.dir().join("node1/data/audit");
     std::fs::create_dir(&copy).unwrap();
+
     let mut removed = String::new();
     for entry in std::fs::read_dir(whole)
         .unwrap()
@@ -250,15 +264,16 @@ async fn a_line_less_is_noticed(scene: &Scene) {
     } else {
         removed
     };
-    let ended = scene
+
+    let output = scene
         .world
         .cli
         .plainly(&["audit", "verify", "--data-dir", copy.to_str().unwrap()])
         .await
         .unwrap();
-    let said = format!("{}{}", ended.stdout, ended.stderr);
+    let said = format!("{}{}", output.stdout, output.stderr);
     assert!(
-        ended.code == Some(1) && said.contains(&removed_from),
+        output.code == Some(1) && said.contains(&removed_from),
         "a line less in {removed_from}: {said}"
     );
 }

@@ -80,6 +80,7 @@ impl Scene {
             admins.issue(&Subject::client(ADMIN)),
         ));
         let world = World::start_with(OVERLAY, VALIDATORS, |_| files).await;
+
         let (identities, revoked) = identities(&world, &admins);
         let pinned = identities["vc-pinned"].leaf.fingerprint.clone();
         let (untimely, timely): (BTreeMap<_, _>, BTreeMap<_, _>) = identities
@@ -94,6 +95,7 @@ impl Scene {
             Caller::new(&world.cluster.manifest().client()).unwrap(),
         );
         callers.insert("dev-admin", world.admin());
+
         let curl = Tool::need("curl");
         let scene = Self {
             world,
@@ -104,6 +106,7 @@ impl Scene {
             pinned,
             steps: AtomicU64::new(1),
         };
+
         let list = scene.world.credentials.clients.revoked(&[revoked]);
         scene.world.lay(&[("certs/clients.crl".to_owned(), list)]);
         scene.open_listeners().await;
@@ -127,6 +130,7 @@ impl Scene {
             );
             std::fs::write(&file, text).unwrap();
         }
+
         let victims: Vec<(u64, u32)> = NODES
             .map(|node| (node, self.world.cluster.pid(node).unwrap()))
             .into();
@@ -183,11 +187,11 @@ impl Scene {
     pub async fn make_tokens(&mut self, node: u64) {
         for name in ["signer", "revoked"] {
             let body = json!({"name": name, "roles": ["validator"]}).to_string();
-            let made = self.operate(node, "/admin/v1/policy/tokens", body).await;
+            let issued = self.operate(node, "/admin/v1/policy/tokens", body).await;
             self.texts
-                .insert(name, made["token"].as_str().unwrap().to_owned());
+                .insert(name, issued["token"].as_str().unwrap().to_owned());
             if name == "revoked" {
-                let body = json!({"id": made["id"]}).to_string();
+                let body = json!({"id": issued["id"]}).to_string();
                 self.operate(node, "/admin/v1/policy/tokens/revoke", body)
                     .await;
             }
@@ -195,13 +199,13 @@ impl Scene {
     }
 
     async fn operate(&self, node: u64, path: &str, body: String) -> Value {
-        let came = self
+        let outcome = self
             .world
             .admin()
             .call(self.address(node, Listener::Admin), &Call::post(path, body))
             .await;
-        assert_eq!(came.status(), Some(200), "{path}: {came}");
-        serde_json::from_str(&came.text()).unwrap()
+        assert_eq!(outcome.status(), Some(200), "{path}: {outcome}");
+        serde_json::from_str(&outcome.text()).unwrap()
     }
 
     /// Runs every row against one node, and returns the differences from the table.
@@ -225,12 +229,14 @@ impl Scene {
             Phase::Before => (before, line_before),
             Phase::After => (after, line_after),
         };
+
         let known = self.audit(node).len();
-        let came = self.asked(node, row).await;
+        let outcome = self.asked(node, row).await;
         let place = format!("node {node}, {phase:?}: {}", row.name);
-        if came.status().unwrap_or(CUT) != expected {
-            return Some(format!("{place}: expected {expected}, came {came}"));
+        if outcome.status().unwrap_or(CUT) != expected {
+            return Some(format!("{place}: expected {expected}, came {outcome}"));
         }
+
         let line = line?;
         let seen = self.line_since(node, known, line).await.err()?;
         Some(format!(
@@ -247,9 +253,11 @@ impl Scene {
                 .call_plainly(address, &call)
                 .await;
         }
+
         if let Some(caller) = self.callers.get(row.who) {
             return caller.call(address, &call).await;
         }
+
         let ca = self.world.cluster.dir().join("certs/ca.pem");
         let own = self.untimely.get(row.who).map(|identity| &identity.files);
         assert!(own.is_some() || row.who.is_empty(), "nobody is {}", row.who);
@@ -274,11 +282,13 @@ impl Scene {
             | Ask::Registration(_)
             | Ask::ForeignRegistration(_) => self.signing(row.ask),
         };
+
         let authorization = match row.shows {
             Shows::Nothing => None,
             Shows::Token(name) | Shows::Text(name) => Some(format!("Bearer {}", self.texts[name])),
             Shows::Password(name) => Some(credentials::basic("anybody", &self.texts[name])),
         };
+
         let host = row.host.map(str::to_owned);
         Call {
             authorization,
@@ -325,6 +335,7 @@ impl Scene {
             ),
             Ask::Get(_) | Ask::Post(_) | Ask::DeleteNothing => unreachable!("nothing to sign"),
         };
+
         let message = chain.message(key(number), content, head).unwrap();
         let mut body = String::from_utf8(message.body.to_vec()).unwrap();
         if matches!(ask, Ask::ForeignRegistration(_)) {
@@ -333,6 +344,7 @@ impl Scene {
                 &format!("0x{}", "66".repeat(20)),
             );
         }
+
         Call::post(&format!("/api/v1/eth2/sign/{}", key(number)), body)
     }
 
@@ -346,6 +358,7 @@ impl Scene {
         let Ok(entries) = std::fs::read_dir(dir) else {
             return Vec::new();
         };
+
         let mut files: Vec<PathBuf> = entries
             .filter_map(Result::ok)
             .map(|entry| entry.path())
@@ -355,6 +368,7 @@ impl Scene {
                 .is_some_and(|extension| extension == "jsonl")
         });
         files.sort();
+
         let lines = files
             .iter()
             .map(|file| std::fs::read_to_string(file).unwrap_or_default());
@@ -401,6 +415,7 @@ fn is_like(text: &str, line: Line) -> bool {
     let Ok(seen) = serde_json::from_str::<Value>(text) else {
         return false;
     };
+
     let names = |field: &str| {
         seen[field]
             .as_str()
@@ -432,6 +447,7 @@ fn identities(world: &World, admins: &Authority) -> (BTreeMap<&'static str, Iden
         ("servers-only", client("vc-cn").for_servers_only()),
         ("revoked", client("vc-cn")),
     ];
+
     let mut identities: BTreeMap<&'static str, Identity> = subjects
         .into_iter()
         .map(|(stem, subject)| (stem, world.identity(stem, &subject)))
@@ -443,11 +459,13 @@ fn identities(world: &World, admins: &Authority) -> (BTreeMap<&'static str, Iden
             credentials::identity(world.cluster.dir(), stem, leaf).unwrap(),
         );
     }
+
     let stranger = Authority::new("strangers").issue(&client("vc-cn"));
     identities.insert(
         "foreign",
         credentials::identity(world.cluster.dir(), "foreign", stranger).unwrap(),
     );
+
     let revoked = identities["revoked"].leaf.serial;
     (identities, revoked)
 }
@@ -464,6 +482,7 @@ fn texts(issuer: &Issuer) -> BTreeMap<&'static str, String> {
     };
     let (day, ago) = (now + 86_400, now - 3600);
     let token = |issuer: &Issuer, claims: &Value| issuer.token(claims).unwrap();
+
     // A key of the same name.
     let forger = Issuer::new("first").unwrap();
     let shaped = format!("cst_{}_{}", "1".repeat(16), "2".repeat(64));
