@@ -139,6 +139,7 @@ fn what_makes_no_sense_is_refused() {
 #[test]
 fn help_has_no_contradictions_and_shows_examples() {
     Cli::command().debug_assert();
+
     for name in ["dev", "cluster", "keys", "history", "policy", "bench"] {
         let mut command = Cli::command();
         let help = command
@@ -172,8 +173,10 @@ fn every_command_names_a_validator_by_the_same_flag() {
             "{}: {flags:?}",
             command.get_name()
         );
+
         command.get_subcommands().for_each(check);
     }
+
     check(&Cli::command());
 }
 
@@ -212,6 +215,7 @@ fn every_command_that_does_something_shows_an_example() {
         if !command.has_subcommands() && !help.contains("Example") {
             bare.push(path.to_owned());
         }
+
         for below in command
             .get_subcommands()
             .filter(|below| below.get_name() != "help")
@@ -219,6 +223,7 @@ fn every_command_that_does_something_shows_an_example() {
             look(below, &format!("{path} {}", below.get_name()), bare);
         }
     }
+
     let mut bare = Vec::new();
     look(&Cli::command(), "consigner", &mut bare);
     assert_eq!(bare, Vec::<String>::new());

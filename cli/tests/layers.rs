@@ -158,10 +158,12 @@ fn the_table_lists_every_crate_in_its_folder() {
     let metadata = metadata();
     let crates = crates(&metadata);
     let known: BTreeSet<&str> = LAYERS.iter().map(|(name, ..)| *name).collect();
+
     assert_eq!(
         crates.keys().map(String::as_str).collect::<BTreeSet<_>>(),
         known
     );
+
     for (name, package) in crates {
         assert!(package.name.starts_with("consigner-"), "{name}");
         assert_eq!(
@@ -219,6 +221,7 @@ fn a_heavy_dependency_has_one_owner() {
             }
         }
     }
+
     for (heavy, owners) in OWNERS {
         let named = crates(&metadata).into_iter().any(|(name, package)| {
             owners.contains(&name.as_str())
@@ -282,6 +285,7 @@ fn unsafe_code_is_forbidden_but_in_keys_and_crypto() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let workspace = std::fs::read_to_string(root.join("Cargo.toml")).unwrap();
     assert!(workspace.contains("unsafe_code = \"forbid\""));
+
     for (name, ..) in LAYERS {
         let manifest = std::fs::read_to_string(root.join(name).join("Cargo.toml")).unwrap();
         let lints = manifest

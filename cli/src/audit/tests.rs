@@ -21,6 +21,7 @@ fn a_line_is_a_sentence_that_says_why() {
         "1970-01-01T00:00:00.001Z node 2 seq 7 BLOCK_V2 REFUSED by vc\\u{1b}[31m (certificate) from 10.0.0.1:5 at api key \
          0xab log 9: double proposal"
     );
+
     let note = r#"{"seq":8,"time":"t","node":2,"kind":"left-out","count":3,"reason":"the queue was full"}"#;
     assert_eq!(
         format_line(note),
@@ -36,8 +37,10 @@ fn a_data_directory_or_the_lines_themselves_may_be_named() {
         config: None,
     };
     assert_eq!(args.find(None).unwrap()[0].dir, dir.path());
+
     std::fs::create_dir(dir.path().join("audit")).unwrap();
     assert_eq!(args.find(None).unwrap()[0].dir, dir.path().join("audit"));
+
     assert_eq!(
         SourceArgs {
             data_dir: None,

@@ -56,8 +56,10 @@ async fn ask_everything(
     let Signed::Refused(_) = sign(signer, &block(chain, key, 0, 2)).await.unwrap() else {
         panic!("not refused")
     };
+
     let deleted = keys::delete(admin, &[key]).await.unwrap();
     assert_eq!(deleted.data.len(), 1);
+
     let shown: Value = admin
         .get_json("/admin/v1/policy", OPERATION_TIMEOUT)
         .await
@@ -132,6 +134,7 @@ fn lines_of_each_node(dir: &Path, deleted: &[PublicKey]) {
                 "node {node} lacks {wanted:?}: {seen:?}"
             );
         }
+
         let refused = lines
             .iter()
             .find(|line| line["outcome"] == "refused")
@@ -141,6 +144,7 @@ fn lines_of_each_node(dir: &Path, deleted: &[PublicKey]) {
             (&json!("dev-client"), &json!("certificate"))
         );
         assert_ne!(refused["reason"], "", "why it was refused is in the line");
+
         let policies = shown(&[
             "--data-dir",
             data.to_str().unwrap(),
@@ -212,12 +216,15 @@ async fn every_node_records_what_it_was_asked_and_tampering_is_named() {
     let (chain, cluster) = (mainnet(), deployment(dir.path()));
     let (signer, admin) = (cluster.signer(1).unwrap(), cluster.admin().unwrap());
     let keys = public_keys(&signer).await.unwrap();
+
     for (number, (node, key)) in (0..).zip(cluster.nodes.iter().zip(&keys)) {
         let (signer, admin) = (signer.only(&node.api_url), admin.only(&node.api_url));
         ask_everything(&chain, &signer, &admin, *key, number).await;
     }
+
     lines_of_each_node(dir.path(), &keys);
     until_anchored(dir.path());
+
     let metrics = plain_get(&cluster.nodes[0].metrics_url).await;
     assert!(
         metrics.contains("consigner_audit_anchored_sequence ")
@@ -231,6 +238,7 @@ async fn every_node_records_what_it_was_asked_and_tampering_is_named() {
     dev.signal(Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0), "{:#?}", dev.printed);
     drop(dev);
+
     let (code, answer) = verified(&["--dir", dir.path().to_str().unwrap(), "--offline"]);
     assert_eq!(code, 0, "{answer}");
     for log in answer["logs"].as_array().unwrap() {
@@ -253,21 +261,25 @@ fn tampered_at_rest(dir: &Path) {
         .position(|line| line.contains("\"outcome\":\"refused\""))
         .unwrap();
     let seq = serde_json::from_str::<Value>(whole.lines().nth(at).unwrap()).unwrap()["seq"].clone();
+
     std::fs::write(
         &file,
         whole.replace("\"outcome\":\"refused\"", "\"outcome\":\"allowed\""),
     )
     .unwrap();
+
     let (code, stdout, _) = output(&["audit", "verify", "--data-dir", second.to_str().unwrap()]);
     assert_eq!(code, 1, "{stdout}");
     let place = format!("{} line {} (seq {seq}): altered", file.display(), at + 1);
     assert!(stdout.contains(&place), "{stdout} lacks {place}");
+
     let (code, answer) = verified(&["--data-dir", second.to_str().unwrap()]);
     assert_eq!(
         (code, &answer["ok"], &answer["logs"][0]["failure"]["seq"]),
         (1, &json!(false), &seq)
     );
     assert_eq!(verified(&["--data-dir", first.to_str().unwrap()]).0, 0);
+
     std::fs::write(&file, whole).unwrap();
     assert_eq!(verified(&["--data-dir", second.to_str().unwrap()]).0, 0);
 }
@@ -279,18 +291,23 @@ fn wiped_and_started(dir: &Path, port: &str) {
     std::fs::remove_dir_all(data.join("audit")).unwrap();
     let mut dev = start_dev(dir, &["--base-port", port]);
     dev.until_ready();
-    let says = eventually("the node notices", || {
+
+    let break_line = eventually("the node notices", || {
         let lines = shown(&["--data-dir", data.to_str().unwrap(), "--all"]);
         lines.into_iter().find(|line| line["why"] == "break")
     });
     // Whether another line has that number by now depends on how soon the node learned of its
     // anchor.
-    let reason = says["reason"].as_str().unwrap();
-    let named = [
+    let reason = break_line["reason"].as_str().unwrap();
+    let known_reasons = [
         "the cluster remembers this line, and it is not here",
         "the cluster remembers another line of this number",
     ];
-    assert!(named.iter().any(|name| reason.contains(name)), "{says}");
+    assert!(
+        known_reasons.iter().any(|name| reason.contains(name)),
+        "{break_line}"
+    );
+
     let (code, answer) = verified(&["--dir", dir.to_str().unwrap()]);
     let oks: Vec<&Value> = answer["logs"]
         .as_array()
@@ -303,6 +320,7 @@ fn wiped_and_started(dir: &Path, port: &str) {
         (1, vec![&json!(true), &json!(true), &json!(false)]),
         "{answer}"
     );
+
     dev.signal(Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0), "{:#?}", dev.printed);
 }
@@ -314,10 +332,12 @@ async fn plain_get(url: &str) -> String {
         .strip_prefix("http://")
         .and_then(|rest| rest.strip_suffix("/metrics"))
         .unwrap();
+
     let mut stream = tokio::net::TcpStream::connect(authority).await.unwrap();
     let request =
         format!("GET /metrics HTTP/1.1\r\nHost: {authority}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
+
     let mut text = String::new();
     stream.read_to_string(&mut text).await.unwrap();
     text
@@ -341,6 +361,7 @@ fn what_cannot_be_meant_is_a_usage_error() {
         let (code, stdout, stderr) = output(arguments);
         assert_eq!(code, 2, "{arguments:?}: {stdout}{stderr}");
     }
+
     let (code, stdout, _) = output(&["audit", "--help"]);
     assert!(code == 0 && stdout.contains("Examples:"), "{stdout}");
 }

@@ -68,16 +68,19 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
         "0",
         "--json",
     ];
+
     // Settings for the user's own databases must not reach these.
     let ended = bench(empty.path(), &arguments)
         .env("PGSSLMODE", "require")
         .output()
         .unwrap();
+
     let progress = String::from_utf8(ended.stderr).unwrap();
     if progress.contains("needs initdb") || progress.contains("built without Postgres") {
         assert_eq!(ended.status.code(), Some(1));
         need::missing("postgres", progress.trim());
     }
+
     let report: Value = serde_json::from_slice(&ended.stdout).expect(&progress);
     let columns = report["comparison"]["columns"].as_array().unwrap();
     assert_eq!(
@@ -98,6 +101,7 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
             "postgres_standby"
         ]
     );
+
     for column in columns {
         // Three nodes on a busy machine may lose their leader for a moment, and the benchmark
         // repeats nothing.
@@ -117,6 +121,7 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
             "{column}"
         );
     }
+
     assert_eq!(columns[4]["attestation"]["count"], 8);
     let failed = columns.iter().any(|column| column["errors"] != 0);
     assert_eq!(
@@ -124,6 +129,7 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
         Some(if failed { 3 } else { 0 }),
         "{progress}"
     );
+
     assert_nothing_is_left(&scratch(&progress));
     assert_eq!(std::fs::read_dir(empty.path()).unwrap().count(), 0);
 }
@@ -210,6 +216,7 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
             overlay.display()
         ),
     );
+
     let (code, table, progress) = output(&[&bench[..], &["--against", &patient]].concat());
     assert_eq!(code, 0, "{table}{progress}");
     assert!(
@@ -250,8 +257,10 @@ fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
 
     let mut dev = start_dev(dir.path(), &cluster);
     dev.until_ready();
+
     let (code, json, progress) = output(&[&bench[..], &["--json"]].concat());
     assert_eq!(code, 0, "{json}{progress}");
+
     let comparison = &serde_json::from_str::<Value>(&json).unwrap()["comparison"];
     for (number, name) in ["one_head", "distinct_roots", "batches"]
         .into_iter()
@@ -269,6 +278,7 @@ fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
             ],
             [2, 2]
         );
+
         let cpu = |column: &Value| column["cpu_us_per_attestation"].as_f64().unwrap();
         let in_keyholder = with["keyholder_cpu_us_per_attestation"].as_f64().unwrap();
         assert!(0.0 < in_keyholder && in_keyholder < cpu(with), "{with}");
@@ -276,6 +286,7 @@ fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
             without.get("keyholder_cpu_us_per_attestation").is_none(),
             "{without}"
         );
+
         let added = comparison["keyholder"][number]["added_cpu_us"]
             .as_f64()
             .unwrap();
@@ -284,12 +295,14 @@ fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
             "{comparison}"
         );
     }
+
     assert_nothing_is_left(&scratch(&progress));
     dev.signal(Signal::TERM);
     dev.ended(STOP);
 
     let mut dev = start_dev(dir.path(), &[&cluster[..], &["--keyholder"]].concat());
     dev.until_ready();
+
     let (code, table, progress) = output(&bench);
     assert_eq!(code, 0, "{table}{progress}");
     for expected in [
@@ -322,6 +335,7 @@ fn no_server_outlives_a_comparison_that_is_interrupted_or_killed() {
             .spawn()
             .map(Process)
             .unwrap();
+
         let line = || {
             std::fs::read_to_string(&log)
                 .ok()
@@ -331,8 +345,10 @@ fn no_server_outlives_a_comparison_that_is_interrupted_or_killed() {
         eventually("the nodes", || {
             (processes_in(&scratch).len() > 3).then_some(())
         });
+
         kill_process(Pid::from_child(&running), signal).unwrap();
         let status = running.wait().unwrap();
+
         if signal == Signal::KILL {
             eventually("the end of the servers", || {
                 processes_in(&scratch).is_empty().then_some(())

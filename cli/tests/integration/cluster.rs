@@ -25,8 +25,9 @@ fn json(dir: &Path, arguments: &[&str]) -> Value {
     let mut all = arguments.to_vec();
     all.push("--json");
     let (code, stdout, stderr) = cluster(dir, &all);
-    serde_json::from_str(&stdout)
-        .unwrap_or_else(|why| panic!("{arguments:?} ended with {code}: {why}: {stdout}{stderr}"))
+    serde_json::from_str(&stdout).unwrap_or_else(|error| {
+        panic!("{arguments:?} ended with {code}: {error}: {stdout}{stderr}")
+    })
 }
 
 fn voters(status: &Value) -> Vec<u64> {
@@ -67,6 +68,7 @@ fn a_development_cluster_grows_and_its_members_are_changed() {
             .collect::<Vec<_>>(),
         [1, 2, 3]
     );
+
     // On a loaded machine a slow node is left out of the status, or suspects its leader.
     let status = eventually("a status of all nodes", || {
         let status = json(dir, &["status"]);
@@ -96,6 +98,7 @@ fn a_development_cluster_grows_and_its_members_are_changed() {
         let boots = if node["id"] == 1 { 2 } else { 1 };
         assert_eq!(status["boot_counter"], boots, "{status}");
     }
+
     join_tokens(dir);
     refusals(dir);
     watch(dir);
@@ -109,15 +112,15 @@ fn a_development_cluster_grows_and_its_members_are_changed() {
         Some((leader, leader % 3 + 1))
     });
     // Leadership may move by itself meanwhile.
-    let made = eventually("a transfer", || {
+    let change = eventually("a transfer", || {
         let (code, stdout, _) =
             cluster(dir, &["transfer-leader", "--to", &to.to_string(), "--json"]);
         (code == 0).then(|| serde_json::from_str::<Value>(&stdout).unwrap())
     });
     assert_eq!(
         (
-            made["leader"].as_u64(),
-            made["voters"].as_array().unwrap().len()
+            change["leader"].as_u64(),
+            change["voters"].as_array().unwrap().len()
         ),
         (Some(to), 3),
         "from {from}"
@@ -134,6 +137,7 @@ fn a_development_cluster_grows_and_its_members_are_changed() {
         (deployment(dir).nodes.len() == 2).then_some(())
     });
     assert_eq!(voters(&json(dir, &["status"])), [1, 2]);
+
     dev.signal(Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0));
 }
@@ -153,24 +157,28 @@ fn join_tokens(dir: &Path) {
         ],
     );
     assert_eq!(code, 0, "{stderr}");
+
     let text = std::fs::read_to_string(&file).unwrap();
     assert!(
         text.starts_with("cjt_") && !stdout.contains(text.trim()),
         "{stdout}"
     );
-    let held = json(dir, &["join-token", "--list"]);
-    let id = held["data"]
+
+    let tokens = json(dir, &["join-token", "--list"]);
+    let id = tokens["data"]
         .as_array()
         .unwrap()
         .iter()
         .find(|token| token["node"] == 9)
         .unwrap()["id"]
         .clone();
-    assert!(text.contains(id.as_str().unwrap()) && !held.to_string().contains(text.trim()));
+    assert!(text.contains(id.as_str().unwrap()) && !tokens.to_string().contains(text.trim()));
+
     assert_eq!(
         json(dir, &["join-token", "--revoke", id.as_str().unwrap()])["status"],
         "revoked"
     );
+
     let (code, ..) = cluster(dir, &["join-token", "--revoke", id.as_str().unwrap()]);
     assert_eq!(code, 3, "nothing to revoke");
 }
@@ -210,17 +218,18 @@ fn refusals(dir: &Path) {
         ),
         (&["join-token"], 2, "--id"),
     ];
-    for (arguments, expected, says) in cases {
+
+    for (arguments, expected, message) in cases {
         // While there is briefly no leader, that is the reason for the refusal.
         eventually("the refusal for its own reason", || {
             let (code, stdout, stderr) = cluster(dir, arguments);
-            let is_it = code == expected && stderr.contains(says);
-            let is_passing = stderr.contains("no leader") || stderr.contains("quorum");
+            let is_expected = code == expected && stderr.contains(message);
+            let is_transient = stderr.contains("no leader") || stderr.contains("quorum");
             assert!(
-                is_it || is_passing,
+                is_expected || is_transient,
                 "{arguments:?}: {code}: {stdout}{stderr}"
             );
-            is_it.then_some(())
+            is_expected.then_some(())
         });
     }
 }
@@ -233,6 +242,7 @@ fn watch(dir: &Path) {
         .arg(dir)
         .stdout(Stdio::piped());
     let mut child = command.spawn().map(Process).unwrap();
+
     let lines = BufReader::new(child.stdout.take().unwrap())
         .lines()
         .map_while(Result::ok);
@@ -241,6 +251,7 @@ fn watch(dir: &Path) {
         .take(2)
         .count();
     assert_eq!(tables, 2);
+
     consigner_devnet::dev::signal_pid(child.id(), Signal::INT);
     let status = eventually("the end of the watch", || child.try_wait().unwrap());
     assert_eq!(status.code(), Some(0));
@@ -264,6 +275,7 @@ fn run_node(dir: &Path, id: u64, flags: &[&str]) -> Process {
             .spawn()
             .unwrap(),
     );
+
     let url = deployment(dir).node(id).unwrap().api_url.clone();
     eventually("a status", || {
         (by_profile(dir, &["cluster", "status", "--endpoint", &url]).0 != 1).then_some(())
@@ -307,11 +319,13 @@ fn a_machine_gets_a_new_disk_while_its_endpoint_is_first_in_the_profile() {
         ],
     );
     dev.until_ready();
+
     let (code, _, stderr) = output(&["cluster", "status", "--endpoint", "http://127.0.0.1:1"]);
     assert!(
         code == 2 && stderr.contains("write https://127.0.0.1:1"),
         "{stderr}"
     );
+
     let endpoints = deployment(dir)
         .endpoints()
         .join(",")
@@ -321,6 +335,7 @@ fn a_machine_gets_a_new_disk_while_its_endpoint_is_first_in_the_profile() {
     );
     std::fs::create_dir(dir.join("consigner")).unwrap();
     std::fs::write(dir.join("consigner/profile.yaml"), profile).unwrap();
+
     let token = dir.join("token-of-4");
     done(
         dir,
@@ -333,16 +348,18 @@ fn a_machine_gets_a_new_disk_while_its_endpoint_is_first_in_the_profile() {
             token.to_str().unwrap(),
         ],
     );
+
     dev.signal(Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0));
-    let (code, said) = by_profile(dir, &["keys", "list"]);
-    assert!(code == 1 && !said.contains("0 keys"), "{said}");
+    let (code, printed) = by_profile(dir, &["keys", "list"]);
+    assert!(code == 1 && !printed.contains("0 keys"), "{printed}");
 
     // All three vouch for each other before one loses its disk.
     let [one, _two, _three] = [1, 2, 3].map(|id| run_node(dir, id, &[]));
     done(dir, &["cluster", "status"]);
     drop(one);
     std::fs::remove_dir_all(dir.join("node1/data")).unwrap();
+
     let _four = run_node(
         dir,
         1,
@@ -353,10 +370,12 @@ fn a_machine_gets_a_new_disk_while_its_endpoint_is_first_in_the_profile() {
             token.to_str().unwrap(),
         ],
     );
+
     let status: Value =
         serde_json::from_str(&by_profile(dir, &["cluster", "status", "--json"]).1).unwrap();
     assert_eq!(voters(&status), [1, 2, 3], "a member answers: {status}");
-    let (_, said) = by_profile(
+
+    let (_, printed) = by_profile(
         dir,
         &[
             "keys",
@@ -366,13 +385,17 @@ fn a_machine_gets_a_new_disk_while_its_endpoint_is_first_in_the_profile() {
             endpoints.split(',').next().unwrap(),
         ],
     );
-    assert!(said.contains("this node is not in a cluster"), "{said}");
-
-    let said = done(dir, &["cluster", "replace", "--id", "1", "--with", "4"]);
     assert!(
-        said.contains("node 4 votes, node 1 is out: voters 2, 3, 4"),
-        "{said}"
+        printed.contains("this node is not in a cluster"),
+        "{printed}"
     );
+
+    let printed = done(dir, &["cluster", "replace", "--id", "1", "--with", "4"]);
+    assert!(
+        printed.contains("node 4 votes, node 1 is out: voters 2, 3, 4"),
+        "{printed}"
+    );
+
     let status: Value = serde_json::from_str(&done(dir, &["cluster", "status", "--json"])).unwrap();
     assert_eq!(voters(&status), [2, 3, 4]);
     assert!(
@@ -400,6 +423,7 @@ async fn an_idle_validator_is_named_until_it_attests() {
     dev.until_ready();
     let signer = deployment(dir).signer(1).unwrap();
     let chain = mainnet();
+
     let idle = |flag: &str| {
         let (code, stdout, stderr) = output(&[
             "keys",
@@ -412,6 +436,7 @@ async fn an_idle_validator_is_named_until_it_attests() {
         assert_eq!(code, 0, "{stderr}");
         serde_json::from_str::<IdleReport>(&stdout).unwrap()
     };
+
     let before = idle("--idle");
     assert_eq!(
         before
@@ -421,6 +446,7 @@ async fn an_idle_validator_is_named_until_it_attests() {
             .collect::<Vec<_>>(),
         [IdleReason::Never; 3]
     );
+
     let keys: Vec<_> = before.data.iter().map(|idle| idle.pubkey).collect();
     let gauges = || {
         let metrics = scrape(&deployment(dir).nodes[0].metrics_url);
@@ -460,6 +486,7 @@ async fn an_idle_validator_is_named_until_it_attests() {
         )
         .await;
     }
+
     let after = idle("--idle").data;
     let found: Vec<_> = after
         .iter()
@@ -471,11 +498,13 @@ async fn an_idle_validator_is_named_until_it_attests() {
     );
     assert_eq!(after[0].last_epoch, Some(before.epoch - 10));
     assert_eq!(idle("--idle=1d").data, after[1..]);
+
     let (_, text, _) = output(&["keys", "list", "--idle", "--dir", dir.to_str().unwrap()]);
     assert!(
         text.contains(after[0].last_time.as_ref().unwrap()) && text.contains("2 of 3 validators"),
         "{text}"
     );
+
     let expected = [
         "consigner_validators_idle 2".to_owned(),
         named(keys[1]),

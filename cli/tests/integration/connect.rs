@@ -66,7 +66,9 @@ impl Sidecar {
         if !nodes.contains(&"--listen") {
             command.args(["--listen", "127.0.0.1:0"]);
         }
+
         let mut child = command.stdout(Stdio::piped()).spawn().map(Process).unwrap();
+
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let line = lines.next().unwrap().unwrap();
         let url = line
@@ -76,6 +78,7 @@ impl Sidecar {
             .unwrap_or_else(|| panic!("it printed {line:?}"))
             .0
             .to_owned();
+
         let announced = nodes
             .contains(&"--keymanager-listen")
             .then(|| lines.next().unwrap().unwrap());
@@ -84,6 +87,7 @@ impl Sidecar {
                 .unwrap()
                 .to_owned()
         });
+
         Self {
             child,
             url,
@@ -250,7 +254,9 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
     let client = Client::new(&cluster, &sidecar.url);
     let admin = cluster.admin().unwrap();
     let keys = public_keys(&admin).await.unwrap();
+
     surface(&client, &keys).await;
+
     let manager = Client::new(&cluster, sidecar.key_manager.as_ref().unwrap());
     assert_eq!(
         manager.get("/api/v1/eth2/publicKeys").await.0,
@@ -259,11 +265,13 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
 
     let load = Load::start(client.clone(), keys[1], 0);
     load.goes_on(20).await;
+
     let leader = faults::leader(&admin).await.unwrap();
     let pid = cluster.node(leader).unwrap().pid;
     signal_pid(pid, Signal::KILL);
     load.goes_on(20).await;
     faults::until_back(dir.path(), leader, pid).await.unwrap();
+
     let (signed, longest) = load.end().await;
     eprintln!("leader killed: {signed} signed, none lost, the longest wait {longest} ms");
 
@@ -283,16 +291,19 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
         } else {
             (keys[3], 0)
         };
+
         let load = Load::start(client.clone(), key, steps);
         load.goes_on(20).await;
         signal_pid(pid, Signal::STOP);
         load.goes_on(50).await;
+
         let (status, listed) = manager.manage(Method::GET, &Value::Null).await;
         assert_eq!(
             (status, listed["data"].as_array().map(Vec::len)),
             (StatusCode::OK, Some(keys.len())),
             "{listed}"
         );
+
         signal_pid(pid, Signal::CONT);
         load.goes_on(20).await;
         let (signed, longest) = load.end().await;
@@ -321,6 +332,7 @@ async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
         (dev, deployment(dir))
     };
     let (mut dev, our_cluster) = start(ours.path(), "3");
+
     // One CA has issued the certificates of all.
     std::fs::create_dir(theirs.path().join("certs")).unwrap();
     for file in [
@@ -338,6 +350,7 @@ async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
         .unwrap();
     }
     let (_dev, their_cluster) = start(theirs.path(), "1");
+
     let nodes = their_cluster.nodes.iter().chain(&our_cluster.nodes);
     let endpoints = nodes
         .map(|node| node.api_url.as_str())
@@ -367,6 +380,7 @@ async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
             key,
         ]
     };
+
     let admin = access("admin");
     let status: Vec<&str> = ["cluster", "status"]
         .into_iter()
@@ -388,7 +402,9 @@ async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
     );
     let client = Client::new(&our_cluster, &sidecar.url);
     let key = public_keys(&our_cluster.admin().unwrap()).await.unwrap()[0];
+
     client.sign(key, 0).await;
+
     let rival = attestation(&client.chain, key, 0, 2);
     // Long enough for the sidecar to poll every endpoint again, including the other cluster's
     // leader.
@@ -397,6 +413,7 @@ async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
         assert_eq!(client.post(&rival).await.0, StatusCode::PRECONDITION_FAILED);
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+
     dev.signal(Signal::TERM);
     dev.ended(STOP);
     let (status, body) = client.post(&rival).await;
@@ -420,6 +437,7 @@ async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
         "listen": own, "token-file": token, "tls": {"client-certificate": "optional"}, "rate": {"per-second": 1, "burst": 2},
     });
     std::fs::write(&overlay, format!("keymanager: {settings}\n")).unwrap();
+
     let port = port.to_string();
     let overlay = overlay.to_str().unwrap();
     let flags = [
@@ -434,6 +452,7 @@ async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
     ];
     let mut dev = start_dev(dir.path(), &flags);
     dev.until_ready();
+
     let own = format!("https://{own}");
     let flags = [
         ["--dir", dir.path().to_str().unwrap()],
@@ -452,11 +471,12 @@ async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
         .unwrap()
         .to_json();
     let import = json!({"keystores": [keystore], "passwords": ["secret"]});
-    let (status, told) = client.manage(Method::POST, &import).await;
+
+    let (status, response) = client.manage(Method::POST, &import).await;
     assert_eq!(
-        (status, &told["data"][0]["status"]),
+        (status, &response["data"][0]["status"]),
         (StatusCode::OK, &json!("imported")),
-        "{told}"
+        "{response}"
     );
     assert_eq!(
         client.manage(Method::GET, &Value::Null).await.1["data"]
@@ -464,22 +484,25 @@ async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
             .map(Vec::len),
         Some(2)
     );
+
     client.sign(key, 0).await;
 
     let mut histories = Vec::new();
     for expected in ["deleted", "not_active"] {
-        let (status, told) = client
+        let (status, response) = client
             .manage(Method::DELETE, &json!({"pubkeys": [key]}))
             .await;
         assert_eq!(
-            (status, &told["data"][0]["status"]),
+            (status, &response["data"][0]["status"]),
             (StatusCode::OK, &json!(expected)),
-            "{told}"
+            "{response}"
         );
         histories.push(
-            serde_json::from_str::<Value>(told["slashing_protection"].as_str().unwrap()).unwrap(),
+            serde_json::from_str::<Value>(response["slashing_protection"].as_str().unwrap())
+                .unwrap(),
         );
     }
+
     assert_eq!(
         histories[0]["data"][0]["signed_attestations"]
             .as_array()
@@ -488,17 +511,19 @@ async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
         "{histories:?}"
     );
     assert_eq!(histories[0], histories[1]);
+
     assert_eq!(
         client.post(&attestation(&client.chain, key, 1, 1)).await.0,
         StatusCode::NOT_FOUND
     );
-    let (status, told) = client
+
+    let (status, response) = client
         .manage(Method::DELETE, &json!({"pubkeys": ["0x12"]}))
         .await;
     assert_eq!(
-        (status, &told["code"]),
+        (status, &response["code"]),
         (StatusCode::BAD_REQUEST, &json!(400)),
-        "{told}"
+        "{response}"
     );
 }
 
@@ -508,14 +533,17 @@ async fn surface(client: &Client, keys: &[PublicKey]) {
         client.get("/upcheck").await,
         (StatusCode::OK, Bytes::from("OK"))
     );
+
     let (status, body) = client.get("/healthcheck").await;
     assert!(
         status == StatusCode::OK && body.starts_with(b"{"),
         "{body:?}"
     );
+
     let (status, body) = client.get("//api/v1/eth2/publicKeys").await;
     let listed: Vec<PublicKey> = serde_json::from_slice(&body).unwrap();
     assert_eq!((status, listed.len()), (StatusCode::OK, keys.len()));
+
     for path in [
         "/admin/v1/cluster/status",
         "/admin/v1/keys",
@@ -524,6 +552,7 @@ async fn surface(client: &Client, keys: &[PublicKey]) {
     ] {
         assert_eq!(client.get(path).await.0, StatusCode::NOT_FOUND, "{path}");
     }
+
     client.sign(keys[0], 0).await;
     let conflict = attestation(&client.chain, keys[0], 0, 2);
     assert_eq!(
@@ -531,6 +560,7 @@ async fn surface(client: &Client, keys: &[PublicKey]) {
         StatusCode::PRECONDITION_FAILED,
         "a verdict is passed on"
     );
+
     let unknown = Duty {
         public_key: PublicKey([7; 48]),
         body: conflict.body,
@@ -581,16 +611,19 @@ fn what_makes_no_sense_is_said_with_exit_code_2() {
         (&["--deadline", "3"], "not a time with a unit"),
         (&["--host-allowlist", "http://a"], "host allowlist"),
     ];
-    for (position, (flags, said)) in cases.iter().enumerate() {
+
+    for (position, (flags, message)) in cases.iter().enumerate() {
         let mut arguments = vec!["connect"];
         arguments.extend(*flags);
         if position > 1 {
             arguments.extend(endpoint.iter().chain(&files));
         }
+
         let (code, stdout, stderr) = output(&arguments);
         assert_eq!((code, stdout.as_str()), (2, ""), "{arguments:?}: {stderr}");
-        assert!(stderr.contains(said), "{arguments:?}: {stderr}");
+        assert!(stderr.contains(message), "{arguments:?}: {stderr}");
     }
+
     let (code, _, stderr) = output(&["connect", "--dir", "/nonexistent"]);
     assert_eq!(code, 1, "{stderr}");
 }

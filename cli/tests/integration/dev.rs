@@ -36,11 +36,13 @@ async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
     let signer = deployment(dir.path()).signer(2).unwrap().following(true);
     let keys = public_keys(&signer).await.unwrap();
     assert_eq!(keys.len(), 3);
+
     let duty = attestation(&chain, keys[0], 0, 1);
     let Signed::Signature(signature) = patiently(&signer, &duty).await else {
         panic!("not signed")
     };
     assert!(chain.verify(&duty, &signature).unwrap());
+
     let conflict = attestation(&chain, keys[0], 0, 2);
     assert!(matches!(
         patiently(&signer, &conflict).await,
@@ -117,6 +119,7 @@ fn commands_answer(dir: &Path) {
     let (code, stdout, stderr) = output(&["history", "export", "--dir", text, "--to", file]);
     assert_eq!(code, 0, "{stderr}");
     assert!(stdout.contains("history of 2 validators"), "{stdout}");
+
     let (code, stdout, stderr) = output(&["history", "import", "--dir", text, "--from", file]);
     assert_eq!(code, 0, "{stderr}");
     assert!(stdout.contains("2 validators, 0 failed"), "{stdout}");
@@ -141,6 +144,7 @@ fn commands_answer(dir: &Path) {
     ]);
     assert_eq!(code, 1, "another chain's history: {stderr}");
     assert!(stderr.contains("genesis"), "{stderr}");
+
     let (code, ..) = output(&["history", "import", "--dir", text, "--from", "/nonexistent"]);
     assert_eq!(code, 2);
 }
@@ -160,9 +164,11 @@ fn the_tour_holds_on_one_directory_with_keyholders_and_then_without() {
         raw_keys.to_str().unwrap(),
         "--tour",
     ];
+
     for (flags, promises) in [(&["--keyholder"][..], 12), (&[], 11)] {
         let mut dev = start_dev(dir.path(), &[&arguments, flags].concat());
         let status = dev.ended(START);
+
         let printed = dev.printed.join("\n");
         assert_eq!(status.code(), Some(0), "{printed}");
         assert!(
@@ -198,12 +204,14 @@ fn a_port_that_is_taken_is_said_and_dev_still_stops() {
         dir.path(),
         &["--nodes", "1", "--base-port", &port.to_string()],
     );
+
     let log = dir.path().join("node1/log");
     eventually("the complaint", || {
         std::fs::read_to_string(&log)
             .ok()
             .filter(|log| log.contains("cannot listen on"))
     });
+
     dev.signal(Signal::INT);
     assert_eq!(dev.ended(STOP).code(), Some(0));
 }
@@ -214,6 +222,7 @@ fn an_overlay_that_no_node_would_take_is_said_at_once() {
     let overlay = dir.path().join("overlay.yaml");
     std::fs::write(&overlay, "api: {lissten: 127.0.0.1:1}\n").unwrap();
     let work = dir.path().join("dev");
+
     let (code, stdout, stderr) = output(&[
         "dev",
         "--dir",
@@ -238,6 +247,7 @@ fn a_start_that_died_before_it_noted_the_initialisation_is_resumed() {
         dev.until_ready();
         dev.signal(Signal::TERM);
         assert_eq!(dev.ended(STOP).code(), Some(0), "{:#?}", dev.printed);
+
         let plan = std::fs::read_to_string(dir.path().join("dev.json")).unwrap();
         assert!(plan.contains("\"initialised\": true"), "{plan}");
         std::fs::write(
@@ -261,6 +271,7 @@ fn the_request_in_the_readme_is_signed_and_its_rival_refused() {
         .split_once("```")
         .unwrap()
         .0;
+
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(3);
     let mut dev = start_dev(
@@ -270,6 +281,7 @@ fn the_request_in_the_readme_is_signed_and_its_rival_refused() {
     dev.until_ready();
     need::program("curl");
     let script = script.replace("127.0.0.1:9010", &format!("127.0.0.1:{}", port + 10));
+
     let answers = |script: &str, expected: &str| {
         // A busy machine may answer 503 first.
         eventually(expected, || {
@@ -284,6 +296,7 @@ fn the_request_in_the_readme_is_signed_and_its_rival_refused() {
                 .then_some(())
         });
     };
+
     answers(&script, r#"{"signature":"0xb91dcfc0"#);
     answers(&script.replace("0x1111", "0x4111"), r#""code":412"#);
 }

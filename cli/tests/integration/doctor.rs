@@ -152,18 +152,22 @@ const DESERVED: &[(&str, &str)] = &[
 fn a_bad_configuration_fails_at_every_point_that_it_deserves() {
     let (_place, config) = bad();
     let config = config.display().to_string();
+
     let (code, report) = doctor(&["--config", &config]);
+
     assert_eq!(code, 1);
-    for (id, said) in DESERVED {
+    for (id, expected_reason) in DESERVED {
         let finding = finding(&report, id);
         let reason = finding["reason"].as_str().unwrap();
         assert_eq!(finding["status"], "FAIL", "{finding}");
-        assert!(reason.contains(said), "{id}: {reason}");
+        assert!(reason.contains(expected_reason), "{id}: {reason}");
         assert!(!finding["fix"].as_str().unwrap().is_empty(), "{finding}");
     }
+
     let mut deserved: Vec<&str> = DESERVED.iter().map(|(id, _)| *id).collect();
     deserved.dedup();
     assert_eq!(failed(&report), deserved, "no more and no less");
+
     for id in [
         "tls.mutual",
         "tls.versions",
@@ -174,6 +178,7 @@ fn a_bad_configuration_fails_at_every_point_that_it_deserves() {
     ] {
         assert_eq!(finding(&report, id)["status"], "WARN", "{id}");
     }
+
     assert!(
         !report.to_string().contains(SECRET),
         "what is secret is not repeated"
@@ -196,6 +201,7 @@ fn what_cannot_be_examined_is_a_matter_of_usage() {
         .display()
         .to_string();
     let gone = place.path("gone.yaml").display().to_string();
+
     for arguments in [
         vec!["doctor"],
         vec!["doctor", "--config", &gone],
@@ -259,7 +265,9 @@ fn a_careful_configuration_has_no_fail() {
         .write("consigner.yaml", CAREFUL, 0o640)
         .display()
         .to_string();
+
     let (_, report) = doctor(&["--config", &config]);
+
     assert_eq!(failed(&report), [] as [&str; 0], "{report:#}");
     let good = [
         "keys.at-rest",
@@ -296,6 +304,7 @@ fn a_careful_configuration_has_no_fail() {
     if cfg!(feature = "aws") {
         assert_eq!(finding(&report, "keys.sealer")["status"], "PASS");
     }
+
     // Checks that one file cannot answer are reported as such.
     for id in [
         "access.policy",
@@ -310,6 +319,7 @@ fn a_careful_configuration_has_no_fail() {
             "{finding}"
         );
     }
+
     assert_eq!(
         doctor(&["--config", &config, "--strict"]).0,
         1,
@@ -325,6 +335,7 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
     let mut dev = start_dev(work.path(), &["--base-port", &port, "--validators", "4"]);
     dev.until_ready();
     let dir = work.path().display().to_string();
+
     // On a loaded machine a node may briefly be not ready, which is a FAIL.
     let report = eventually("a report without FAIL", || {
         let (_, report) = doctor(&["--dir", &dir]);
@@ -334,6 +345,7 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
         assert!(failed.iter().all(|id| may_pass(id)), "{report:#}");
         failed.is_empty().then_some(report)
     });
+
     for id in [
         "cluster.reached",
         "cluster.size",
@@ -349,17 +361,19 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
             finding(&report, id)
         );
     }
+
     for node in ["node1", "node2", "node3"] {
-        let of = |id: &str, said: &str| {
+        let of = |id: &str, words: &str| {
             let all = findings(&report, id);
             let found = all.iter().find(|finding| {
-                finding["scope"] == node && finding["reason"].as_str().unwrap().contains(said)
+                finding["scope"] == node && finding["reason"].as_str().unwrap().contains(words)
             });
             found.unwrap_or_else(|| panic!("{id} of {node}: {all:?}"))["status"]
                 .as_str()
                 .unwrap()
                 .to_owned()
         };
+
         assert_eq!(
             of("tls.mutual", "a handshake without a certificate is refused"),
             "PASS"
@@ -375,11 +389,13 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
         assert_eq!(of("keys.development", "interop keys"), "WARN");
         assert_eq!(of("access.audit-verified", "lines hold"), "PASS");
     }
+
     assert_eq!(
         finding(&report, "access.policy")["status"],
         "WARN",
         "no policy is applied"
     );
+
     let rotation = findings(&report, "keys.rotation");
     assert!(
         rotation
@@ -406,6 +422,7 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
         "--key",
         &key,
     ];
+
     let report = eventually("all members found through one", || {
         let (_, report) = doctor(&through);
         (finding(&report, "cluster.size")["status"] == "PASS").then_some(report)

@@ -54,6 +54,7 @@ impl Aws {
             std::fs::write(std::env::var_os("SSL_CERT_FILE").unwrap(), &kms.ca).unwrap();
             return Some(Self { root, kms });
         }
+
         let home = tempfile::tempdir().unwrap();
         let mut command = this_test();
         command.env("SSL_CERT_FILE", home.path().join("ca.pem"));
@@ -76,10 +77,12 @@ impl Aws {
             stream.is_some()
         })
         .await;
+
         let node_key = TlsKey::from_pkcs8(&TlsKey::generate_pkcs8().unwrap()).unwrap();
         let (stream, identity) = connection::begin(stream.unwrap(), &node_key, None)
             .await
             .unwrap();
+
         let endpoint = Some(format!("https://{}", self.kms.address));
         let aws = AwsConfig {
             region: Some(region.to_owned()),
@@ -93,6 +96,7 @@ impl Aws {
         .await
         .unwrap();
         let sealer: Arc<dyn Sealer> = Arc::new(sealer);
+
         let keyholder = Keyholder::new();
         let keyring = Arc::new(Keyring::behind(Arc::clone(&keyholder)));
         let loader = KeyLoader::new(
@@ -100,10 +104,12 @@ impl Aws {
             Sealers::new(Arc::clone(&sealer), Vec::new()),
             CLUSTER,
         );
+
         let connected = Arc::clone(&loader);
         tokio::spawn(async move { connected.use_keyholder(stream, identity).await });
         tokio::spawn(Arc::clone(&loader).run());
         until("the connection", async || keyholder.trouble().is_none()).await;
+
         Node {
             loader,
             keyholder,
@@ -138,6 +144,7 @@ impl Enclave {
             .unwrap()
             .serve(&dir.path().join("nsm"))
             .unwrap();
+
         let settings = Settings {
             kms_key: Some(KEY.into()),
             kms_ca: Some(aws.kms.ca.clone()),
@@ -148,6 +155,7 @@ impl Enclave {
             serde_json::to_vec(&settings).unwrap(),
         )
         .unwrap();
+
         let arguments =
             "keyholder run --listen socket --watermarks watermarks --nsm nsm --settings settings";
         let process = consigner()
@@ -205,6 +213,7 @@ impl Node {
             is_agreed: false,
             priority: SignPriority::High,
         };
+
         let answer = self.keyholder.ask(Request::Sign(request)).await;
         matches!(answer, Ok(Answer::Signature(signature)) if consigner_keys::verify(&public_key, &signing_root, &signature))
     }
@@ -214,9 +223,11 @@ impl Node {
 async fn a_data_key_from_kms_seals_and_opens_again_in_the_allowed_image_only() {
     let Some(aws) = Aws::in_child() else { return };
     let first = aws.node(IMAGE, KEY, "eu-central-1").await;
+
     let data_key = first.loader.generate_data_key(None).await.unwrap();
     let decrypt = "Decrypt kms.eu-central-1.amazonaws.com 200";
     assert_eq!(aws.calls(), ["GenerateDataKey - 200", decrypt]);
+
     let sealed = first.import(data_key.id).await.unwrap();
     first.load(&data_key, &sealed).await;
     first.loader.probe_sealer(&first.sealer).await;
@@ -225,6 +236,7 @@ async fn a_data_key_from_kms_seals_and_opens_again_in_the_allowed_image_only() {
         [decrypt, "GenerateDataKey - 200"],
         "probe and refresh are attested too"
     );
+
     assert!(
         first
             .sealer
@@ -247,6 +259,7 @@ async fn a_data_key_from_kms_seals_and_opens_again_in_the_allowed_image_only() {
             .await
             .is_ok()
     );
+
     let altered = replica
         .loader
         .probe_data_key(&DataKey {
@@ -265,6 +278,7 @@ async fn a_data_key_from_kms_seals_and_opens_again_in_the_allowed_image_only() {
             && denied.contains("AccessDeniedException: said by KMS"),
         "{denied}"
     );
+
     assert!(
         other
             .loader
@@ -281,6 +295,7 @@ async fn a_data_key_from_kms_seals_and_opens_again_in_the_allowed_image_only() {
 async fn a_data_key_that_the_host_may_know_opens_keys_and_seals_none() {
     let Some(aws) = Aws::in_child() else { return };
     let foreign = Err(KeyholderError::Refused(Refusal::ForeignMasterKey));
+
     let node = aws
         .node(IMAGE, &KEY.replace("1111", "9999"), "eu-central-1")
         .await;
@@ -299,6 +314,7 @@ async fn a_data_key_that_the_host_may_know_opens_keys_and_seals_none() {
             .await
             .unwrap();
     }
+
     let old = seal(
         &PlainDataKey::new(own, CLUSTER, &[7; 32]),
         &CLUSTER,
@@ -310,16 +326,19 @@ async fn a_data_key_that_the_host_may_know_opens_keys_and_seals_none() {
         Ok(Answer::NotHeld(Vec::new()))
     );
     assert!(node.signs(old.public_key).await);
+
     assert_eq!(node.import(own).await, foreign);
     assert!(
         node.loader.refuses_to_seal(own).await.is_some()
             && node.loader.refuses_to_seal(good).await.is_none()
     );
+
     let moved = node.sealed(Request::Reseal(good, old)).await.unwrap();
     assert_eq!(
         node.sealed(Request::Reseal(own, moved.clone())).await,
         foreign
     );
+
     let from_kms = PlainDataKey::new(good, CLUSTER, &aws.kms.state().data_keys[1].0);
     assert!(
         consigner_keys::unseal(&from_kms, &CLUSTER, &moved).is_ok(),
@@ -334,10 +353,12 @@ async fn a_kms_that_ignores_the_attestation_is_an_error() {
         let node = aws.node(IMAGE, &key_id, "eu-central-1").await;
         aws.kms.state().tamper = |_, _| {};
         let data_key = node.loader.generate_data_key(None).await.unwrap();
+
         aws.kms.state().tamper = |_, body| {
             body["CiphertextForRecipient"].take();
             body["Plaintext"] = json!("AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=");
         };
+
         let generated = node.loader.generate_data_key(None).await.unwrap_err();
         for error in [
             generated,
@@ -364,6 +385,7 @@ async fn a_node_moves_its_keys_to_kms_imports_and_signs_after_a_restart() {
     dev.until_ready();
     dev.signal(rustix::process::Signal::TERM);
     assert_eq!(dev.ended(common::STOP).code(), Some(0));
+
     std::fs::write(dir.join("root.pem"), aws.root.pem()).unwrap();
     let file = dir.join("node1/config.yaml");
     let mut config: serde_json::Value =
@@ -372,6 +394,7 @@ async fn a_node_moves_its_keys_to_kms_imports_and_signs_after_a_restart() {
     let endpoint = format!("https://{}", aws.kms.address);
     config["keys"]["sealer"]["aws-kms"] =
         json!({ "key-id": KEY, "region": "eu-central-1", "endpoint": endpoint });
+
     let start = |mut config: serde_json::Value| {
         let enclave = Enclave::start(&aws, IMAGE);
         let address = enclave.dir.path().join("socket");
@@ -404,6 +427,7 @@ async fn a_node_moves_its_keys_to_kms_imports_and_signs_after_a_restart() {
 
     let running = start(config.clone());
     until_open(2);
+
     let secret = interop_secret(1_000);
     let import = dir.join("import");
     std::fs::create_dir(&import).unwrap();
@@ -429,6 +453,7 @@ async fn a_node_moves_its_keys_to_kms_imports_and_signs_after_a_restart() {
         &enclave,
     ]
     .concat();
+
     for command in [&["keys", "rewrap", "--to", "aws-kms"][..], &import] {
         let (code, stdout, stderr) = run(command);
         assert_eq!(code, 0, "{stdout}{stderr}");
@@ -442,10 +467,12 @@ async fn a_node_moves_its_keys_to_kms_imports_and_signs_after_a_restart() {
         .unwrap();
     let _running = start(config);
     until_open(3);
+
     let signer = common::deployment(dir).signer(1).unwrap();
     let signed =
         common::patiently(&signer, &attestation(&mainnet(), secret.public_key(), 1, 1)).await;
     assert!(matches!(signed, Signed::Signature(_)), "{signed:?}");
+
     let calls = aws.calls();
     assert!(
         calls

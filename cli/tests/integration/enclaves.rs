@@ -38,6 +38,7 @@ impl Lab {
         dev.until_ready();
         dev.signal(rustix::process::Signal::TERM);
         assert_eq!(dev.ended(common::STOP).code(), Some(0));
+
         let root = TestRoot::new().unwrap();
         std::fs::write(dir.path().join("root.pem"), root.pem()).unwrap();
         let key_file_digest = Some(
@@ -56,6 +57,7 @@ impl Lab {
             serde_json::to_vec(&settings).unwrap(),
         )
         .unwrap();
+
         let deployment = common::deployment(dir.path());
         let Deployment {
             ca,
@@ -91,6 +93,7 @@ impl Lab {
             serde_json::json!({"address": "k.sock", "pcr0": pcr0, "root-ca": "../root.pem"}),
         );
         std::fs::write(&file, config.to_string()).unwrap();
+
         let log = std::fs::File::create(self.file(node, "log")).unwrap();
         Process(
             consigner()
@@ -113,6 +116,7 @@ impl Lab {
         nsm.set_clock_offset_ms(clock_offset_ms);
         let _never_there = std::fs::remove_file(self.file(node, "nsm"));
         let serving = nsm.serve(&self.file(node, "nsm")).unwrap();
+
         let mut command = consigner();
         command.current_dir(self.file(node, "."));
         command
@@ -190,9 +194,11 @@ async fn enclaves_hand_their_keys_to_the_next_image_and_to_nobody_else() {
         )
     };
     let mut enclaves: Vec<_> = nodes.iter().map(start).map(Some).collect();
+
     for node in nodes {
         lab.until_ready(node).await;
     }
+
     std::fs::remove_file(&key_file).unwrap();
     lab.until_audited(&nodes[1], "taken over from the enclave of node")
         .await;
@@ -208,6 +214,7 @@ async fn enclaves_hand_their_keys_to_the_next_image_and_to_nobody_else() {
         faults::leader(&admin).await.is_ok_and(|now| now != leader)
     })
     .await;
+
     for (image, clock_offset_ms, reason, words) in [
         (0, 0, "debug_enclave", "debug mode"),
         (9, 0, "wrong_measurement", "PCR0 is 0909"),
@@ -215,10 +222,10 @@ async fn enclaves_hand_their_keys_to_the_next_image_and_to_nobody_else() {
     ] {
         let _refused = lab.start_enclave(node, image, clock_offset_ms, None);
         lab.until_refused(node, reason).await;
-        let (status, why) = lab.get(&format!("{}/ready", node.api_url)).await.unwrap();
+        let (status, body) = lab.get(&format!("{}/ready", node.api_url)).await.unwrap();
         assert!(
-            status == StatusCode::SERVICE_UNAVAILABLE && why.contains(words),
-            "{status} {why}"
+            status == StatusCode::SERVICE_UNAVAILABLE && body.contains(words),
+            "{status} {body}"
         );
     }
 
@@ -232,11 +239,13 @@ async fn enclaves_hand_their_keys_to_the_next_image_and_to_nobody_else() {
                 .find(|line| line.starts_with("consigner_keyholder_connections_total"))
                 .map(str::to_owned)
         };
+
         let before = connections().await;
         *enclave = None;
         *enclave = Some(lab.start_enclave(node, NEW_IMAGE, 0, None));
         until("the new enclave", async || connections().await != before).await;
         lab.until_ready(node).await;
+
         let duty = attestation(&chain, public_keys(&signer).await.unwrap()[0], step, 1);
         let Signed::Signature(signature) = common::patiently(&signer, &duty).await else {
             panic!("not signed")

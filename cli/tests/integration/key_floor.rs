@@ -38,6 +38,7 @@ fn with_source(dir: &Path) {
     )
     .unwrap();
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).unwrap();
+
     let config = dir.join("node1/config.yaml");
     let text = std::fs::read_to_string(&config).unwrap();
     let (before, after) = text.split_once("  import:\n").expect("development keys");
@@ -74,6 +75,7 @@ async fn a_cluster_that_is_made_again_signs_no_rival_with_the_keys_of_a_source()
         deployment(dir.path()).signer(1).unwrap(),
     );
     let (epoch, slot) = now(&chain);
+
     let vote = |target, head| {
         let vote = Vote {
             slot: chain.first_slot(target),
@@ -90,10 +92,12 @@ async fn a_cluster_that_is_made_again_signs_no_rival_with_the_keys_of_a_source()
         public_key: key,
         body: chain.block(slot, head),
     };
+
     for duty in [vote(epoch, 1), block(slot, 1)] {
         let signed = patiently(&signer, &duty).await;
         assert!(matches!(signed, Signed::Signature(_)), "{signed:?}");
     }
+
     dev.signal(Signal::TERM);
     assert_eq!(dev.ended(common::STOP).code(), Some(0));
 
@@ -108,6 +112,7 @@ async fn a_cluster_that_is_made_again_signs_no_rival_with_the_keys_of_a_source()
             .spawn()
             .unwrap(),
     );
+
     let member = format!("1,node1,127.0.0.1:{},https://127.0.0.1:{port}", port + 1);
     let init = [
         "cluster",
@@ -130,6 +135,7 @@ async fn a_cluster_that_is_made_again_signs_no_rival_with_the_keys_of_a_source()
         rival = patiently(&signer, &vote(epoch, 2)).await;
     }
     assert!(matches!(rival, Signed::Refused(_)), "{rival:?}");
+
     let rival = patiently(&signer, &block(slot, 2)).await;
     assert!(matches!(rival, Signed::Refused(_)), "{rival:?}");
     // No test can wait for mainnet's next epoch: `gaps.rs` of raft shows that a floor ends.
@@ -137,14 +143,16 @@ async fn a_cluster_that_is_made_again_signs_no_rival_with_the_keys_of_a_source()
         format!("{rival:?}").contains("when the key was imported"),
         "{rival:?}"
     );
+
     let next_year = patiently(&signer, &vote(epoch + 82_125, 1)).await;
     assert!(
         format!("{next_year:?}").contains("ahead of the clock"),
         "{next_year:?}"
     );
-    let says =
+
+    let mentions_floor =
         |log: &String| log.contains("came without a history") && log.contains("signs from epoch");
     eventually("the floor in the log", || {
-        std::fs::read_to_string(&log).ok().filter(says)
+        std::fs::read_to_string(&log).ok().filter(mentions_floor)
     });
 }

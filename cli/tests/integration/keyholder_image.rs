@@ -26,6 +26,7 @@ fn files() -> TempDir {
     );
     write("kernel", &[[0; 0x202].as_slice(), b"HdrS"].concat());
     LocalSealer::create_key_file(&dir.path().join("sealing.key")).unwrap();
+
     let next_year = date_time_ymd(1971, 1, 1) + std::time::UNIX_EPOCH.elapsed().unwrap();
     for (name, year) in [
         ("valid.pem", 2100),
@@ -40,6 +41,7 @@ fn files() -> TempDir {
             (params.self_signed(&key).unwrap().pem() + &key.serialize_pem()).as_bytes(),
         );
     }
+
     dir
 }
 
@@ -59,6 +61,7 @@ fn image(dir: &Path, options: &str) -> (i32, String) {
             command.args([flag, default]);
         }
     }
+
     let ended = command.output().unwrap();
     (
         ended.status.code().unwrap(),
@@ -86,6 +89,7 @@ fn settings(dir: &Path) -> Value {
 fn an_image_names_its_master_key_and_holds_no_secret() {
     let dir = files();
     let dir = dir.path();
+
     let (code, text) = image(dir, "--key-file sealing.key");
     assert!(code == 0 && text.contains("PCR8 none"), "{text}");
     let digest = MasterKey::from_key_file(&dir.join("sealing.key"))
@@ -105,6 +109,7 @@ fn an_image_names_its_master_key_and_holds_no_secret() {
     assert_eq!(settings(dir)["signer"], json["pcr8"]);
     let pcr0 = format!("PCR0 {}\n", json["pcr0"].as_str().unwrap());
     assert!(!text.contains(&pcr0), "the signer is measured");
+
     let (_, rebuilt) = image(
         dir,
         "--key-file sealing.key --signing-certificate valid.pem",
@@ -113,6 +118,7 @@ fn an_image_names_its_master_key_and_holds_no_secret() {
         rebuilt.contains(&pcr0) && rebuilt.contains("PCR8 none"),
         "anybody can check PCR0: {rebuilt}"
     );
+
     assert_eq!(json["pcr8"].as_str().unwrap().len(), 96);
     assert!(
         json["certificate_expires"]
@@ -138,6 +144,7 @@ fn an_image_names_its_master_key_and_holds_no_secret() {
             .count(),
         5
     );
+
     assert_eq!(
         image(
             dir,
@@ -161,6 +168,7 @@ fn a_mistake_is_named_and_changes_no_file() {
     let dir = dir.path();
     std::os::unix::fs::symlink("/bin/sh", dir.join("shell")).unwrap();
     let key = std::fs::read(dir.join("sealing.key")).unwrap();
+
     for (options, expected) in [
         ("--json", "--key-file"),
         ("--kms-key alias/consigner", "not the ARN of a key"),
@@ -199,12 +207,13 @@ fn a_mistake_is_named_and_changes_no_file() {
             "sealing.key exists and is not an image",
         ),
     ] {
-        let (code, said) = image(dir, options);
+        let (code, printed) = image(dir, options);
         assert!(
-            code == 2 && said.contains(expected),
-            "{options}: {code} {said}"
+            code == 2 && printed.contains(expected),
+            "{options}: {code} {printed}"
         );
     }
+
     assert_eq!(std::fs::read(dir.join("sealing.key")).unwrap(), key);
     assert!(!dir.join("out.eif").exists());
 }

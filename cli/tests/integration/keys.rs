@@ -113,6 +113,7 @@ fn dev(dir: &Path, nodes: u16, more: &[&str]) -> Dev {
         arguments.extend(["--validators", "0"]);
     }
     arguments.extend(more);
+
     let mut dev = start_dev(dir, &arguments);
     dev.until_ready();
     dev
@@ -124,6 +125,7 @@ async fn keys_are_imported_listed_signed_for_rewrapped_and_deleted() {
     let work = tempfile::tempdir().unwrap();
     let _dev = dev(work.path(), 3, &[]);
     let (deployment, files, chain) = (deployment(work.path()), Files::new(), mainnet());
+
     let secrets: Vec<SecretKey> = (0..3).map(secret).collect();
     for (number, secret) in secrets.iter().enumerate() {
         files.write(&format!("keys/keystore-{number}.json"), &keystore(secret));
@@ -138,6 +140,7 @@ async fn keys_are_imported_listed_signed_for_rewrapped_and_deleted() {
             &history_of(&secrets[number].public_key(), &chain),
         )
     });
+
     let wrong = files.write("wrong", "another horse");
     let arguments = [
         "--from",
@@ -149,6 +152,7 @@ async fn keys_are_imported_listed_signed_for_rewrapped_and_deleted() {
     ];
     let (code, stdout, stderr) = keys("import", &through(&deployment, 2), &arguments);
     assert_eq!(code, 3, "{stdout}{stderr}");
+
     let arguments = [
         "--from",
         &from,
@@ -163,6 +167,7 @@ async fn keys_are_imported_listed_signed_for_rewrapped_and_deleted() {
         stdout.contains("3 imported, 0 duplicate, 0 error"),
         "{stdout}"
     );
+
     let third = only(&deployment, 3);
     for (number, secret) in secrets.iter().enumerate().skip(1) {
         let duty = attestation(&chain, secret.public_key(), number as u64, 1);
@@ -171,6 +176,7 @@ async fn keys_are_imported_listed_signed_for_rewrapped_and_deleted() {
         };
         assert!(chain.verify(&duty, &signature).unwrap());
     }
+
     for secret in &secrets[..2] {
         let refused = patiently(&third, &attestation(&chain, secret.public_key(), 0, 1)).await;
         assert!(
@@ -189,6 +195,7 @@ async fn keys_are_imported_listed_signed_for_rewrapped_and_deleted() {
         stdout.contains("0 imported, 3 duplicate, 0 error"),
         "a repetition changes nothing: {stdout}"
     );
+
     listed(work.path(), &secrets);
     rewrapped(work.path(), &secrets);
     deleted(work.path(), &files, &secrets[1]).await;
@@ -222,6 +229,7 @@ fn listed(dir: &Path, secrets: &[SecretKey]) {
             .all(|entry| entry["open_on"].as_array().unwrap().len() == 3)
             .then_some(())
     });
+
     let (code, stdout, _) = output(&["keys", "list", "--dir", text]);
     assert!(
         code == 0 && stdout.contains("OPEN ON") && stdout.contains("3 keys"),
@@ -241,10 +249,12 @@ fn rewrapped(dir: &Path, secrets: &[SecretKey]) {
             .map(of)
             .collect::<std::collections::BTreeSet<_>>()
     };
+
     let before = data_keys();
     let (code, stdout, stderr) = output(&["keys", "rewrap", "--dir", text, "--json"]);
     assert_eq!(code, 0, "{stderr}");
     assert_eq!(json(&stdout)["moved"], 0, "nothing to do: {stdout}");
+
     // How a stored data key begins: its id, then the name of its sealer.
     let old_record = [
         hex::decode(before.first().unwrap()).unwrap(),
@@ -255,6 +265,7 @@ fn rewrapped(dir: &Path, secrets: &[SecretKey]) {
         files_containing(dir, &old_record).len() >= 3,
         "each node has it"
     );
+
     let (code, stdout, stderr) = output(&[
         "keys",
         "rewrap",
@@ -270,6 +281,7 @@ fn rewrapped(dir: &Path, secrets: &[SecretKey]) {
         (Some(secrets.len() as u64), Some(0))
     );
     assert_eq!(report["removed"][0]["status"], "removed", "{report}");
+
     assert_eq!(
         report["erased_on"],
         serde_json::json!([1, 2, 3]),
@@ -281,6 +293,7 @@ fn rewrapped(dir: &Path, secrets: &[SecretKey]) {
         after.len() == 1 && before.is_disjoint(&after),
         "{before:?} {after:?}"
     );
+
     let (code, _, stderr) = output(&["keys", "rewrap", "--dir", text, "--to", "aws-kms"]);
     assert_eq!(code, 1);
     assert!(
@@ -296,9 +309,11 @@ async fn deleted(dir: &Path, files: &Files, secret: &SecretKey) {
         files.path("out.json").display().to_string(),
     );
     let arguments = [name.as_str(), "--slashing-protection-out", &out];
+
     let (code, stdout, stderr) = keys("delete", &through(&deployment, 1), &arguments);
     assert_eq!(code, 0, "{stdout}{stderr}");
     assert!(stdout.contains("deleted"), "{stdout}");
+
     let exported = json(&std::fs::read_to_string(&out).unwrap());
     let signed = &exported["data"][0]["signed_attestations"][0];
     assert_eq!(
@@ -306,6 +321,7 @@ async fn deleted(dir: &Path, files: &Files, secret: &SecretKey) {
         (chain.newest_fork_epoch() + 11).to_string(),
         "{exported}"
     );
+
     for node in 1..=3 {
         let duty = attestation(&chain, secret.public_key(), 9, 1);
         let answer = patiently(&only(&deployment, node), &duty).await;
@@ -314,9 +330,11 @@ async fn deleted(dir: &Path, files: &Files, secret: &SecretKey) {
             "{answer:?}"
         );
     }
+
     let (code, _, stderr) = keys("delete", &through(&deployment, 1), &arguments);
     assert_eq!(code, 2);
     assert!(stderr.contains("never overwritten"), "{stderr}");
+
     let again = files.path("again.json").display().to_string();
     let (code, stdout, _) = keys(
         "delete",
@@ -329,6 +347,7 @@ async fn deleted(dir: &Path, files: &Files, secret: &SecretKey) {
         exported,
         "the history is kept"
     );
+
     let stranger = PublicKey([0x91; 48]).to_string();
     let (code, stdout, _) = keys(
         "delete",
@@ -353,6 +372,7 @@ fn every_bad_input_is_named_the_others_go_on_and_the_exit_code_says_so() {
     let work = tempfile::tempdir().unwrap();
     let _dev = dev(work.path(), 1, &[]);
     let (text, files) = (work.path().to_str().unwrap(), Files::new());
+
     let good = keystore(&secret(10));
     files.write("keys/good.json", &good);
     files.write("keys/wrong-password.json", &keystore(&secret(11)));
@@ -370,6 +390,7 @@ fn every_bad_input_is_named_the_others_go_on_and_the_exit_code_says_so() {
         "keys/cipher.json",
         &keystore(&secret(15)).replace("aes-128-ctr", "aes-256-cbc"),
     );
+
     for name in ["good", "truncated", "no-json", "wrong-key", "cipher"] {
         files.write(&format!("passwords/{name}.txt"), PASSWORD);
     }
@@ -378,6 +399,7 @@ fn every_bad_input_is_named_the_others_go_on_and_the_exit_code_says_so() {
         files.path("keys").display().to_string(),
         files.path("passwords").display().to_string(),
     );
+
     let (code, stdout, stderr) = output(&[
         "keys",
         "import",
@@ -389,6 +411,7 @@ fn every_bad_input_is_named_the_others_go_on_and_the_exit_code_says_so() {
         &passwords,
         "--json",
     ]);
+
     assert_eq!(code, 3, "{stdout}{stderr}");
     let report = json(&stdout);
     assert_eq!(
@@ -396,7 +419,8 @@ fn every_bad_input_is_named_the_others_go_on_and_the_exit_code_says_so() {
         (Some(1), Some(BAD.len() as u64)),
         "{report}"
     );
-    for (file, why) in BAD {
+
+    for (file, reason) in BAD {
         let lines = report["data"].as_array().unwrap();
         let line = lines
             .iter()
@@ -404,10 +428,11 @@ fn every_bad_input_is_named_the_others_go_on_and_the_exit_code_says_so() {
             .expect(file);
         assert_eq!(line["status"], "error");
         assert!(
-            line["message"].as_str().unwrap().contains(why),
+            line["message"].as_str().unwrap().contains(reason),
             "{file}: {line}"
         );
     }
+
     let (code, stdout, _) = output(&["keys", "list", "--dir", text]);
     assert!(
         code == 0 && stdout.contains("1 keys"),
@@ -431,11 +456,13 @@ fn every_bad_input_is_named_the_others_go_on_and_the_exit_code_says_so() {
         stdout.contains("gone") && stdout.contains("error"),
         "{stdout}"
     );
+
     let (code, _, stderr) = output(&["keys", "import", "--dir", text]);
     assert!(
         code == 2 && stderr.contains("no key source specified"),
         "{stderr}"
     );
+
     let arguments = ["--from", &from, "--slashing-protection", &gone];
     let (code, _, stderr) = keys("import", &["--dir".to_owned(), text.to_owned()], &arguments);
     assert!(
@@ -481,22 +508,25 @@ async fn new_keys_are_made_imported_and_found_again_by_their_mnemonic() {
     first.extend(["--import", "--dir", text, "--json"]);
     let (code, stdout, stderr) = output(&first);
     assert_eq!(code, 0, "{stdout}{stderr}");
+
     let words = std::fs::read_to_string(&mnemonic).unwrap();
     assert_eq!(words.split_whitespace().count(), 24);
     assert!(
         !stdout.contains(words.split_whitespace().next().unwrap())
             || !stdout.contains(words.trim())
     );
+
     let report = json(&stdout);
-    let made = report["data"].as_array().unwrap();
-    let names: Vec<&str> = made
+    let generated = report["data"].as_array().unwrap();
+    let names: Vec<&str> = generated
         .iter()
         .map(|key| key["pubkey"].as_str().unwrap())
         .collect();
     assert!(
-        made.iter().all(|key| key["status"] == "imported"),
+        generated.iter().all(|key| key["status"] == "imported"),
         "{report}"
     );
+
     for entry in std::fs::read_dir(&out)
         .unwrap()
         .chain(std::fs::read_dir(files.dir.path()).unwrap())
@@ -510,6 +540,7 @@ async fn new_keys_are_made_imported_and_found_again_by_their_mnemonic() {
             entry.path()
         );
     }
+
     let deposits =
         json(&std::fs::read_to_string(report["deposit_data"].as_str().unwrap()).unwrap());
     assert_eq!(deposits.as_array().unwrap().len(), 2);
@@ -522,15 +553,17 @@ async fn new_keys_are_made_imported_and_found_again_by_their_mnemonic() {
     assert_eq!(deposits[0]["withdrawal_credentials"], credentials);
 
     let signer = deployment(work.path()).signer(1).unwrap().following(true);
-    let held: Vec<String> = public_keys(&signer)
+    let served: Vec<String> = public_keys(&signer)
         .await
         .unwrap()
         .iter()
         .map(ToString::to_string)
         .collect();
     assert!(
-        names.iter().all(|name| held.contains(&(*name).to_owned())),
-        "{names:?} {held:?}"
+        names
+            .iter()
+            .all(|name| served.contains(&(*name).to_owned())),
+        "{names:?} {served:?}"
     );
 
     let other = files.path("again").display().to_string();
@@ -547,6 +580,7 @@ async fn new_keys_are_made_imported_and_found_again_by_their_mnemonic() {
             .collect::<Vec<_>>(),
         names
     );
+
     let (code, stdout, _) = output(&[
         "keys",
         "import",
@@ -561,6 +595,7 @@ async fn new_keys_are_made_imported_and_found_again_by_their_mnemonic() {
         code == 0 && stdout.contains("0 imported, 2 duplicate"),
         "{stdout}"
     );
+
     let more = secret(30);
     let from = files.write("more/keystore.json", &keystore(&more));
     let (code, stdout, stderr) = output(&[
@@ -605,6 +640,7 @@ fn a_new_mnemonic_needs_somebody_who_sees_it() {
         files.write("short", "horse"),
     );
     let out = files.path("new").display().to_string();
+
     let run_into = |stdout: std::process::Stdio, password: &str, more: &[&str]| {
         let mut command = consigner();
         command.args([
@@ -640,6 +676,7 @@ fn a_new_mnemonic_needs_somebody_who_sees_it() {
     };
     let run =
         |password: &str, more: &[&str]| run_into(std::process::Stdio::piped(), password, more);
+
     let (code, _, stderr) = run(&password, &[]);
     assert!(
         code == 1 && stderr.contains("--mnemonic-out or --show-mnemonic"),
@@ -649,13 +686,16 @@ fn a_new_mnemonic_needs_somebody_who_sees_it() {
         !Path::new(&out).exists(),
         "nothing is made that cannot be recovered"
     );
+
     let (code, _, stderr) = run(&short, &["--show-mnemonic"]);
     assert!(
         code == 2 && stderr.contains("at least 12 characters"),
         "{stderr}"
     );
+
     let (code, _, stderr) = run(&password, &["--show-mnemonic", "--amount-gwei", "5"]);
     assert!(code == 1 && stderr.contains("5 Gwei"), "{stderr}");
+
     let full = std::fs::OpenOptions::new()
         .write(true)
         .open("/dev/full")
@@ -669,6 +709,7 @@ fn a_new_mnemonic_needs_somebody_who_sees_it() {
         !Path::new(&out).exists(),
         "it is printed before anything is made"
     );
+
     let (code, stdout, _) = run(&password, &["--show-mnemonic"]);
     assert_eq!(code, 0);
     let words = stdout
@@ -676,6 +717,7 @@ fn a_new_mnemonic_needs_somebody_who_sees_it() {
         .find_map(|line| line.strip_prefix("mnemonic: "))
         .unwrap();
     assert_eq!(words.split(' ').count(), 24);
+
     std::fs::remove_dir_all(&out).unwrap();
     let (code, stdout, stderr) = run(&password, &["--show-mnemonic", "--json"]);
     assert_eq!(code, 0, "{stderr}");
@@ -703,6 +745,7 @@ async fn a_watched_directory_brings_keys_in_once_and_never_takes_one_away() {
             files.path("keys").display()
         ),
     );
+
     let _dev = dev(work.path(), 3, &["--config-overlay", &overlay]);
     let deployment = deployment(work.path());
     let signer = deployment.signer(1).unwrap();
@@ -710,6 +753,7 @@ async fn a_watched_directory_brings_keys_in_once_and_never_takes_one_away() {
 
     files.write("keys/second.json", &keystore(&second));
     until_held(&signer, &[&first, &second]).await;
+
     let name = second.public_key().to_string();
     let (code, stdout, stderr) = keys(
         "delete",
@@ -717,12 +761,14 @@ async fn a_watched_directory_brings_keys_in_once_and_never_takes_one_away() {
         &[&name, "--without-slashing-protection"],
     );
     assert_eq!(code, 0, "{stdout}{stderr}");
+
     std::fs::remove_file(files.path("keys/first.json")).unwrap();
     files.write("keys/third.json", &keystore(&third));
     files.write("keys/broken.json", "{");
     // The scan that imports the third key also saw the deleted one, so that one was not imported
     // again.
     until_held(&signer, &[&first, &third]).await;
+
     let status = reloaded(&deployment, 2).await;
     assert_eq!(status["status"], "completed_with_errors", "{status}");
     assert!(
@@ -733,6 +779,7 @@ async fn a_watched_directory_brings_keys_in_once_and_never_takes_one_away() {
         "{status}"
     );
     until_held(&signer, &[&first, &third]).await;
+
     let (code, stdout, _) = keys("list", &through(&deployment, 3), &[]);
     assert!(
         code == 0 && stdout.contains("2 keys") && !stdout.contains(&name),
@@ -756,6 +803,7 @@ async fn the_key_manager_api_has_a_listener_of_its_own_if_configured() {
             "keymanager: {{listen: \"127.0.0.1:{port}\", token-file: {token_file}, tls: {{client-certificate: optional}}}}\n"
         ),
     );
+
     let _dev = dev(
         work.path(),
         1,
@@ -766,7 +814,8 @@ async fn the_key_manager_api_has_a_listener_of_its_own_if_configured() {
         .signer(1)
         .unwrap()
         .only(&format!("https://127.0.0.1:{port}"));
-    let asked = async |client: &ClusterClient, token: Option<&str>| {
+
+    let list_keystores = async |client: &ClusterClient, token: Option<&str>| {
         let header = |token| http::HeaderValue::from_str(&format!("Bearer {token}")).unwrap();
         let headers: Vec<_> = token
             .map(|token| (http::header::AUTHORIZATION, header(token)))
@@ -784,7 +833,8 @@ async fn the_key_manager_api_has_a_listener_of_its_own_if_configured() {
             .await
             .unwrap()
     };
-    let answer = asked(&own, Some(token)).await;
+
+    let answer = list_keystores(&own, Some(token)).await;
     assert_eq!(
         answer.response.status,
         StatusCode::OK,
@@ -798,18 +848,20 @@ async fn the_key_manager_api_has_a_listener_of_its_own_if_configured() {
             .len(),
         2
     );
+
     assert_eq!(
-        asked(&own, None).await.response.status,
+        list_keystores(&own, None).await.response.status,
         StatusCode::UNAUTHORIZED
     );
     assert_eq!(
-        asked(&own, Some("f0123456789abcdef0123456789abcdef"))
+        list_keystores(&own, Some("f0123456789abcdef0123456789abcdef"))
             .await
             .response
             .status,
         StatusCode::UNAUTHORIZED
     );
-    let on_api = asked(&deployment.admin().unwrap(), Some(token)).await;
+
+    let on_api = list_keystores(&deployment.admin().unwrap(), Some(token)).await;
     assert_eq!(
         on_api.response.status,
         StatusCode::NOT_FOUND,
@@ -822,14 +874,15 @@ async fn the_key_manager_api_has_a_listener_of_its_own_if_configured() {
 async fn until_held(signer: &ClusterClient, expected: &[&SecretKey]) {
     let mut expected: Vec<PublicKey> = expected.iter().map(|secret| secret.public_key()).collect();
     expected.sort();
+
     let deadline = Deadline::default();
     loop {
-        let held = public_keys(signer).await;
-        if held.as_ref().is_ok_and(|held| *held == expected) {
+        let listed = public_keys(signer).await;
+        if listed.as_ref().is_ok_and(|listed| *listed == expected) {
             return;
         }
         deadline
-            .pause(format!("{held:?} instead of {expected:?}"))
+            .pause(format!("{listed:?} instead of {expected:?}"))
             .await;
     }
 }
@@ -842,6 +895,7 @@ async fn reloaded(deployment: &Deployment, node: usize) -> serde_json::Value {
         .only(&deployment.nodes[node - 1].api_url);
     let deadline = Duration::from_secs(30);
     let until = Instant::now() + START;
+
     loop {
         let answer = admin.post_json("/reload", "", deadline).await.unwrap();
         match answer.response.status {
@@ -851,6 +905,7 @@ async fn reloaded(deployment: &Deployment, node: usize) -> serde_json::Value {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+
     loop {
         let answer = admin
             .call(Method::GET, "/reload", &[], bytes::Bytes::new(), deadline)
@@ -877,9 +932,11 @@ async fn a_node_that_cannot_open_the_keys_is_not_ready_and_says_why() {
         files.path("keys").display().to_string(),
         files.write("password", PASSWORD),
     );
+
     let deployment = deployment(work.path());
     let arguments = ["--from", &from, "--password-file", &password];
     assert_eq!(keys("import", &through(&deployment, 1), &arguments).0, 0);
+
     // The file is created only if it is missing, so every node that starts from now on reads the
     // other key.
     std::fs::write(
@@ -892,11 +949,13 @@ async fn a_node_that_cannot_open_the_keys_is_not_ready_and_says_why() {
         .signer(1)
         .unwrap()
         .only(&deployment.nodes[2].api_url);
-    let why = until_not_ready(&third).await;
+
+    let reason = until_not_ready(&third).await;
     assert!(
-        why.contains("1 keys wait for data key") && why.contains("sealer local"),
-        "{why}"
+        reason.contains("1 keys wait for data key") && reason.contains("sealer local"),
+        "{reason}"
     );
+
     let duty = attestation(&mainnet(), key.public_key(), 0, 1);
     let others = deployment
         .signer(1)
@@ -907,6 +966,7 @@ async fn a_node_that_cannot_open_the_keys_is_not_ready_and_says_why() {
         matches!(patiently(&others, &duty).await, Signed::Signature(_)),
         "the others sign"
     );
+
     let here = sign(&third, &attestation(&mainnet(), key.public_key(), 1, 1))
         .await
         .unwrap();
@@ -914,6 +974,7 @@ async fn a_node_that_cannot_open_the_keys_is_not_ready_and_says_why() {
         matches!(&here, Signed::Other(StatusCode::SERVICE_UNAVAILABLE, _)),
         "never 404: {here:?}"
     );
+
     running.signal(rustix::process::Signal::TERM);
     eventually("the end of dev", || running.is_over().then_some(()));
 }

@@ -89,6 +89,7 @@ clients:
 async fn a_policy_is_shown_applied_and_explained() {
     let site = Site::start(3);
     let [mine, other] = [0, 1].map(|number| interop_secret(number).public_key());
+
     let (code, stdout, _) = site.policy(&["show"], &[]);
     assert_eq!(code, 0);
     assert!(
@@ -107,6 +108,7 @@ async fn a_policy_is_shown_applied_and_explained() {
         stdout.ends_with("nothing was applied; the policy is at version 1\n"),
         "{stdout}"
     );
+
     let (_, stdout, _) = site.policy(&["show"], &["--json"]);
     assert_eq!(
         (
@@ -119,12 +121,14 @@ async fn a_policy_is_shown_applied_and_explained() {
     let stdout = site.applied(&text);
     assert!(stdout.contains("+ role operator: "), "{stdout}");
     assert!(stdout.ends_with("the policy is at version 2\n"), "{stdout}");
+
     let (_, shown, _) = site.policy(&["show"], &[]);
     assert!(
         shown.starts_with("# policy version 2\nversion: 1\n")
             && !shown.contains("does not survive"),
         "{shown}"
     );
+
     // What is shown can be applied again, and changes nothing.
     let stdout = site.applied(&shown);
     assert!(stdout.contains("no change"), "{stdout}");
@@ -138,6 +142,7 @@ async fn a_policy_is_shown_applied_and_explained() {
             .unwrap()
             .following(true)
             .only(&node.api_url);
+
         let allowed = sign(&client, &attestation(&chain, mine, step as u64, 1))
             .await
             .unwrap();
@@ -152,18 +157,20 @@ async fn a_policy_is_shown_applied_and_explained() {
             "node {}",
             node.id
         );
+
         let denied = sign(&client, &attestation(&chain, other, step as u64, 1)).await;
         assert!(
             !matches!(denied, Ok(Signed::Signature(_))),
             "node {}: {denied:?}",
             node.id
         );
-        let said = format!("{denied:?}");
+        let denial = format!("{denied:?}");
         assert!(
-            said.contains("403") && said.contains("does not grant ATTESTATION"),
-            "{said}"
+            denial.contains("403") && denial.contains("does not grant ATTESTATION"),
+            "{denial}"
         );
     }
+
     explained(&site, &mine.to_string(), &other.to_string());
     refused(&site, &text);
 }
@@ -174,6 +181,7 @@ fn explained(site: &Site, mine: &str, other: &str) {
         (code, &answer["allowed"], &answer["client"], &answer["role"]),
         (0, &true.into(), &"vc".into(), &"validator".into())
     );
+
     let cases = [
         (
             vec!["cn:dev-client"],
@@ -212,6 +220,7 @@ fn explained(site: &Site, mine: &str, other: &str) {
             "{answer}"
         );
     }
+
     let (code, stdout, _) = site.policy(
         &["check"],
         &["--as", "cn:dev-admin", "--operation", "admin.tokens"],
@@ -220,6 +229,7 @@ fn explained(site: &Site, mine: &str, other: &str) {
         (code, stdout.as_str()),
         (0, "allowed: client ops has it through role operator\n")
     );
+
     let (code, _, stderr) = site.policy(
         &["check"],
         &["--as", "somebody", "--operation", "admin.tokens"],
@@ -235,6 +245,7 @@ fn refused(site: &Site, good: &str) {
     assert_eq!(code, 2, "{stderr}");
     assert!(stderr.contains("policy.yaml:8:"), "{stderr}");
     assert!(stderr.contains("did you mean \"validator\"?"), "{stderr}");
+
     let (code, _, stderr) = site.policy(&["apply"], &["/nonexistent/policy.yaml"]);
     assert_eq!(code, 2, "{stderr}");
 
@@ -245,12 +256,14 @@ fn refused(site: &Site, good: &str) {
         stderr.contains("409") && stderr.contains("lock you out"),
         "{stderr}"
     );
+
     let (code, _, stderr) = site.policy(&["apply"], &[&site.write(good), "--replaces", "1"]);
     assert_eq!(code, 1, "{stderr}");
     assert!(
         stderr.contains("409") && stderr.contains("changed meanwhile"),
         "{stderr}"
     );
+
     let (_, stdout, _) = site.policy(&["show"], &["--json"]);
     assert_eq!(json(&stdout)["version"], 2, "nothing of it was applied");
 }
@@ -259,11 +272,13 @@ fn refused(site: &Site, good: &str) {
 async fn tokens_are_made_once_listed_without_secret_and_revoked() {
     let site = Site::start(1);
     let create = |more: &[&str]| site.policy(&["token", "create"], more);
+
     let (code, _, stderr) = create(&["--name", "early", "--role", "operator"]);
     assert_eq!(
         code, 1,
         "roles are those of a policy, and there is none: {stderr}"
     );
+
     site.applied(&document(&interop_secret(0).public_key().to_string()));
 
     let (code, stdout, stderr) = create(&[
@@ -300,6 +315,7 @@ async fn tokens_are_made_once_listed_without_secret_and_revoked() {
     );
     assert!(std::fs::read_to_string(&file).unwrap().starts_with("cst_"));
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+
     let (code, _, stderr) = create(&[
         "--name",
         "again",
@@ -309,6 +325,7 @@ async fn tokens_are_made_once_listed_without_secret_and_revoked() {
         &file.display().to_string(),
     ]);
     assert_eq!(code, 2, "{stderr}");
+
     let (code, _, stderr) = create(&["--name", "x", "--role", "nobody"]);
     assert_eq!(code, 1);
     assert!(stderr.contains("no role \"nobody\""), "{stderr}");
@@ -326,6 +343,7 @@ async fn tokens_are_made_once_listed_without_secret_and_revoked() {
         names.len() == 2 && names.contains(&"ci".into()) && names.contains(&"filed".into()),
         "{listed}"
     );
+
     let (_, table, _) = site.policy(&["token", "list"], &[]);
     assert!(
         table.contains("operator,validator  in 29 d") && table.contains("2 tokens"),
@@ -334,6 +352,7 @@ async fn tokens_are_made_once_listed_without_secret_and_revoked() {
 
     let (code, answer) = site.check(&[&format!("token:{id}")], None, "admin.reload");
     assert_eq!((code, &answer["client"]), (0, &"token:ci".into()));
+
     let (code, stdout, stderr) =
         site.policy(&["token", "revoke"], &[id, "ffffffffffffffff", "--json"]);
     assert_eq!(code, 3, "one of the two is not known: {stderr}");
@@ -342,27 +361,31 @@ async fn tokens_are_made_once_listed_without_secret_and_revoked() {
         (&data[0]["status"], &data[1]["status"]),
         (&"revoked".into(), &"not_found".into())
     );
+
     let (code, stdout, stderr) = site.policy(&["token", "revoke"], &["xyz"]);
     assert_eq!(code, 1, "{stdout}{stderr}");
+
     let (_, shown, _) = site.policy(&["show"], &[]);
     assert!(
         shown.starts_with("# policy version 3, this document since 2\n"),
         "{shown}"
     );
+
     no_token_on_disk(&site.work.path().join("dev"), secret);
 }
 
 /// The cluster stores only a hash: the secret is in none of its files.
 fn no_token_on_disk(dir: &Path, secret: &str) {
     let mut folders = vec![dir.to_owned()];
-    let mut seen = 0;
+    let mut files_read = 0;
+
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
                 folders.push(path);
             } else if let Ok(bytes) = std::fs::read(&path) {
-                seen += 1;
+                files_read += 1;
                 let found = bytes
                     .windows(secret.len())
                     .any(|window| window == secret.as_bytes());
@@ -370,5 +393,6 @@ fn no_token_on_disk(dir: &Path, secret: &str) {
             }
         }
     }
-    assert!(seen > 10, "{seen} files");
+
+    assert!(files_read > 10, "{files_read} files");
 }

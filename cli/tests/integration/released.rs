@@ -102,12 +102,15 @@ async fn opens_whole(dir: &Path, metrics: &str) {
     let expected: Value =
         serde_json::from_slice(&std::fs::read(dir.join("expected.json")).unwrap()).unwrap();
     files_are_read(dir);
+
     let mut dev = start_dev(dir, &[]);
     dev.until_ready();
     let cluster = deployment(dir);
+
     keys_and_histories(&cluster, &expected).await;
     policy_holds(dir);
     metrics_are_shown(&cluster, metrics).await;
+
     dev.signal(rustix::process::Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0));
     files_are_read(dir);
@@ -125,6 +128,7 @@ fn files_are_read(dir: &Path) {
             .iter()
             .map(|data| vec!["audit", "verify", "--data-dir", data]),
     );
+
     for command in commands {
         let (code, stdout, stderr) = output(&command);
         assert_eq!(code, 0, "{command:?}: {stdout}{stderr}");
@@ -142,6 +146,7 @@ async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
             .collect::<BTreeSet<_>>(),
         keys
     );
+
     let exported: Value = serde_json::from_slice(&admin::export(&admin).await.unwrap()).unwrap();
     assert_eq!(by_key(&exported), by_key(&expected["history"]));
 
@@ -155,6 +160,7 @@ async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
             public_key,
             body: Bytes::from(body.to_string()),
         };
+
         let mut rival = entry[1].clone();
         let head = [
             "/attestation/beacon_block_root",
@@ -165,8 +171,10 @@ async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
             .find(|path| rival.pointer(path).is_some())
             .unwrap();
         *rival.pointer_mut(head).unwrap() = Value::String(format!("0x{}", "77".repeat(32)));
+
         let again = patiently(&signer, &duty(&entry[1])).await;
         let rival = patiently(&signer, &duty(&rival)).await;
+
         if !keys.contains(&public_key) {
             let is_gone =
                 |answer: &Signed| matches!(answer, Signed::Other(http::StatusCode::NOT_FOUND, _));
@@ -176,10 +184,12 @@ async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
             );
             continue;
         }
+
         assert!(
             matches!(rival, Signed::Refused(_)),
             "{public_key}: {rival:?}"
         );
+
         // A later history that was imported has no signing roots.
         if histories[entry[0].as_str().unwrap()]
             .to_string()
@@ -196,6 +206,7 @@ async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
             );
         }
     }
+
     for key in keys {
         let next = patiently(
             &signer,
@@ -234,6 +245,7 @@ async fn metrics_are_shown(cluster: &Deployment, list: &str) {
         ca: cluster.ca.clone(),
     };
     let client = HttpsClient::new(client_config(&identity, ALPN_API).unwrap(), 1);
+
     until("every metric of that release", async || {
         let mut shown = BTreeSet::new();
         for node in &cluster.nodes {
@@ -251,6 +263,7 @@ async fn metrics_are_shown(cluster: &Deployment, list: &str) {
             let types = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
             shown.extend(types.map(str::to_owned));
         }
+
         let missing: Vec<&str> = list.lines().filter(|line| !shown.contains(*line)).collect();
         println!("not shown: {missing:?}");
         missing.is_empty()
@@ -278,6 +291,7 @@ fn commands_and_flags_of_an_earlier_release_are_still_taken() {
             let help: &BTreeSet<String> = help;
             !flag.is_empty() && !help.contains(&format!("--{flag}"))
         });
+
         assert_eq!(
             missing.collect::<Vec<_>>(),
             Vec::<&str>::new(),
@@ -325,6 +339,7 @@ async fn write(dir: &Path) {
     let chain = common::mainnet();
     let (signer, admin) = (cluster.signer(1).unwrap(), cluster.admin().unwrap());
     let mut keys = public_keys(&signer).await.unwrap();
+
     let (mut votes, mut blocks) = (Vec::new(), Vec::new());
     for (step, key) in (1..).zip(&keys) {
         let vote = common::attestation(&chain, *key, step, 1);
@@ -343,6 +358,7 @@ async fn write(dir: &Path) {
             ));
         }
     }
+
     let deleted = keys.pop().unwrap();
     let dir_text = dir.display().to_string();
     let gone = deleted.to_string();
@@ -352,6 +368,7 @@ async fn write(dir: &Path) {
     std::fs::write(&pass, "correct horse battery staple\n").unwrap();
     std::fs::set_permissions(&pass, std::fs::Permissions::from_mode(0o600)).unwrap();
     std::fs::write(text("policy.yaml"), POLICY).unwrap();
+
     for command in [
         &[
             "keys",
@@ -373,11 +390,13 @@ async fn write(dir: &Path) {
         let (code, stdout, stderr) = output(&[command, &["--dir", &dir_text]].concat());
         assert_eq!(code, 0, "{command:?}: {stdout}{stderr}");
     }
+
     let history: Value = serde_json::from_slice(&admin::export(&admin).await.unwrap()).unwrap();
     let expected = serde_json::json!({
         "keys": keys, "deleted": deleted, "votes": votes, "blocks": blocks, "history": history
     });
     std::fs::write(text("expected.json"), expected.to_string()).unwrap();
+
     dev.signal(rustix::process::Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0));
 }

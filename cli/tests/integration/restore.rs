@@ -38,6 +38,7 @@ fn steps() -> (Vec<String>, BTreeMap<String, String>) {
             "{name} twice"
         );
     }
+
     (order, scripts)
 }
 
@@ -73,6 +74,7 @@ impl Drill {
             .scripts
             .get(name)
             .unwrap_or_else(|| panic!("the document has no step {name}"));
+
         let path = format!(
             "{}:{}",
             self.path("bin").display(),
@@ -94,6 +96,7 @@ impl Drill {
             .stderr(file)
             .status()
             .unwrap();
+
         let printed = std::fs::read_to_string(printed).unwrap();
         let log = |file| std::fs::read_to_string(self.path(file)).unwrap_or_default();
         assert!(
@@ -188,11 +191,13 @@ async fn the_drill_of_the_document() {
             step
         }
     });
+
     let printed = tokio::task::block_in_place(|| drill.step("back-up"));
     assert!(
         printed.contains("the backup is good") && printed.contains("4 sealed"),
         "{printed}"
     );
+
     enough.store(true, Ordering::Relaxed);
     // A signature that the backup does not contain.
     let last = signing.await.unwrap() + 1;
@@ -201,6 +206,7 @@ async fn the_drill_of_the_document() {
         patiently(&signer, &newest).await,
         Signed::Signature(_)
     ));
+
     let poisoned = poison(&drill, &signer, &chain, &keys).await;
     refusals_of_backups(&drill);
 
@@ -209,22 +215,25 @@ async fn the_drill_of_the_document() {
     refusals_of_restores(&drill);
     keys_come_back_only_if_somebody_says_so(&drill);
     a_slow_clock_is_refused(&drill);
+
     let printed = drill.step("restore");
-    for said in [
+    for expected in [
         "survivor, base",
         "backup",
         "4 keys sealed anew",
         "cluster resume --at-epoch",
         "revoke its access",
     ] {
-        assert!(printed.contains(said), "{said}: {printed}");
+        assert!(printed.contains(expected), "{expected}: {printed}");
     }
     assert!(
         named(&printed, &keys) == poisoned && !printed.contains("42187501"),
         "{printed}"
     );
+
     drill.step("run");
     let (signer, admin) = (drill.client("client"), drill.client("admin"));
+
     // Nothing is signed until it has a floor.
     let later = vote(&chain, key, 600_000, 600_001);
     eventually_says(&signer, &later, "consigner cluster resume").await;
@@ -237,6 +246,7 @@ async fn the_drill_of_the_document() {
         "consigner cluster resume",
     )
     .await;
+
     for path in ["/ready", "/healthcheck", "/leader"] {
         assert_eq!(
             admin
@@ -254,12 +264,14 @@ async fn the_drill_of_the_document() {
         printed.contains("is 2 epochs after the clock's") && printed.contains("2534-"),
         "{printed}"
     );
+
     let floor = marks(&drill, key);
     assert!(
         floor.target > chain.newest_fork_epoch() + 10 + last,
         "above everything that was signed: {floor:?}"
     );
     assert_eq!(floor.slot + 1, chain.first_slot(floor.target + 1));
+
     for old in [
         newest,
         attestation(&chain, key, last, 2),
@@ -267,6 +279,7 @@ async fn the_drill_of_the_document() {
     ] {
         assert!(matches!(patiently(&signer, &old).await, Signed::Refused(_)));
     }
+
     for key in keys {
         let duty = vote(&chain, key, floor.target, floor.target + 1);
         if poisoned.contains(&key) {
@@ -281,6 +294,7 @@ async fn the_drill_of_the_document() {
         };
         assert!(chain.verify(&duty, &signature).unwrap());
     }
+
     drill.step("grow");
     all_vote(&admin).await;
     let third = drill.client_of("client", 3);
@@ -289,11 +303,13 @@ async fn the_drill_of_the_document() {
         matches!(patiently(&third, &duty).await, Signed::Signature(_)),
         "through a node that joined"
     );
+
     let twice = vote(&chain, key, floor.target, floor.target + 2);
     assert!(matches!(
         patiently(&third, &twice).await,
         Signed::Refused(_)
     ));
+
     assert_eq!(
         drill.done,
         steps().0,
@@ -328,18 +344,22 @@ async fn poison(
         "--target",
         "42000001",
     ]);
+
     refuses(&raise, "ends in epoch 42187500 (2534-");
+
     raise.push("--allow-future");
-    let (code, printed, said) = output(&raise);
+    let (code, printed, stderr) = output(&raise);
     assert!(
         code == 0 && printed.contains("lies in the future, at 2534-"),
-        "{printed} {said}"
+        "{printed} {stderr}"
     );
+
     let far = vote(chain, keys[2], 9_000_000, 9_000_001);
     assert!(matches!(
         patiently(signer, &far).await,
         Signed::Signature(_)
     ));
+
     // Both records must reach the disk that will survive.
     let survivor = format!("https://127.0.0.1:{}", drill.base_port + 20);
     let shown = ["history", "watermark", "show", "--endpoint", &survivor];
@@ -401,8 +421,9 @@ fn marks(drill: &Drill, key: PublicKey) -> Highest {
         "--key",
         &file("admin-key"),
     ];
-    let (_, printed, said) = output(&shown.into_iter().chain(access).collect::<Vec<_>>());
-    let answer: serde_json::Value = serde_json::from_str(&printed).expect(&said);
+
+    let (_, printed, stderr) = output(&shown.into_iter().chain(access).collect::<Vec<_>>());
+    let answer: serde_json::Value = serde_json::from_str(&printed).expect(&stderr);
     let mark = |name: &str| answer["data"][0][name].as_str().unwrap().parse().unwrap();
     Highest {
         target: mark("target_epoch"),
@@ -482,7 +503,9 @@ fn refusals_of_backups(drill: &Drill) {
             reason,
         );
     };
+
     verify(&backup, &wrong, "wrong passphrase for this backup");
+
     let whole = std::fs::read(&backup).unwrap();
     let damaged = text("damaged");
     let mut flipped = whole.clone();
@@ -499,6 +522,7 @@ fn refusals_of_backups(drill: &Drill) {
         std::fs::write(&damaged, content).unwrap();
         verify(&damaged, &pass, reason);
     }
+
     let again = [
         "cluster",
         "backup",
@@ -530,6 +554,7 @@ fn refusals_of_restores(drill: &Drill) {
             "nothing was written: {reason}"
         );
     };
+
     restore(
         &config,
         &[],
@@ -565,6 +590,7 @@ fn refusals_of_restores(drill: &Drill) {
         &["--survivor", &survivor, "--resume-at-epoch", "42187501"],
         "begins at 2534-",
     );
+
     let policy = text("policy.yaml");
     std::fs::write(
         &policy,
@@ -576,6 +602,7 @@ fn refusals_of_restores(drill: &Drill) {
         &["--survivor", &survivor, "--policy", &policy],
         "nobody could resume the new cluster",
     );
+
     let foreign = text("foreign.json");
     let other = Interchange::minimal(consigner_rules::Root([1; 32]), Vec::new()).to_json();
     std::fs::write(&foreign, other).unwrap();
@@ -584,6 +611,7 @@ fn refusals_of_restores(drill: &Drill) {
         &["--survivor", &survivor, "--interchange", &foreign],
         "belongs to the chain",
     );
+
     // An interchange file has no date, so only its records can reveal a slow clock.
     let network = mainnet().network().clone();
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
@@ -606,6 +634,7 @@ fn refusals_of_restores(drill: &Drill) {
             reason,
         );
     }
+
     // Refused over existing data, and under the old cluster's id.
     restore(
         &text("old/node3/config.yaml"),
@@ -618,6 +647,7 @@ fn refusals_of_restores(drill: &Drill) {
         "needs a new one",
     );
     assert!(!drill.path("old/node1/data").exists());
+
     // Another chain.
     let yaml = std::fs::read_to_string(&config).unwrap();
     let hoodi = text("new/node1/hoodi.yaml");
@@ -627,6 +657,7 @@ fn refusals_of_restores(drill: &Drill) {
         &["--survivor", &survivor],
         "network hoodi is not network mainnet",
     );
+
     // A key file that opens nothing of the old cluster.
     let strange = text("new/node1/strange.yaml");
     std::fs::write(&strange, yaml.replace("../sealing.key", "../other.key")).unwrap();
@@ -648,6 +679,7 @@ fn a_slow_clock_is_refused(drill: &Drill) {
         drill.path("new/node1/config.yaml"),
         drill.path("old/node3/data"),
     );
+
     let mut command = command(binary());
     command
         .args(["cluster", "restore", "--config"])
@@ -658,15 +690,16 @@ fn a_slow_clock_is_refused(drill: &Drill) {
         .env("LD_PRELOAD", library)
         .env("FAKETIME", "-3600s")
         .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+
     let output = command.output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(1), "{said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
     for expected in [
         "the clock of this machine is behind",
         "set the clock",
         &survivor.display().to_string(),
     ] {
-        assert!(said.contains(expected), "{expected}: {said}");
+        assert!(stderr.contains(expected), "{expected}: {stderr}");
     }
     assert!(
         !drill.path("new/node1/data").exists(),
@@ -686,11 +719,13 @@ fn keys_come_back_only_if_somebody_says_so(drill: &Drill) {
         "--survivor",
         &survivor,
     ];
-    let (code, _, said) = output(&arguments);
+
+    let (code, _, stderr) = output(&arguments);
     assert!(
-        code == 2 && said.contains("4 keys come back") && said.contains("--deleted"),
-        "{code} {said}"
+        code == 2 && stderr.contains("4 keys come back") && stderr.contains("--deleted"),
+        "{code} {stderr}"
     );
+
     let no = drill.path("no");
     std::fs::write(&no, "no\n").unwrap();
     let answered = common::consigner()
@@ -723,6 +758,7 @@ fn a_running_node_is_neither_read_nor_overwritten() {
     let base_port = reserve_nodes(1).to_string();
     let mut dev = common::start_dev(dir.path(), &["--nodes", "1", "--base-port", &base_port]);
     dev.until_ready();
+
     let node = dir.path().join("node1");
     let config = node.join("config.yaml");
     let other = node.join("other.yaml");
@@ -733,6 +769,7 @@ fn a_running_node_is_neither_read_nor_overwritten() {
     )
     .unwrap();
     let data = node.join("data").display().to_string();
+
     let restore = |config: &Path, reason: &str| {
         let config = config.display().to_string();
         refuses(
@@ -747,9 +784,11 @@ fn a_running_node_is_neither_read_nor_overwritten() {
             reason,
         );
     };
+
     restore(&config, "is in use by a running node");
     restore(&other, "stop the node first");
     assert!(!node.join("elsewhere").exists());
+
     // It was not restored, so there is nothing to resume.
     let dir_text = dir.path().display().to_string();
     eventually("the refusal", || {
@@ -781,11 +820,13 @@ fn interrupt_and_repeat(node_user: Option<u32>) {
     dev.until_ready();
     dev.signal(rustix::process::Signal::TERM);
     assert_eq!(dev.ended(common::STOP).code(), Some(0));
+
     let node = dir.path().join("node1");
     let data = node.join("data");
     let survivor = dir.path().join("survivor");
     let config = node.join("config.yaml");
     std::fs::rename(&data, &survivor).unwrap();
+
     // A restore needs a new cluster id.
     let yaml = std::fs::read_to_string(&config).unwrap();
     let id = yaml
@@ -808,6 +849,7 @@ fn interrupt_and_repeat(node_user: Option<u32>) {
         "--survivor",
         &survivor,
     ];
+
     eventually("a restore that is killed in the middle", || {
         let quiet = std::process::Stdio::null;
         let mut running = common::consigner()
@@ -827,13 +869,16 @@ fn interrupt_and_repeat(node_user: Option<u32>) {
         }
         is_half.then_some(())
     });
+
     let reason =
         "holds a restore that was interrupted, and nothing else: empty this directory and repeat";
     refuses(&["run", "--config", &config], reason);
     refuses(&restore, reason);
+
     std::fs::remove_dir_all(&data).unwrap();
     std::fs::create_dir(&data).unwrap();
     std::os::unix::fs::chown(&data, node_user, node_user).unwrap();
+
     let (code, printed, stderr) = output(&restore);
     assert_eq!(code, 0, "{stderr}");
     let owner =

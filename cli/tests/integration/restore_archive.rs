@@ -54,6 +54,7 @@ async fn archive(
     migrate::apply(&mut db(postgres, OWNER).connect().await.unwrap(), &roles)
         .await
         .unwrap();
+
     let mut writer = db(postgres, WRITER).connect().await.unwrap();
     let archived = writer.enter(identity).await.unwrap();
     let duty = AgreedDuty::Attestation {
@@ -67,6 +68,7 @@ async fn archive(
         peer: "vc".to_owned(),
         node: 1,
     };
+
     let rows: Vec<_> = archive_rows(1 << 20, 1, vec![change]).collect();
     let before = ArchiveCursor::begin(&archived.cluster_id);
     let mut after = before;
@@ -88,6 +90,7 @@ fn configure(dir: &Path, new: &str, postgres: &Postgres) -> (String, String) {
         }
     });
     let plain = lines.collect::<Vec<_>>().join("\n");
+
     let new = dir.join("old").join(new);
     std::fs::create_dir(&new).unwrap();
     let section = format!(
@@ -98,6 +101,7 @@ fn configure(dir: &Path, new: &str, postgres: &Postgres) -> (String, String) {
         postgres.path(&format!("{READER}-key.pem")).display(),
         postgres.path("password").display(),
     );
+
     let (config, with) = (new.join("config.yaml"), new.join("archive.yaml"));
     std::fs::write(&config, &plain).unwrap();
     std::fs::write(&with, plain + &section).unwrap();
@@ -111,16 +115,19 @@ async fn what_only_the_archive_knows_is_not_signed_again() {
     let server = dir.path().join("postgres");
     std::fs::create_dir(&server).unwrap();
     let postgres = Postgres::start(&server);
+
     let port = reserve_nodes(1).to_string();
     let mut dev = start_dev(
         &dir.path().join("old"),
         &["--nodes", "1", "--base-port", &port],
     );
     dev.until_ready();
+
     let signer = deployment(&dir.path().join("old")).signer(1).unwrap();
     let (chain, key) = (mainnet(), public_keys(&signer).await.unwrap()[0]);
     let signed = patiently(&signer, &attestation(&chain, key, 1, 1)).await;
     assert!(matches!(signed, Signed::Signature(_)), "{signed:?}");
+
     dev.signal(rustix::process::Signal::TERM);
     tokio::task::block_in_place(|| dev.ended(common::END));
 
@@ -150,8 +157,10 @@ async fn what_only_the_archive_knows_is_not_signed_again() {
             "nothing was written: {reason}"
         );
     };
+
     refuses(&["--archive", &config], "names no database");
     refuses(&["--archive", &with], "you can restore without --archive");
+
     // The identity comes from the survivor, so another cluster's archive is refused.
     let old = consigner_raft::restore::Source::from_survivor(Path::new(&survivor))
         .unwrap()
@@ -168,6 +177,7 @@ async fn what_only_the_archive_knows_is_not_signed_again() {
     )
     .await;
     refuses(&["--archive", &with], "holds nothing of cluster");
+
     postgres.sql(
         "postgres",
         &format!("DROP DATABASE {DATABASE} WITH (FORCE)"),
@@ -179,6 +189,7 @@ async fn what_only_the_archive_knows_is_not_signed_again() {
 
     let (code, stdout, stderr) = restore(&["--archive", &with]);
     assert_eq!(code, 0, "{stdout} {stderr}");
+
     let report: Value = serde_json::from_str(&stdout).unwrap();
     let sources: Vec<(&str, u64)> = report["sources"]
         .as_array()
@@ -200,6 +211,7 @@ async fn what_only_the_archive_knows_is_not_signed_again() {
         &with,
         "--json",
     ];
+
     let (code, stdout, stderr) = tokio::task::block_in_place(|| output(&arguments));
     assert_eq!(code, 0, "{stdout} {stderr}");
     let report: Value = serde_json::from_str(&stdout).unwrap();

@@ -39,11 +39,13 @@ fn a_bad_configuration_stops_the_start_with_every_problem() {
         .replace("id: 1,", "id: one,")
         .replace("listen: 127.0.0.1:9001", "lisen: 127.0.0.1:9001");
     std::fs::write(&file, text).unwrap();
+
     for command in [&["run"][..], &["config", "check"]] {
         let mut arguments = command.to_vec();
         arguments.extend(["--config", file.to_str().unwrap()]);
         let (code, stdout, stderr) = output(&arguments);
         assert_eq!((code, stdout.as_str()), (2, ""), "{stderr}");
+
         let line = |number: usize| format!("{}:{number}: ", file.display());
         assert!(
             stderr.contains(&format!(
@@ -65,7 +67,9 @@ fn files_that_are_not_there_stop_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("consigner.yaml");
     std::fs::write(&file, CONFIG).unwrap();
+
     let (code, _, stderr) = output(&["run", "--config", file.to_str().unwrap(), "--dry-run"]);
+
     assert_eq!(code, 2);
     assert!(
         stderr.contains("api.tls.cert: ") && stderr.contains("a.pem cannot be read"),
@@ -78,12 +82,14 @@ fn the_environment_overrides_the_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("consigner.yaml");
     std::fs::write(&file, CONFIG).unwrap();
+
     let mut command = consigner();
     command
         .args(["config", "check", "--config"])
         .arg(&file)
         .env("CONSIGNER_LOG_LEVEL", "loud");
     let stderr = String::from_utf8(command.output().unwrap().stderr).unwrap();
+
     assert!(
         stderr.contains("environment variable CONSIGNER_LOG_LEVEL: log.level: \"loud\" is invalid"),
         "{stderr}"
@@ -103,6 +109,7 @@ fn cluster_of_one(dir: &std::path::Path) {
 async fn a_node_runs_by_itself_tells_metrics_logs_json_and_stops_on_sigterm() {
     let dir = tempfile::tempdir().unwrap();
     cluster_of_one(dir.path());
+
     let config = dir.path().join("node1/config.yaml");
     let log = dir.path().join("json-log");
     let mut node = consigner()
@@ -119,6 +126,7 @@ async fn a_node_runs_by_itself_tells_metrics_logs_json_and_stops_on_sigterm() {
         .spawn()
         .map(Process)
         .unwrap();
+
     let deployment = common::deployment(dir.path());
     let signer = deployment.signer(1).unwrap();
     let deadline = Deadline::default();
@@ -130,6 +138,7 @@ async fn a_node_runs_by_itself_tells_metrics_logs_json_and_stops_on_sigterm() {
             ))
             .await;
     }
+
     let pid_file = dir.path().join("node1/pid");
     assert_eq!(
         std::fs::read_to_string(&pid_file).unwrap().trim(),
@@ -141,6 +150,7 @@ async fn a_node_runs_by_itself_tells_metrics_logs_json_and_stops_on_sigterm() {
     let status = eventually("the end of the node", || node.try_wait().unwrap());
     assert_eq!(status.code(), Some(0));
     assert!(!pid_file.exists());
+
     let lines = std::fs::read_to_string(&log).unwrap();
     assert!(lines.contains("\"node stopped\""), "{lines}");
     for line in lines.lines() {
@@ -169,6 +179,7 @@ async fn a_node_whose_log_cannot_be_written_serves_and_stops_in_order() {
         .spawn()
         .map(Process)
         .unwrap();
+
     let deployment = common::deployment(dir.path());
     let signer = deployment.signer(1).unwrap();
     let until = Instant::now() + common::START;
@@ -177,6 +188,7 @@ async fn a_node_whose_log_cannot_be_written_serves_and_stops_in_order() {
         assert!(Instant::now() < until, "not ready");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+
     // Each of these writes a WARN in the accept loop.
     let api: std::net::SocketAddr = deployment.nodes[0]
         .api_url
@@ -190,6 +202,7 @@ async fn a_node_whose_log_cannot_be_written_serves_and_stops_in_order() {
             .write_all(b"GET / HTTP/1.1\r\n\r\n")
             .unwrap();
     }
+
     let until = Instant::now() + common::START;
     while signer.probe("/ready", Duration::from_secs(5)).await != Some(StatusCode::OK) {
         assert!(
@@ -198,6 +211,7 @@ async fn a_node_whose_log_cannot_be_written_serves_and_stops_in_order() {
         );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+
     consigner_devnet::dev::signal_pid(node.id(), rustix::process::Signal::TERM);
     let status = eventually("the end of the node", || node.try_wait().unwrap());
     assert_eq!(status.code(), Some(0));
@@ -234,6 +248,7 @@ async fn metrics_answer(deployment: &consigner_devnet::deployment::Deployment) {
             .await
             .unwrap()
     };
+
     let answer = get(&[]).await;
     assert_eq!(answer.status, StatusCode::OK);
     let text = String::from_utf8(answer.body.to_vec()).unwrap();
@@ -244,15 +259,16 @@ async fn metrics_answer(deployment: &consigner_devnet::deployment::Deployment) {
     ] {
         assert!(text.contains(name), "{name} is not in\n{text}");
     }
+
     let foreign = get(&[(
         http::header::HOST,
         http::HeaderValue::from_static("evil.example"),
     )])
     .await;
     assert_eq!(foreign.status, StatusCode::FORBIDDEN);
-    let said: serde_json::Value = serde_json::from_slice(&foreign.body).unwrap();
+    let body: serde_json::Value = serde_json::from_slice(&foreign.body).unwrap();
     assert_eq!(
-        (said["code"].as_u64(), said["message"].as_str()),
+        (body["code"].as_u64(), body["message"].as_str()),
         (Some(403), Some("Host not authorized."))
     );
 }
@@ -264,6 +280,7 @@ fn a_port_that_is_taken_ends_the_start_with_the_reason() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
     let config = dir.path().join("node1/config.yaml");
+
     let (code, _, stderr) = output(&[
         "run",
         "--config",
@@ -271,6 +288,7 @@ fn a_port_that_is_taken_ends_the_start_with_the_reason() {
         "--http-listen-port",
         &port,
     ]);
+
     assert_eq!(code, 1, "{stderr}");
     assert!(
         stderr.contains(&format!(
@@ -289,11 +307,13 @@ fn the_soft_limit_of_open_files_is_raised_to_the_hard_one() {
                   timeout 60 sh -c \"exec 3>config; grep 'open files' /proc/$!/limits\"; wait";
     let dir = tempfile::tempdir().unwrap();
     let mut shell = command("/bin/sh");
+
     let output = shell
         .args(["-c", script, binary()])
         .current_dir(&dir)
         .output()
         .unwrap();
+
     let words: Vec<&str> = std::str::from_utf8(&output.stdout)
         .unwrap()
         .split_whitespace()

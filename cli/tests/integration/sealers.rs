@@ -52,6 +52,7 @@ fn new_kms_key(kms: &Server) -> String {
         kms.port
     );
     stream.write_all(request.as_bytes()).unwrap();
+
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     let body = &answer
@@ -113,6 +114,7 @@ impl Load {
             })
         });
         let tasks = tasks.collect();
+
         Self {
             stop,
             signed,
@@ -153,6 +155,7 @@ fn rewrap(dir: &Path, to: &str, keys: usize) {
         (Some(keys as u64), Some(0)),
         "{report}"
     );
+
     let open_everywhere =
         |entry: &serde_json::Value| entry["open_on"].as_array().unwrap().len() == 3;
     // A slow node is left out of the list.
@@ -186,11 +189,11 @@ async fn ready(node: &ClusterClient) -> Result<(), String> {
 async fn until_ready_is(node: &ClusterClient, good: impl Fn(&Result<(), String>) -> bool) {
     let deadline = Deadline::default();
     loop {
-        let now = ready(node).await;
-        if good(&now) {
+        let readiness = ready(node).await;
+        if good(&readiness) {
             return;
         }
-        deadline.pause(format!("{now:?}")).await;
+        deadline.pause(format!("{readiness:?}")).await;
     }
 }
 
@@ -202,6 +205,7 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
     let home = tempfile::tempdir().unwrap();
     let kms = Server::moto();
     let vault = Server::bao(reserve_nodes(1), &[]);
+
     eventually("an open vault", || {
         bao(&bao_program, &vault, &["status"]).then_some(())
     });
@@ -211,6 +215,7 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
         &vault,
         &["write", "-f", "transit/keys/signer"]
     ));
+
     let overlay = overlay(home.path(), &new_kms_key(&kms), &kms, &vault);
     let port = reserve_nodes(3).to_string();
     let arguments = [
@@ -225,6 +230,7 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
         .collect();
     let mut dev = start_dev_with(work.path(), &first, &AWS);
     dev.until_ready();
+
     let (chain, dir) = (mainnet(), work.path());
     let nodes = || -> Vec<ClusterClient> {
         let signer = deployment(dir).signer(4).unwrap().following(true);
@@ -258,6 +264,7 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
         .find(|node| node.id != leader)
         .unwrap()
         .clone();
+
     let others = nodes()
         .into_iter()
         .filter(|node| !node.endpoints().contains(&follower.api_url))
@@ -265,22 +272,27 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
     let load = Load::start(others, &keys, &chain, signed);
     rewrap(dir, "vault-transit", keys.len());
     load.more(20).await;
+
     // Vault hangs. Running nodes keep signing; a node that starts now waits and reports why.
     vault.signal(Signal::STOP);
     load.more(20).await;
     signal_pid(follower.pid, Signal::KILL);
     let node = deployment(dir).signer(1).unwrap().only(&follower.api_url);
-    until_ready_is(&node, |now| {
-        now.as_ref()
-            .is_err_and(|why| why.contains("of sealer vault-transit: "))
+    until_ready_is(&node, |readiness| {
+        readiness
+            .as_ref()
+            .is_err_and(|reason| reason.contains("of sealer vault-transit: "))
     })
     .await;
     load.more(20).await;
+
     vault.signal(Signal::CONT);
     until_ready_is(&node, Result::is_ok).await;
+
     rewrap(dir, "local", keys.len());
     load.more(20).await;
     load.end().await;
+
     dev.signal(Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0));
 }
@@ -295,6 +307,7 @@ fn overlay(home: &Path, kms_key: &str, kms: &Server, vault: &Server) -> PathBuf 
         .open(&token)
         .unwrap();
     file.write_all(b"root\n").unwrap();
+
     let text = format!(
         "keys:\n  sealer:\n    aws-kms: {{key-id: \"{kms_key}\", region: us-east-1, endpoint: \"{}\"}}\n    \
          vault-transit: {{address: \"{}\", key: signer, token-file: {}}}\n",
@@ -347,18 +360,20 @@ impl Rotation {
             serde_saphyr::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
         config["keys"]["sealer"]["local"] = serde_saphyr::from_str(local).unwrap();
         std::fs::write(&file, config.to_string()).unwrap();
+
         let before = deployment(dir).nodes[id - 1].clone();
         signal_pid(before.pid, Signal::TERM);
         eventually("the restart", || {
             (deployment(dir).nodes[id - 1].pid != before.pid).then_some(())
         });
+
         let node = deployment(dir).signer(1).unwrap().only(&before.api_url);
-        let is_closed = |why: &String| why.contains("fingerprint");
-        until_ready_is(&node, |now| {
+        let is_closed = |reason: &String| reason.contains("fingerprint");
+        until_ready_is(&node, |readiness| {
             if is_ready {
-                now.is_ok()
+                readiness.is_ok()
             } else {
-                now.as_ref().is_err_and(is_closed)
+                readiness.as_ref().is_err_and(is_closed)
             }
         })
         .await;
@@ -437,23 +452,29 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
         metrics.contains("consigner_sealer_up{sealer=\"local\"} 0")
             && metrics.contains("consigner_keys_closed 2")
     );
-    let (code, said) = cluster.import(0);
+
+    let (code, printed) = cluster.import(0);
     assert!(
-        code == 1 && said.contains("node 1 cannot open data key"),
-        "{code}: {said}"
+        code == 1 && printed.contains("node 1 cannot open data key"),
+        "{code}: {printed}"
     );
     assert_eq!(cluster.run(&["cluster", "status"]).0, 3);
 
     // With that line, imports go under the old master key, and nothing moves.
     cluster.restart(1, BOTH, true).await;
-    let (code, said) = cluster.import(0);
-    assert!(code == 0 && said.contains("1 imported"), "{code}: {said}");
-    cluster.until_open_everywhere(3);
-    let (code, said) = cluster.run(&["keys", "rewrap"]);
+    let (code, printed) = cluster.import(0);
     assert!(
-        code == 1 && said.contains("disagree on the master key") && !said.contains("0 left"),
-        "{code}: {said}"
+        code == 0 && printed.contains("1 imported"),
+        "{code}: {printed}"
     );
+    cluster.until_open_everywhere(3);
+
+    let (code, printed) = cluster.run(&["keys", "rewrap"]);
+    assert!(
+        code == 1 && printed.contains("disagree on the master key") && !printed.contains("0 left"),
+        "{code}: {printed}"
+    );
+
     for command in [&["cluster", "status"][..], &["doctor"]] {
         cluster.until_said(command, "disagree on the master key: node 1 has local ");
     }
@@ -465,16 +486,19 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
     cluster.until_open_everywhere(3);
     assert_eq!(cluster.import(1).0, 0);
     cluster.until_open_everywhere(4);
+
     cluster.restart(1, "{key-file: ../new.key}", false).await;
     cluster.restart(1, BOTH, true).await;
     assert_eq!((cluster.import(2).0, cluster.import(3).0), (0, 0));
     cluster.until_open_everywhere(6);
+
     cluster.restart(1, "{key-file: ../new.key}", true).await;
-    let said = cluster.run(&["cluster", "status"]).1;
+    let printed = cluster.run(&["cluster", "status"]).1;
     assert!(
-        said.contains("node 1: 3 of 6 keys are closed") && !said.contains("disagree"),
-        "{said}"
+        printed.contains("node 1: 3 of 6 keys are closed") && !printed.contains("disagree"),
+        "{printed}"
     );
+
     let first = deployment(cluster.work.path()).nodes[0].api_url.clone();
     let first = deployment(cluster.work.path())
         .signer(1)
@@ -485,12 +509,13 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
     // The old master key is lost. The others have its data key open, so the keys are saved through
     // them.
     std::fs::remove_file(cluster.work.path().join("old.key")).unwrap();
-    let (code, said) = cluster.run(&["keys", "rewrap"]);
+    let (code, printed) = cluster.run(&["keys", "rewrap"]);
     assert!(
-        code == 0 && said.contains("3 keys moved") && said.contains("0 left"),
-        "{code}: {said}"
+        code == 0 && printed.contains("3 keys moved") && printed.contains("0 left"),
+        "{code}: {printed}"
     );
     cluster.until_open_everywhere(6);
+
     assert!(
         cluster
             .metrics(2)
@@ -501,6 +526,7 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
         &["doctor"],
         "node 2, sealer local: cannot read the key file",
     );
+
     let log = eventually("a line about it", || {
         std::fs::read_to_string(cluster.work.path().join("node2/log"))
             .ok()

@@ -23,6 +23,7 @@ async fn a_new_certificate_is_served_after_sighup_and_a_bad_one_is_not() {
         &["--nodes", "1", "--base-port", &port, "--validators", "1"],
     );
     dev.until_ready();
+
     let deployment = deployment(work.path());
     let client = |ca: &Path| {
         let tls = ClientTls {
@@ -35,6 +36,7 @@ async fn a_new_certificate_is_served_after_sighup_and_a_bad_one_is_not() {
     let served = async |client: &ClusterClient| {
         client.probe("/upcheck", DEADLINE).await == Some(StatusCode::OK)
     };
+
     let kept = client(&deployment.ca);
     assert!(served(&kept).await);
 
@@ -44,6 +46,7 @@ async fn a_new_certificate_is_served_after_sighup_and_a_bad_one_is_not() {
     );
     std::fs::write(&cert, "no certificate").unwrap();
     hang_up(work.path());
+
     until("the refusal of the bad file", async || {
         log(work.path()).contains("TLS files not reloaded")
     })
@@ -58,6 +61,7 @@ async fn a_new_certificate_is_served_after_sighup_and_a_bad_one_is_not() {
     std::fs::copy(renewed.key("node1"), &key).unwrap();
     std::fs::copy(renewed.cert("node1"), &cert).unwrap();
     hang_up(work.path());
+
     until("the new certificate", async || {
         served(&client(&renewed.cert("ca"))).await
     })

@@ -53,6 +53,7 @@ fn collect(dir: &Path, parent: &[String], sources: &mut BTreeMap<Module, String>
 fn paths(code: &str) -> Vec<String> {
     let mut paths = Vec::new();
     let mut prefixes: Vec<String> = Vec::new();
+
     for piece in code.split_inclusive(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != ':')
     {
         let word =
@@ -69,6 +70,7 @@ fn paths(code: &str) -> Vec<String> {
             prefixes.pop();
         }
     }
+
     paths
 }
 
@@ -89,6 +91,7 @@ fn imports(module: &Module, sources: &BTreeMap<Module, String>) -> BTreeSet<Modu
         }
         found
     };
+
     paths(&sources[module])
         .into_iter()
         .map(resolve)
@@ -101,6 +104,7 @@ fn circles(sources: &BTreeMap<Module, String>) -> BTreeSet<Vec<String>> {
         .keys()
         .map(|module| (module, imports(module, sources)))
         .collect();
+
     let reachable = |from: &Module| {
         let mut seen = BTreeSet::new();
         let mut next: Vec<&Module> = edges[from].iter().collect();
@@ -111,6 +115,7 @@ fn circles(sources: &BTreeMap<Module, String>) -> BTreeSet<Vec<String>> {
         }
         seen
     };
+
     let reach: BTreeMap<_, _> = sources
         .keys()
         .map(|module| (module, reachable(module)))
@@ -122,6 +127,7 @@ fn circles(sources: &BTreeMap<Module, String>) -> BTreeSet<Vec<String>> {
             .map(|other| other.join("::"))
             .collect()
     };
+
     sources
         .keys()
         .map(circle)
@@ -145,6 +151,7 @@ fn a_circle_is_found_through_every_form_of_import() {
             )
         })
         .into();
+
     assert_eq!(
         Vec::from_iter(circles(&sources)),
         [["c::a", "c::b", "c::d"]]
@@ -169,6 +176,7 @@ fn no_crate_holds_more_than_a_fifth_of_the_code() {
     {
         *lines.entry(module[0].clone()).or_default() += code.lines().count();
     }
+
     let total: usize = lines.values().sum();
     assert!(
         lines.values().all(|count| count * 5 <= total),

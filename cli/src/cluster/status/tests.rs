@@ -40,7 +40,7 @@ fn status(id: u64, applied: u64, description: Description) -> MemberStatus {
 
 #[test]
 fn every_member_has_its_lines_and_warnings_follow() {
-    let well = Description {
+    let healthy = Description {
         sealers: vec![SealerHealth {
             kind: "local".to_owned(),
             error: None,
@@ -60,7 +60,7 @@ fn every_member_has_its_lines_and_warnings_follow() {
         timeouts_us: [(2, 250_000)].into(),
         ..Description::default()
     };
-    let ill = Description {
+    let unhealthy = Description {
         not_ready: Some("2 keys wait".to_owned()),
         lease_us: Some(2_000_000),
         warnings: vec!["node 3 is far".to_owned()],
@@ -78,12 +78,14 @@ fn every_member_has_its_lines_and_warnings_follow() {
     let all = Status {
         cluster: ClusterStatus {
             node: 1,
-            nodes: vec![status(1, 100, well), status(2, 90, ill), silent],
+            nodes: vec![status(1, 100, healthy), status(2, 90, unhealthy), silent],
         },
         endpoints: vec![],
         overview: None,
     };
+
     let text = render_tables(&all, 0);
+
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines.len(), 4 + 1 + 4 + 1 + 3 + 5, "{text}");
     let words = |line: &str| {
@@ -103,16 +105,19 @@ fn every_member_has_its_lines_and_warnings_follow() {
         lines[1].ends_with("yes") && lines[2].ends_with("no"),
         "{text}"
     );
+
     assert_eq!(
         words(lines[6]).join(" "),
         "1 0.1.0 2 of 3 5 ok 12 1970-01-11T00:00:00Z, 10 d (api) 18 %"
     );
     assert!(lines[7].contains("aws-kms fails"), "{text}");
+
     assert_eq!(
         words(lines[11]).join(" "),
         "1 750.0 ms 1.2 ms 2: 45.0 ms, 3: 290.4 ms 2: 250.0 ms"
     );
     assert_eq!(words(lines[12]).join(" "), "2 2000.0 ms - - -");
+
     assert_eq!(
         lines[13..15],
         [
@@ -135,8 +140,10 @@ fn a_frame_clears_the_screen_of_a_terminal_only() {
         endpoints: vec![],
         overview: None,
     });
+
     assert!(frame(&status, false, true).starts_with(CLEAR));
     assert!(!frame(&status, false, false).contains('\u{1b}'));
+
     let json = frame(&status, true, true);
     assert!(!json.contains('\n') && !json.contains('\u{1b}'));
     assert_eq!(
@@ -157,6 +164,7 @@ fn endpoints_of_different_clusters_are_named() {
         at("one", Some("0xc"), Some("0xa")),
         at("other", Some("0xc"), Some("0xb")),
     );
+
     assert_eq!(clusters(std::slice::from_ref(&old)), Vec::<String>::new());
     assert_eq!(
         clusters(&[old.clone(), young.clone()]),
@@ -166,6 +174,7 @@ fn endpoints_of_different_clusters_are_named() {
         clusters(&[old, young, one.clone()]),
         ["cluster 0xc, instance 0xa"]
     );
+
     let lines = clusters(&[one, other]);
     assert!(lines[0].contains("DIFFERENT CLUSTERS"), "{lines:?}");
     assert_eq!(
@@ -175,6 +184,7 @@ fn endpoints_of_different_clusters_are_named() {
             "  other: cluster 0xc, instance 0xb"
         ]
     );
+
     assert!(!admin::are_one_cluster(&[
         at("a", Some("0xc"), None),
         at("b", Some("0xd"), None)
@@ -192,10 +202,12 @@ fn a_watch_shows_the_overview_as_plain_text_and_says_when_a_node_has_none() {
         endpoints: vec![],
         overview: None,
     };
+
     assert!(
         render_watch(&all, 0).starts_with("NODE")
             && render_watch(&all, 0).contains("runs an older version")
     );
+
     let minute = |signed, complete| Minute {
         time_ms: 0,
         counts: Counts {
@@ -218,6 +230,7 @@ fn a_watch_shows_the_overview_as_plain_text_and_says_when_a_node_has_none() {
         }],
         ..Overview::default()
     });
+
     let text = render_watch(&all, 0);
     assert!(
         text.contains("151    ?.▁▄█") && text.contains(r"from a\u{1b}[2J\nOK"),

@@ -25,6 +25,7 @@ fn setup(words: &str) -> NodeSetup {
     {
         settings.set(keys::find(key).unwrap(), value, Origin::COMMAND_LINE);
     }
+
     let config = Config::with_problems(&settings).0;
     NodeSetup {
         name: "node1".into(),
@@ -299,19 +300,23 @@ fn modes_and_ages_of_files_count() {
     let key = dir.path().join("key");
     let file = File::create(&key).unwrap();
     let sealer = format!("keys.sealer.local.key-file={}", key.display());
+
     for (mode, expected) in [(0o600, Pass), (0o400, Pass), (0o640, Fail), (0o604, Fail)] {
         file.set_permissions(Permissions::from_mode(mode)).unwrap();
         assert_eq!(status("files.secrets", &sealer, None), expected, "{mode:o}");
     }
+
     assert_eq!(
         status("files.secrets", &format!("{sealer}-gone"), None),
         Fail
     );
+
     for (days, expected) in [(3, Pass), (366, Warn)] {
         file.set_modified(SystemTime::now() - Duration::from_secs(days * 86_400))
             .unwrap();
         assert_eq!(status("keys.rotation", &sealer, None), expected, "{days}");
     }
+
     for (mode, expected) in [(0o700, Pass), (0o755, Warn), (0o777, Fail)] {
         std::fs::set_permissions(&dir, Permissions::from_mode(mode)).unwrap();
         assert_eq!(
@@ -358,6 +363,7 @@ fn owners_and_groups_of_files_count() {
         "keymanager.enabled=true keymanager.token-file={}",
         file.path().display()
     ));
+
     for (id, mode, uid, gid, expected) in [
         // A Kubernetes volume with fsGroup: the node can read only through the group.
         ("files.secrets", 0o440, owner + 1, group, Pass),
@@ -378,6 +384,7 @@ fn owners_and_groups_of_files_count() {
             uid,
             groups: vec![gid],
         };
+
         assert_eq!(
             finding(id, &node, None).status,
             expected,
@@ -391,6 +398,7 @@ fn others_may_read_the_configuration_but_not_change_it() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let mut node = setup("");
     node.settings.file = file.path().to_owned();
+
     for (mode, expected) in [(0o644, Pass), (0o664, Fail), (0o646, Fail)] {
         std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
         assert_eq!(
@@ -434,7 +442,8 @@ fn literal_credentials_are_counted_by_kind() {
     let vault = "type: hashicorp\nserverHost: v\nkeyPath: /k\n";
     let aws = "type: aws-secret\nregion: r\nsecretName: s\n";
     let azure = "type: azure-secret\nvaultName: v\nsecretName: s\n";
-    for (text, expected, said) in [
+
+    for (text, expected, expected_reason) in [
         (
             format!("{raw}---\n{raw}"),
             Fail,
@@ -464,9 +473,10 @@ fn literal_credentials_are_counted_by_kind() {
     ] {
         std::fs::write(&file, &text).unwrap();
         std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
+
         let found = finding("keys.credentials", &node, None);
         assert!(
-            found.status == expected && found.reason.contains(said),
+            found.status == expected && found.reason.contains(expected_reason),
             "{text}: {found:?}"
         );
     }
@@ -482,6 +492,7 @@ fn shared_authorities_and_wrong_names_count() {
         );
         std::fs::write(dir.path().join(name), leaf.cert).unwrap();
     }
+
     let base = "node.name=b peer.advertise=b.example:1 api.advertise-url=https://a.example \
                 api.tls.cert=@a api.tls.key=@k api.tls.client-ca=@a peer.tls.cert=@b peer.tls.key=@k peer.tls.ca=@b";
     for (id, words, expected) in [
@@ -511,6 +522,7 @@ fn a_keyholder_is_judged_by_its_configuration_and_by_what_the_operator_expects()
         pcr0: vec![[byte; 48]],
         ..Measurements::default()
     };
+
     for (words, named, expected) in [
         ("", &nothing, Skip),
         ("", &image(0xaa), Fail),
@@ -535,5 +547,6 @@ fn a_keyholder_is_judged_by_its_configuration_and_by_what_the_operator_expects()
             "{words}"
         );
     }
+
     assert_eq!(status("keys.enclave", &enclave, None), Pass);
 }

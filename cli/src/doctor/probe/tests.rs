@@ -28,6 +28,7 @@ async fn listener(
     }
     .into();
     change(&mut tls);
+
     let listener = HttpListener::bind(ListenerOptions {
         name: "looked-at".to_owned(),
         addr: "127.0.0.1:0".parse().unwrap(),
@@ -37,6 +38,7 @@ async fn listener(
     .await
     .unwrap();
     let address = listener.local_addr().to_string();
+
     let service = tower::service_fn(async |_request| {
         Ok::<_, std::convert::Infallible>(http::Response::new(http_body_util::Full::new(
             bytes::Bytes::new(),
@@ -55,28 +57,31 @@ async fn a_strict_listener_is_seen_to_be_strict_and_a_lax_one_lax() {
         (|tls| tls.client_auth = ClientAuth::Optional, Fail, Pass),
         (|tls| tls.versions.min = TlsVersion::Tls13, Skip, Pass),
     ];
+
     for (number, (change, certificate, versions)) in cases.into_iter().enumerate() {
         let address = listener(dir.path(), change, &stop).await;
-        let seen = look(&address, "localhost").await.unwrap();
+        let probe = look(&address, "localhost").await.unwrap();
+
         assert_eq!(
-            judge::mutual_tls("d", &seen).status,
+            judge::mutual_tls("d", &probe).status,
             certificate,
-            "{number}: {seen:?}"
+            "{number}: {probe:?}"
         );
         assert_eq!(
-            judge::versions("d", &seen).status,
+            judge::versions("d", &probe).status,
             versions,
-            "{number}: {seen:?}"
+            "{number}: {probe:?}"
         );
         assert_eq!(
-            judge::plain_http("d", &seen).status,
+            judge::plain_http("d", &probe).status,
             Pass,
-            "{number}: {seen:?}"
+            "{number}: {probe:?}"
         );
-        assert!(seen.tls13, "{seen:?}");
-        let name = seen.certificate.map(|certificate| certificate.name);
+        assert!(probe.tls13, "{probe:?}");
+        let name = probe.certificate.map(|certificate| certificate.name);
         assert_eq!(name.as_deref(), (certificate != Skip).then_some("node1"));
     }
+
     stop.cancel();
 }
 
@@ -87,13 +92,13 @@ async fn parrot(bytes: &'static [u8]) -> String {
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             tokio::spawn(async move {
-                let mut heard = [0; 1024];
-                let _anything = stream.read(&mut heard).await;
+                let mut buffer = [0; 1024];
+                let _anything = stream.read(&mut buffer).await;
                 let _sent = stream.write_all(bytes).await;
                 // A graceful close, so that unread input does not cause a reset that loses the
                 // answer.
                 let _closed = stream.shutdown().await;
-                while matches!(stream.read(&mut heard).await, Ok(1..)) {}
+                while matches!(stream.read(&mut buffer).await, Ok(1..)) {}
             });
         }
     });
@@ -114,14 +119,15 @@ async fn plain_http_is_noticed() {
         (b"", Pass),
     ] {
         let address = parrot(answer).await;
-        let seen = look(&address, "127.0.0.1").await.unwrap();
-        assert_eq!(judge::plain_http("d", &seen).status, status);
+        let probe = look(&address, "127.0.0.1").await.unwrap();
+
+        assert_eq!(judge::plain_http("d", &probe).status, status);
         assert_eq!(
-            judge::mutual_tls("d", &seen).status,
+            judge::mutual_tls("d", &probe).status,
             Fail,
             "it speaks no TLS"
         );
-        assert_eq!(judge::versions("d", &seen).status, Fail);
+        assert_eq!(judge::versions("d", &probe).status, Fail);
     }
 }
 
@@ -143,8 +149,8 @@ const OLD: &[u8] = &{
 
 #[tokio::test]
 async fn old_versions_and_weak_suites_are_noticed() {
-    let seen = look(&parrot(OLD).await, "old.example").await.unwrap();
-    let verdict = judge::versions("d", &seen);
+    let probe = look(&parrot(OLD).await, "old.example").await.unwrap();
+    let verdict = judge::versions("d", &probe);
     assert_eq!(verdict.status, Fail);
     assert!(
         verdict
@@ -153,7 +159,7 @@ async fn old_versions_and_weak_suites_are_noticed() {
         "{}",
         verdict.reason
     );
-    assert_eq!(judge::mutual_tls("d", &seen).status, Fail);
+    assert_eq!(judge::mutual_tls("d", &probe).status, Fail);
 }
 
 #[tokio::test]
@@ -161,6 +167,7 @@ async fn where_nobody_listens_is_an_error() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
+
     assert!(look(&address, "localhost").await.is_err());
 }
 
@@ -171,7 +178,8 @@ fn what_is_said_of_what_was_seen() {
         certificate: Some(CertificateInfo::default()),
         ..ProbeResult::default()
     };
-    for (seen, versions) in [
+
+    for (probe, versions) in [
         (good.clone(), Pass),
         (
             ProbeResult {
@@ -196,6 +204,6 @@ fn what_is_said_of_what_was_seen() {
             Fail,
         ),
     ] {
-        assert_eq!(judge::versions("d", &seen).status, versions, "{seen:?}");
+        assert_eq!(judge::versions("d", &probe).status, versions, "{probe:?}");
     }
 }

@@ -22,6 +22,7 @@ fn validator(number: u8, slots: &[u64], votes: &[(u64, u64)]) -> Validator {
         target_epoch: target.to_string(),
         signing_root: None,
     };
+
     Validator {
         pubkey: key(number),
         signed_blocks: slots.iter().map(block).collect(),
@@ -45,13 +46,16 @@ fn written(
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("history.json");
     let mut sink = Sink::new(Some(&path), &metadata()).unwrap();
+
     for page in pages {
         gathered.take(page).unwrap();
         gathered.write(&mut sink, limit).unwrap();
     }
+
     gathered.cover(minimal).unwrap();
     gathered.write(&mut sink, 0).unwrap();
     sink.finish().unwrap();
+
     Interchange::parse(std::fs::read(&path).unwrap()).unwrap()
 }
 
@@ -72,8 +76,10 @@ fn pages_are_joined_and_what_they_lack_is_covered() {
             validator(2, &[7], &[(4, 5)]),
             validator(3, &[9], &[(1, 9)]),
         ]);
+
         let mut gathered = RecordBuffer::default();
         let whole = written(&mut gathered, pages, minimal.clone(), limit);
+
         let of = |number: u8| &whole.validators()[&key(number).parse().unwrap()];
         assert_eq!(
             (of(1).blocks.len(), of(1).attestations.len()),
@@ -82,6 +88,7 @@ fn pages_are_joined_and_what_they_lack_is_covered() {
         );
         assert_eq!((of(2).blocks.len(), of(2).attestations.len()), (1, 1));
         assert_eq!((of(3).blocks.len(), of(3).attestations.len()), (1, 1));
+
         let least = Interchange::parse(serde_json::to_vec(&minimal).unwrap()).unwrap();
         let marks = |file: &Interchange| -> Vec<_> {
             let maxima = |history: consigner_rules::HistoryImport| {
@@ -108,8 +115,10 @@ fn a_gap_is_told_and_a_full_log_is_not() {
         node: 2,
         ..ExportSummary::default()
     };
+
     assert_eq!(exported(Some("1")).gap(), None);
     assert_eq!(exported(None).gap(), None);
+
     let gap = exported(Some("4711")).gap().unwrap();
     assert!(gap.contains("node 2") && gap.contains("4711"), "{gap}");
 }

@@ -54,6 +54,7 @@ async fn rows_stand_once_whatever_happens_to_the_database() {
     site.sign(2).await;
     site.archived().await;
     site.verified().await;
+
     let standby = postgres.standby();
     failover(&mut site, &postgres, &standby).await;
     drop(site);
@@ -77,6 +78,7 @@ async fn certificates(site: &mut Site<'_>, postgres: &Postgres) {
         postgres.show(ServerCertificate::Right);
         site.archived().await;
     }
+
     postgres.issue_foreign(WRITER, WRITER);
     postgres.end_sessions();
     site.sign(1).await;
@@ -160,6 +162,7 @@ fn whole_export(site: &Site<'_>) {
     ];
     let (code, stdout, stderr) = output(&arguments);
     assert_eq!(code, 0, "{stdout}{stderr}");
+
     let file: Value = serde_json::from_slice(&std::fs::read(&to).unwrap()).unwrap();
     let validators = file["data"].as_array().unwrap();
     let votes = validators
@@ -183,9 +186,9 @@ async fn lost_database(site: &mut Site<'_>, postgres: &Postgres) {
     site.verified().await;
     let (status, text) = site.backfill(false).await;
     assert_eq!(status, 200, "{text}");
-    let done: Value = serde_json::from_str(&text).unwrap();
+    let report: Value = serde_json::from_str(&text).unwrap();
     assert_eq!(
-        (&done["rows"], &done["gaps"]),
+        (&report["rows"], &report["gaps"]),
         (&json!(0), &json!([])),
         "nothing is left to do: {text}"
     );

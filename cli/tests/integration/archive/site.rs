@@ -39,6 +39,7 @@ impl<'p> Site<'p> {
         let dir = tempfile::tempdir().unwrap();
         secret(&postgres.path("archive-password"), PASSWORD);
         let overlay = overlay(postgres, dir.path(), url, binding);
+
         let port = reserve_nodes(3).to_string();
         let arguments = [
             "--base-port",
@@ -51,6 +52,7 @@ impl<'p> Site<'p> {
         let cluster = dir.path().join("cluster");
         let mut dev = start_dev(&cluster, &arguments);
         dev.until_ready();
+
         let keys = public_keys(&deployment(&cluster).signer(2).unwrap().following(true))
             .await
             .unwrap();
@@ -73,6 +75,7 @@ impl<'p> Site<'p> {
             "{:#?}",
             self.dev.printed
         );
+
         let overlay = overlay(self.postgres, self.dir.path(), url, binding);
         self.dev = start_dev(
             &self.dir(),
@@ -197,6 +200,7 @@ impl<'p> Site<'p> {
             if is_agreed && status["state"] == "exporting" && status["head"] == view["mark"] {
                 return;
             }
+
             let found = self.found();
             deadline
                 .pause(format!(
@@ -281,6 +285,7 @@ impl<'p> Site<'p> {
                 .await
                 .unwrap();
             assert!(report.is_complete(), "{report:#?}");
+
             let head = report.head.unwrap();
             let view = self.view().await;
             if view["mark"]["index"] == head.index {
@@ -299,12 +304,12 @@ impl<'p> Site<'p> {
         loop {
             for endpoint in self.admin().endpoints() {
                 let body = json!({ "accept_gap": accept_gap }).to_string();
-                let asked = self
+                let result = self
                     .admin()
                     .only(endpoint)
                     .post_json("/admin/v1/archive/backfill", body, START)
                     .await;
-                let Ok(answer) = asked else { continue };
+                let Ok(answer) = result else { continue };
                 if answer.response.status != 503 {
                     let text = String::from_utf8_lossy(&answer.response.body).into_owned();
                     return (answer.response.status.as_u16(), text);

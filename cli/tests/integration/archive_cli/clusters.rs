@@ -64,6 +64,7 @@ async fn write(
         .await
         .unwrap();
     let archived = writer.enter(cluster).await.unwrap();
+
     let entries = (1..).zip(changes);
     let rows: Vec<_> = entries
         .flat_map(|(index, change)| archive_rows(index, 1_790_000_000_000, vec![change]))
@@ -71,6 +72,7 @@ async fn write(
     let before = ArchiveCursor::begin(&archived.cluster_id);
     let mut after = before;
     rows.iter().for_each(|row| after.add(row));
+
     writer
         .write(&archived, &before, &rows, &after, 1)
         .await
@@ -123,14 +125,14 @@ fn clusters_that_follow_each_other_are_exported_and_let_in_together() {
         make_tables(&postgres, "alone").await;
         write(&postgres, "alone", &restored, vec![voted(BUSY, 7_301)]).await;
     });
-    let done = export(&postgres, "alone", &to, &[], 3);
-    let missing = done["missing"][0].as_str().unwrap();
+    let report = export(&postgres, "alone", &to, &[], 3);
+    let missing = report["missing"][0].as_str().unwrap();
     assert!(
         missing.contains(&BUSY.to_string()) && missing.contains("was restored"),
-        "{done}"
+        "{report}"
     );
     assert_eq!(
-        (&done["complete"], targets(&interchange(&to), &BUSY)),
+        (&report["complete"], targets(&interchange(&to), &BUSY)),
         (&false.into(), [7_301].into())
     );
 
@@ -154,29 +156,34 @@ fn clusters_that_follow_each_other_are_exported_and_let_in_together() {
         &restored,
         vec![voted(BUSY, 7_301)],
     ));
-    let done = export(&postgres, "pair", &to, &[], 0);
+
+    let report = export(&postgres, "pair", &to, &[], 0);
     assert_eq!(
-        (&done["complete"], done["missing"].as_array().unwrap().len()),
+        (
+            &report["complete"],
+            report["missing"].as_array().unwrap().len()
+        ),
         (&true.into(), 0),
-        "{done}"
+        "{report}"
     );
     assert!(
-        done["notes"][1].as_str().unwrap().contains("2026-09-21T"),
-        "until when it knows: {done}"
+        report["notes"][1].as_str().unwrap().contains("2026-09-21T"),
+        "until when it knows: {report}"
     );
     let file = interchange(&to);
     assert_eq!(
         (targets(&file, &BUSY), targets(&file, &IDLE)),
         ([640, 7_301].into(), [655].into())
     );
+
     let alone = restored.cluster_id.to_string();
-    let done = export(&postgres, "pair", &to, &["--lineage", &alone], 3);
+    let report = export(&postgres, "pair", &to, &["--lineage", &alone], 3);
     assert!(
-        done["missing"][0]
+        report["missing"][0]
             .as_str()
             .unwrap()
             .contains("without --lineage"),
-        "{done}"
+        "{report}"
     );
 }
 
@@ -191,6 +198,7 @@ fn adopted(postgres: &Postgres, cluster: &ClusterId) {
             .trim()
             .to_owned()
     };
+
     let (exit, stdout, stderr) = archive(&arguments);
     assert_eq!((exit, clusters().as_str()), (0, "2"), "{stdout} {stderr}");
     assert!(
@@ -198,5 +206,6 @@ fn adopted(postgres: &Postgres, cluster: &ClusterId) {
         "{stderr}"
     );
     assert!(stderr.contains("must be stopped"), "{stderr}");
+
     assert_eq!(archive(&arguments).0, 0, "again: it is in already");
 }

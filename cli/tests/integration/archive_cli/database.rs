@@ -46,8 +46,10 @@ impl Place {
         // The server's user must be able to reach its directory.
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(work.path(), open).unwrap();
+
         let postgres = Postgres::start(&database);
         std::os::unix::fs::symlink(binary(), place.join("bin/consigner")).unwrap();
+
         for role in ROLES {
             postgres.issue(role, role);
             for file in [format!("{role}.pem"), format!("{role}-key.pem")] {
@@ -55,6 +57,7 @@ impl Place {
             }
         }
         std::fs::copy(postgres.path("ca.pem"), place.join("db-ca.pem")).unwrap();
+
         Self { work, postgres }
     }
 
@@ -82,15 +85,16 @@ impl Place {
             .env("DB", self.address())
             .env("PGHOST", self.postgres.path("data"))
             .env("PGUSER", "postgres");
-        let done = command
+        let result = command
             .env("PGPORT", self.postgres.port.to_string())
             .output()
             .unwrap();
+
         let (out, err) = (
-            String::from_utf8_lossy(&done.stdout),
-            String::from_utf8_lossy(&done.stderr),
+            String::from_utf8_lossy(&result.stdout),
+            String::from_utf8_lossy(&result.stderr),
         );
-        assert!(done.status.success(), "step {name}: {out}\n{err}");
+        assert!(result.status.success(), "step {name}: {out}\n{err}");
         out.into_owned()
     }
 
@@ -135,10 +139,12 @@ impl Place {
         eventually("votes in the archive", || {
             (archive(&show).1.lines().count() == votes).then_some(())
         });
+
         let head = self
             .postgres
             .sql("consigner", "SELECT max(last_index) FROM consigner.batches");
         let head: u64 = head.trim().parse().unwrap();
+
         eventually("an archive that has everything", || {
             let (exit, stdout, _) = archive(&["status", "--dir", &dev, "--json"]);
             let status: Value = serde_json::from_str(&stdout).ok()?;
@@ -162,6 +168,7 @@ fn the_archive_as_its_document_sets_it_up() {
     for step in ["roles", "migrate", "configure"] {
         place.step(step);
     }
+
     // The nodes must keep no copy, or the test could not show what is read from the database and
     // lost with it.
     let section = std::fs::read_to_string(place.path("archive.yaml")).unwrap();
@@ -170,6 +177,7 @@ fn the_archive_as_its_document_sets_it_up() {
         section + "    keep-confirmed-hours: 0\n",
     )
     .unwrap();
+
     let (port, dev_dir, overlay) = (
         reserve_nodes(3).to_string(),
         place.path("dev"),
@@ -186,6 +194,7 @@ fn the_archive_as_its_document_sets_it_up() {
     let mut dev = start_dev(&dev_dir, &arguments);
     dev.until_ready();
     until_rules_3(&place.dev());
+
     let key = sign_steps(&dev_dir, 1..=4);
     place.until_archived(4);
 
@@ -195,6 +204,7 @@ fn the_archive_as_its_document_sets_it_up() {
         "{printed}"
     );
     assert!(printed.contains("the live cluster agrees"), "{printed}");
+
     shown(&place, key);
     exported(&place, key);
     imported(&place);
@@ -221,7 +231,7 @@ fn until_rules_3(dev: &str) {
 fn shown(place: &Place, key: PublicKey) {
     let reader = place.reader();
     let key = key.to_string();
-    let asked = [
+    let arguments = [
         "--pubkey",
         &key,
         "--kind",
@@ -230,8 +240,9 @@ fn shown(place: &Place, key: PublicKey) {
         "1d",
         "--json",
     ];
-    let (exit, stdout, stderr) = archive(&Place::on_reader(&reader, &["show"], &asked));
+    let (exit, stdout, stderr) = archive(&Place::on_reader(&reader, &["show"], &arguments));
     assert_eq!(exit, 0, "{stderr}");
+
     let rows: Vec<Value> = stdout
         .lines()
         .map(|line| serde_json::from_str(line).unwrap())
@@ -247,6 +258,7 @@ fn shown(place: &Place, key: PublicKey) {
             .all(|row| row["node"].is_u64() && row["client"].is_string()),
         "{stdout}"
     );
+
     let epoch = rows[2]["target_epoch"].as_str().unwrap();
     let (exit, stdout, _) = archive(&Place::on_reader(&reader, &["show"], &["--epoch", epoch]));
     assert!(
@@ -294,19 +306,27 @@ fn exported(place: &Place, key: PublicKey) {
         "--json",
     ]);
     assert_eq!(exit, 0, "{stdout} {stderr}");
-    let told: Value = serde_json::from_str(&stdout).unwrap();
+    let live_report: Value = serde_json::from_str(&stdout).unwrap();
     assert_eq!(
-        (&told["complete"], &told["complete_from_log_index"]),
+        (
+            &live_report["complete"],
+            &live_report["complete_from_log_index"]
+        ),
         (&true.into(), &"1".into())
     );
-    let done = archive_json(
+
+    let database_report = archive_json(
         &Place::on_reader(&reader, &["export"], &["--to", &alone]),
         0,
     );
     assert_eq!(
-        (&done["complete"], done["missing"].as_array().unwrap().len()),
+        (
+            &database_report["complete"],
+            database_report["missing"].as_array().unwrap().len()
+        ),
         (&true.into(), 0)
     );
+
     let (live, alone) = (
         interchange(Path::new(&live)),
         interchange(Path::new(&alone)),
@@ -325,9 +345,10 @@ fn exported(place: &Place, key: PublicKey) {
 fn imported(place: &Place) {
     let (dev, reader) = (place.dev(), place.reader());
     let url = format!("{}?options=-csearch_path%3Dweb3signer", reader[1]);
-    let mut asked = vec!["history", "import", "--dir", &dev, "--web3signer-db", &url];
-    asked.extend(reader[2..].iter().map(String::as_str));
-    let (exit, stdout, stderr) = output(&asked);
+    let mut arguments = vec!["history", "import", "--dir", &dev, "--web3signer-db", &url];
+    arguments.extend(reader[2..].iter().map(String::as_str));
+
+    let (exit, stdout, stderr) = output(&arguments);
     assert_eq!(exit, 0, "{stdout} {stderr}");
     assert!(
         stdout
@@ -341,7 +362,7 @@ fn imported(place: &Place) {
 /// Alters a number in one row and a word in another. Both are detected and named, then undone.
 fn tampered(place: &Place) {
     let (dev, reader) = (place.dev(), place.reader());
-    let asked = Place::on_reader(&reader, &["verify"], &["--dir", &dev]);
+    let arguments = Place::on_reader(&reader, &["verify"], &["--dir", &dev]);
     let change = |table: &str, what: &str| {
         let first = format!("(SELECT min(log_index) FROM consigner.{table})");
         let set = format!(
@@ -356,8 +377,9 @@ fn tampered(place: &Place) {
             .trim()
             .to_owned()
     };
+
     let broken = || {
-        let (exit, stdout, stderr) = archive(&asked);
+        let (exit, stdout, stderr) = archive(&arguments);
         assert_eq!(exit, 1, "{stdout} {stderr}");
         assert!(
             stdout.contains("BROKEN") && stdout.contains("does NOT hold"),
@@ -365,29 +387,34 @@ fn tampered(place: &Place) {
         );
         stdout
     };
+
     change(
         "signed_attestations",
         "target_epoch = target_epoch + 1000000",
     );
-    let said = broken();
+    let findings = broken();
     // Such a row consists only of its columns: the chain identifies the altered batch, and the
     // cluster the validator.
     assert!(
-        said.contains("batch (") && said.contains("INVENTED") && said.contains("target epoch"),
-        "{said}"
+        findings.contains("batch (")
+            && findings.contains("INVENTED")
+            && findings.contains("target epoch"),
+        "{findings}"
     );
     change(
         "signed_attestations",
         "target_epoch = target_epoch - 1000000",
     );
+
     let index = change("key_events", "kind = kind || '!'");
-    let said = broken();
+    let findings = broken();
     assert!(
-        said.contains("key_events") && said.contains(&index),
-        "{index}: {said}"
+        findings.contains("key_events") && findings.contains(&index),
+        "{index}: {findings}"
     );
     change("key_events", "kind = rtrim(kind, '!')");
-    let (exit, stdout, stderr) = archive(&asked);
+
+    let (exit, stdout, stderr) = archive(&arguments);
     assert_eq!(exit, 0, "{stdout} {stderr}");
 }
 
@@ -421,6 +448,7 @@ fn dropped(place: &Place, key: PublicKey) {
         exit == 1 && stderr.contains("table consigner.refusals is missing; restore"),
         "{stdout} {stderr}"
     );
+
     place
         .postgres
         .sql("postgres", "DROP DATABASE consigner WITH (FORCE)");
@@ -433,12 +461,14 @@ fn dropped(place: &Place, key: PublicKey) {
         let (exit, stdout, _) = archive(&["status", "--dir", &dev]);
         (exit == 0 && stdout.contains("GAP: the rows of the log indexes 1 to")).then_some(())
     });
-    let done = archive_json(&["backfill", "--dir", &dev, "--accept-gap"], 0);
+
+    let report = archive_json(&["backfill", "--dir", &dev, "--accept-gap"], 0);
     assert_eq!(
-        done["done"]["gaps"].as_array().unwrap().len(),
+        report["done"]["gaps"].as_array().unwrap().len(),
         0,
-        "it is not written twice: {done}"
+        "it is not written twice: {report}"
     );
+
     sign_steps(&place.path("dev"), 6..=6);
     place.until_archived(2);
     let (exit, stdout, stderr) = archive(&Place::on_reader(&reader, &["verify"], &["--dir", &dev]));
@@ -447,12 +477,14 @@ fn dropped(place: &Place, key: PublicKey) {
         stdout.contains("GAP") && stdout.contains("the live cluster agrees"),
         "{stdout}"
     );
+
     let alone = place.text("after.json");
-    let done = archive_json(
+    let report = archive_json(
         &Place::on_reader(&reader, &["export"], &["--to", &alone]),
         3,
     );
-    assert_eq!(done["missing"].as_array().unwrap().len(), 1, "{done}");
+    assert_eq!(report["missing"].as_array().unwrap().len(), 1, "{report}");
+
     let (live, minimal) = (place.text("live.json"), place.text("minimal.json"));
     assert_eq!(
         output(&[
@@ -472,6 +504,7 @@ fn dropped(place: &Place, key: PublicKey) {
         output(&["history", "export", "--dir", &dev, "--to", &minimal]).0,
         0
     );
+
     let minimal = interchange(Path::new(&minimal));
     for file in [&live, &alone] {
         let file = interchange(Path::new(file));
@@ -494,6 +527,7 @@ fn replaced(place: &Place) {
              SELECT id, 0, 1, 0, 0, chain, chain, 1
              FROM consigner.clusters, sha256('consigner archive 1'::bytea || cluster_id) AS chain WHERE adopted",
     );
+
     let (exit, stdout, stderr) = archive(&Place::on_reader(
         &place.reader(),
         &["verify"],

@@ -32,7 +32,7 @@ pub fn sign_steps(dir: &Path, steps: std::ops::RangeInclusive<u64>) -> PublicKey
             loop {
                 match sign(&signer, &attestation(&chain, keys[0], step, 1)).await {
                     Ok(Signed::Signature(_)) => break,
-                    Ok(Signed::Refused(why)) => panic!("step {step}: {why}"),
+                    Ok(Signed::Refused(reason)) => panic!("step {step}: {reason}"),
                     other => assert!(Instant::now() < until, "step {step}: {other:?}"),
                 }
             }

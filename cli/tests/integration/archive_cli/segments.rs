@@ -24,10 +24,12 @@ fn spill(data_dir: &Path) {
     let store = Arc::new(StateStore::open(&data_dir.join("state")).unwrap().0);
     let outbox = Outbox::open(Arc::clone(&store), &data_dir.join("archive"), cluster_id).unwrap();
     let last = store.outbox_last().unwrap().expect("rows").0;
+
     outbox
         .spill(SpillLimits { rows: 1, bytes: 1 }, last)
         .unwrap();
     assert!(outbox.segment_bytes() > 0);
+
     drop(outbox);
     // Not a clean stop, so the node rebuilds its state from snapshot and log, and keeps the
     // segments.
@@ -44,6 +46,7 @@ fn rows(data_dir: &str) -> usize {
         "--json",
     ]);
     assert_eq!(exit, 0, "{stderr}");
+
     let rows: Vec<Value> = stdout
         .lines()
         .map(|line| serde_json::from_str(line).unwrap())
@@ -62,16 +65,19 @@ fn a_node_is_its_own_archive() {
     let key = sign_steps(&dir, 1..=3);
     let data = deployment(&dir).nodes[0].data_dir.clone();
     let (data_dir, dev_dir) = (data.to_str().unwrap(), dir.to_str().unwrap());
+
     let (exit, _, stderr) = archive(&["show", "--data-dir", data_dir]);
     assert!(
         exit == 0 && stderr.contains("the node is running"),
         "{stderr}"
     );
+
     let (exit, stdout, stderr) = archive(&["status", "--dir", dev_dir]);
     assert!(
         exit == 0 && stdout.contains("keeps its own"),
         "{stdout} {stderr}"
     );
+
     assert_eq!(
         archive(&["backfill", "--dir", dev_dir]).0,
         1,
@@ -82,10 +88,12 @@ fn a_node_is_its_own_archive() {
     assert!(dev.ended(END).success());
     drop(dev);
     assert_eq!(rows(data_dir), 3, "out of the store of a stopped node");
+
     spill(&data);
     assert_eq!(rows(data_dir), 3, "out of segments");
+
     let to = work.path().join("all.json");
-    let done = archive_json(
+    let report = archive_json(
         &[
             "export",
             "--data-dir",
@@ -96,7 +104,8 @@ fn a_node_is_its_own_archive() {
         0,
     );
     let all = targets(&interchange(&to), &key);
-    assert_eq!((&done["complete"], all.len()), (&true.into(), 3));
+    assert_eq!((&report["complete"], all.len()), (&true.into(), 3));
+
     let newest = *all.last().unwrap();
     lost_in_part(&data, work.path(), key, newest);
     restored(&data, work.path(), key, newest);
@@ -109,7 +118,8 @@ fn a_node_is_its_own_archive() {
         3,
         "the fourth is in the store of the running node"
     );
-    let done = archive_json(
+
+    let report = archive_json(
         &[
             "export",
             "--data-dir",
@@ -120,27 +130,29 @@ fn a_node_is_its_own_archive() {
         3,
     );
     assert_eq!(
-        (&done["complete"], targets(&interchange(&to), &key).len()),
+        (&report["complete"], targets(&interchange(&to), &key).len()),
         (&false.into(), 3),
-        "{done}"
+        "{report}"
     );
-    let told = archive_json(&["verify", "--data-dir", data_dir, "--dir", dev_dir], 0);
-    let one = &told["lineages"][0];
+
+    let verification = archive_json(&["verify", "--data-dir", data_dir, "--dir", dev_dir], 0);
+    let lineage = &verification["lineages"][0];
     assert_eq!(
         (
-            &told["ok"],
-            &one["live"]["missing"],
-            &one["details"]["segments"]
+            &verification["ok"],
+            &lineage["live"]["missing"],
+            &lineage["details"]["segments"]
         ),
         (&true.into(), &Value::Array(vec![]), &1.into())
     );
+
     damaged(&data, work.path());
 }
 
 /// Exports a data directory. Returns the report, and the targets of one validator.
 fn exported(data_dir: &Path, key: PublicKey, expected: i32) -> (Value, BTreeSet<u64>) {
     let to = data_dir.with_extension("json");
-    let done = archive_json(
+    let report = archive_json(
         &[
             "export",
             "--data-dir",
@@ -150,8 +162,8 @@ fn exported(data_dir: &Path, key: PublicKey, expected: i32) -> (Value, BTreeSet<
         ],
         expected,
     );
-    assert_eq!(done["complete"], expected == 0, "{done}");
-    (done, targets(&interchange(&to), &key))
+    assert_eq!(report["complete"], expected == 0, "{report}");
+    (report, targets(&interchange(&to), &key))
 }
 
 /// Copies of the disk, one without its log and one without its rows: either has what the other
@@ -171,27 +183,29 @@ fn lost_in_part(data: &Path, work: &Path, key: PublicKey, newest: u64) {
         std::fs::remove_dir_all(copy.join(part)).unwrap();
         copy
     };
-    let (done, all) = exported(&copy_without("log"), key, 3);
+
+    let (report, all) = exported(&copy_without("log"), key, 3);
     assert_eq!(all.len(), 3, "rows alone");
     assert!(
-        done["missing"][0]
+        report["missing"][0]
             .as_str()
             .unwrap()
             .contains("the node's state"),
-        "{done}"
+        "{report}"
     );
-    let (done, known) = exported(&copy_without("archive"), key, 0);
+
+    let (report, known) = exported(&copy_without("archive"), key, 0);
     assert_eq!(
         known,
         BTreeSet::from([newest]),
         "no row is left, and nothing can be signed again"
     );
     assert!(
-        done["notes"][0]
+        report["notes"][0]
             .as_str()
             .unwrap()
             .contains("was last written at"),
-        "{done}"
+        "{report}"
     );
 }
 
@@ -207,6 +221,7 @@ fn restored(data: &Path, work: &Path, key: PublicKey, newest: u64) {
         data_keys: Vec::new(),
         keys: Vec::new(),
     });
+
     let disk = |name: &str, state: &State| {
         let data_dir = work.join(name);
         let node = NewNode {
@@ -218,6 +233,7 @@ fn restored(data: &Path, work: &Path, key: PublicKey, newest: u64) {
         write(&node, state, &Restored::default()).unwrap();
         data_dir
     };
+
     let (done, known) = exported(&disk("waiting", &state), key, 3);
     assert_eq!(
         known,
@@ -243,6 +259,7 @@ fn restored(data: &Path, work: &Path, key: PublicKey, newest: u64) {
         checkpoint: None,
         commands,
     });
+
     let (_, known) = exported(&disk("resumed", &state), key, 0);
     assert_eq!(known, BTreeSet::from([floor.target]));
 }
@@ -261,21 +278,25 @@ fn damaged(data: &Path, work: &Path) {
             name
         };
     }
+
     let copy_dir = copy.to_str().unwrap();
     assert_eq!(
         archive(&["verify", "--data-dir", copy_dir]).0,
         2,
         "it does not say whose it is"
     );
+
     let cluster_id = hex::encode(identity_of(data).unwrap().cluster_id);
-    let asked = ["verify", "--data-dir", copy_dir, "--lineage", &cluster_id];
-    assert_eq!(archive(&asked).0, 0);
+    let arguments = ["verify", "--data-dir", copy_dir, "--lineage", &cluster_id];
+    assert_eq!(archive(&arguments).0, 0);
+
     let path = copy.join(&name);
     let mut bytes = std::fs::read(&path).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&path, bytes).unwrap();
-    let (exit, stdout, _) = archive(&asked);
+
+    let (exit, stdout, _) = archive(&arguments);
     assert!(
         exit == 1 && stdout.contains("BROKEN") && stdout.contains(&name),
         "{stdout}"

@@ -36,6 +36,7 @@ fn history(dir: &Path, arguments: &[&str]) -> (i32, String, String) {
         .arg("--dir")
         .arg(dir)
         .stdin(Stdio::null());
+
     let output = command.output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
     (
@@ -71,6 +72,7 @@ fn assert_schema(text: &[u8]) {
             "{value}"
         );
     };
+
     assert_eq!(fields(&file), ["data", "metadata"]);
     assert_eq!(
         fields(&file["metadata"]),
@@ -78,6 +80,7 @@ fn assert_schema(text: &[u8]) {
     );
     assert_eq!(file["metadata"]["interchange_format_version"], "5");
     bytes(&file["metadata"]["genesis_validators_root"], 32);
+
     for validator in file["data"].as_array().unwrap() {
         assert_eq!(
             fields(validator),
@@ -99,6 +102,7 @@ fn assert_schema(text: &[u8]) {
             }
         }
     }
+
     Interchange::parse(text).unwrap();
 }
 
@@ -112,6 +116,7 @@ async fn histories_leave_come_back_and_are_limited() {
         deployment(dir).signer(1).unwrap().following(true),
     );
     let keys = public_keys(&signer).await.unwrap();
+
     for (key, step) in [(0, 0), (0, 1), (0, 2), (1, 0)] {
         let duty = attestation(&chain, keys[key], step, 1);
         assert!(matches!(
@@ -127,19 +132,22 @@ async fn histories_leave_come_back_and_are_limited() {
         json_of(dir, &["export", "--to", minimal], 0)["validators"],
         2
     );
-    let told = json_of(dir, &["export", "--complete", "--to", complete], 0);
+
+    let report = json_of(dir, &["export", "--complete", "--to", complete], 0);
     assert_eq!(
-        (&told["complete"], &told["complete_from_log_index"]),
+        (&report["complete"], &report["complete_from_log_index"]),
         (&json!(true), &json!("1")),
-        "{told}"
+        "{report}"
     );
     assert_eq!(
-        (&told["validators"], &told["records"]),
+        (&report["validators"], &report["records"]),
         (&json!(2), &json!(4))
     );
+
     for file in [minimal, complete] {
         assert_schema(&std::fs::read(file).unwrap());
     }
+
     let read = |file: &str| Interchange::parse(std::fs::read(file).unwrap()).unwrap();
     assert_eq!(
         read(complete).reduce(),
@@ -147,6 +155,7 @@ async fn histories_leave_come_back_and_are_limited() {
         "the same newest records"
     );
     assert_eq!(read(complete).validators()[&keys[0]].attestations.len(), 3);
+
     let (exit, stdout, _) = history(dir, &["export", "--complete", "--keys", &one]);
     assert_eq!(
         (
@@ -165,27 +174,31 @@ async fn histories_leave_come_back_and_are_limited() {
             .all(|line| line["status"] == "unchanged"),
         "{again}"
     );
+
     let foreign = std::fs::read_to_string(minimal)
         .unwrap()
         .replace("0x4b363db9", "0x00000000");
     let foreign_file = dir.join("foreign.json");
     std::fs::write(&foreign_file, foreign).unwrap();
-    let (exit, _, why) = history(dir, &["import", "--from", foreign_file.to_str().unwrap()]);
+    let (exit, _, stderr) = history(dir, &["import", "--from", foreign_file.to_str().unwrap()]);
     assert!(
-        exit == 1 && why.contains("another chain") || why.contains("belongs to the chain"),
-        "{exit} {why}"
+        exit == 1 && stderr.contains("another chain") || stderr.contains("belongs to the chain"),
+        "{exit} {stderr}"
     );
+
     let mut bare: Value = serde_json::from_slice(&std::fs::read(minimal).unwrap()).unwrap();
     bare["data"] = json!([{"pubkey": one, "signed_blocks": [], "signed_attestations": []}]);
     let bare_file = dir.join("bare.json");
     std::fs::write(&bare_file, bare.to_string()).unwrap();
-    let (exit, _, why) = history(dir, &["import", "--from", bare_file.to_str().unwrap()]);
+    let (exit, _, stderr) = history(dir, &["import", "--from", bare_file.to_str().unwrap()]);
     assert!(
-        exit == 3 && why.contains("no record at all of 1 validators"),
-        "it is no history: {exit} {why}"
+        exit == 3 && stderr.contains("no record at all of 1 validators"),
+        "it is no history: {exit} {stderr}"
     );
+
     one_file_per_key(dir, &bare["metadata"]);
     watermarks(dir, &one);
+
     let duty = attestation(&chain, keys[0], 3, 1);
     assert!(
         matches!(patiently(&signer, &duty).await, Signed::Refused(_)),
@@ -208,13 +221,15 @@ fn one_file_per_key(dir: &Path, metadata: &Value) {
         .unwrap();
     };
     let import = ["import", "--from", folder.to_str().unwrap()];
+
     write(&keys[0], "signed_blocks");
     write(&keys[1], "signedBlocks");
-    let (exit, _, why) = history(dir, &import);
+    let (exit, _, stderr) = history(dir, &import);
     assert!(
-        exit == 1 && why.contains(&keys[1]) && why.contains("\"signedBlocks\" is unknown"),
-        "{exit} {why}"
+        exit == 1 && stderr.contains(&keys[1]) && stderr.contains("\"signedBlocks\" is unknown"),
+        "{exit} {stderr}"
     );
+
     write(&keys[1], "signed_blocks");
     let lines = json_of(dir, &import, 0);
     for line in [&lines["data"][0], &lines["data"][1]] {
@@ -243,6 +258,7 @@ fn watermarks(dir: &Path, key: &str) {
         ),
         (1, &Value::Null)
     );
+
     let target: u64 = shown["data"][0]["target_epoch"]
         .as_str()
         .unwrap()
@@ -259,19 +275,22 @@ fn watermarks(dir: &Path, key: &str) {
         "--target",
         &target,
     ];
-    let (exit, _, why) = history(dir, &raise);
+
+    let (exit, _, stderr) = history(dir, &raise);
     assert!(
-        exit == 2 && why.contains("--yes"),
-        "nobody can be asked: {exit} {why}"
+        exit == 2 && stderr.contains("--yes"),
+        "nobody can be asked: {exit} {stderr}"
     );
+
     assert_eq!(
         history(dir, &["watermark", "raise", "--slot", "1", "--yes"]).0,
         2,
         "of whom?"
     );
-    let tried = json_of(dir, &[&raise[..], &["--dry-run"]].concat(), 0);
+
+    let dry_run = json_of(dir, &[&raise[..], &["--dry-run"]].concat(), 0);
     assert_eq!(
-        (&tried["dry_run"], &tried["data"][0]["status"]),
+        (&dry_run["dry_run"], &dry_run["data"][0]["status"]),
         (&json!(true), &json!("raised"))
     );
     let unchanged = json_of(dir, &["watermark", "show", "--keys", key], 0);
@@ -279,8 +298,10 @@ fn watermarks(dir: &Path, key: &str) {
         unchanged, shown,
         "neither a question without an answer nor a dry run changes anything"
     );
+
     let raised = json_of(dir, &[&raise[..], &["--yes"]].concat(), 0);
     assert_eq!(raised["data"][0]["after"]["target_epoch"], target.as_str());
+
     let lower = [
         "watermark",
         "raise",
@@ -309,8 +330,13 @@ fn watermarks(dir: &Path, key: &str) {
             "--yes",
         ]
     };
-    let (exit, _, why) = history(dir, &high("7"));
-    assert!(exit == 1 && why.contains("high watermark"), "{exit} {why}");
+
+    let (exit, _, stderr) = history(dir, &high("7"));
+    assert!(
+        exit == 1 && stderr.contains("high watermark"),
+        "{exit} {stderr}"
+    );
+
     assert_eq!(
         json_of(dir, &high("9000000"), 0)["after"]["epoch"],
         "9000000"
@@ -319,6 +345,7 @@ fn watermarks(dir: &Path, key: &str) {
         json_of(dir, &["watermark", "show"], 0)["high_watermark"]["slot"],
         "99000000"
     );
+
     assert_eq!(history(dir, &["watermark", "clear-high"]).0, 2);
     assert_eq!(
         json_of(dir, &["watermark", "clear-high", "--yes"], 0)["after"],

@@ -89,10 +89,12 @@ impl Site {
             .unwrap();
             write(&format!("keys/keystore-{number}.json"), &keystore.to_json());
         }
+
         let keys: Vec<PublicKey> = secrets.iter().map(SecretKey::public_key).collect();
         let chain = mainnet();
         let root = chain.network().genesis_validators_root().unwrap();
         let bytes = |bytes: &[u8]| format!("'\\x{}'", hex::encode(bytes));
+
         postgres.sql(
             "postgres",
             &format!("CREATE ROLE {ROLE} LOGIN PASSWORD '{PASSWORD}'"),
@@ -107,6 +109,7 @@ impl Site {
                 bytes(root.as_bytes())
             ),
         );
+
         for key in &keys {
             postgres.sql(
                 DATABASE,
@@ -116,6 +119,7 @@ impl Site {
                 ),
             );
         }
+
         let signer = deployment(dir).signer(1).unwrap().following(true);
         let text = |path: &Path| path.to_str().unwrap().to_owned();
         let from = text(&files.join("keys"));
@@ -161,10 +165,10 @@ impl Site {
     /// Runs the command; returns its exit code and all output.
     fn run(&self, name: &str, more: &[&str]) -> (i32, String) {
         let output = self.command(name, more).output().unwrap();
-        let said = [output.stdout, output.stderr].concat();
+        let printed = [output.stdout, output.stderr].concat();
         (
             output.status.code().unwrap_or(-1),
-            String::from_utf8(said).unwrap(),
+            String::from_utf8(printed).unwrap(),
         )
     }
 
@@ -175,6 +179,7 @@ impl Site {
         let site = Arc::clone(self);
         let call = format!("CALL attest({}, {target}, {THEIRS})", target - 1);
         let there = tokio::task::spawn_blocking(move || site.postgres.sql(DATABASE, &call));
+
         let mut here = Duties::new();
         for key in &self.keys {
             let answer = patiently(&self.signer, &attestation(&self.chain, *key, step, 1)).await;
@@ -182,6 +187,7 @@ impl Site {
                 here.insert((*key, target));
             }
         }
+
         there.await.unwrap();
         here
     }
@@ -234,6 +240,7 @@ impl Site {
             }
             (signed, step)
         });
+
         for lines in 1.. {
             let mut child = self
                 .command(name, more)
@@ -241,15 +248,16 @@ impl Site {
                 .stderr(Stdio::piped())
                 .spawn()
                 .unwrap();
-            let said = BufReader::new(child.stderr.take().unwrap()).lines();
-            let said: Vec<String> = said.take(lines).map(Result::unwrap).collect();
+            let printed = BufReader::new(child.stderr.take().unwrap()).lines();
+            let printed: Vec<String> = printed.take(lines).map(Result::unwrap).collect();
             let _over_already = child.kill();
             // No code: it was killed.
             if let Some(code) = child.wait().unwrap().code() {
-                assert_eq!(code, 0, "{name}: {said:#?}");
+                assert_eq!(code, 0, "{name}: {printed:#?}");
                 break;
             }
         }
+
         ended.store(true, Ordering::Relaxed);
         tokio::time::timeout(START, duties).await.unwrap().unwrap()
     }
@@ -266,24 +274,28 @@ async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
     let site = Arc::new(Site::new(dir.path(), files.path(), postgres));
     let source: Vec<&str> = site.source.iter().map(String::as_str).collect();
     let take_over = [&source[..], &["--yes"]].concat();
+
     let mut here = site.attest(0).await;
     assert_eq!((here.len(), site.signed_there()), (0, site.all(0)));
 
     let dry_run = [&source[..], &["--dry-run"]].concat();
-    let (code, said) = site.run("take-over", &dry_run);
-    assert_eq!(code, 1, "{said}");
-    let cure = said
+    let (code, printed) = site.run("take-over", &dry_run);
+    assert_eq!(code, 1, "{printed}");
+    let cure = printed
         .lines()
         .find_map(|line| Some(line.split_once("this once: ")?.1))
         .unwrap();
+
     site.postgres.sql(DATABASE, cure);
-    let (code, said) = site.run("take-over", &dry_run);
-    assert!(code == 0 && said.contains("5 moves"), "{code} {said}");
-    let (code, said) = site.run("take-over", &source);
+    let (code, printed) = site.run("take-over", &dry_run);
+    assert!(code == 0 && printed.contains("5 moves"), "{code} {printed}");
+
+    let (code, printed) = site.run("take-over", &source);
     assert!(
-        code == 2 && said.contains("--yes"),
-        "nobody can be asked: {code} {said}"
+        code == 2 && printed.contains("--yes"),
+        "nobody can be asked: {code} {printed}"
     );
+
     assert!(
         site.attest(1).await.is_empty() && site.signed_there().is_superset(&site.all(1)),
         "nothing has moved"
@@ -297,25 +309,28 @@ async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
     here.extend(last);
 
     // As if the answer to an import had been lost a moment ago.
-    let asked = format!(
+    let insert_moves = format!(
         "INSERT INTO consigner_moves (validator_id, cluster, asked_at) SELECT id, '{}', now() FROM validators
          ON CONFLICT (validator_id) DO UPDATE SET asked_at = now()",
         site.signer.instance().unwrap()
     );
-    site.postgres.sql(DATABASE, &asked);
+    site.postgres.sql(DATABASE, &insert_moves);
+
     let names: Vec<String> = site.keys.iter().map(ToString::to_string).collect();
     let hand_back: Vec<&str> = names.iter().map(String::as_str).chain(["--yes"]).collect();
-    let (code, said) = site.run("hand-back", &hand_back);
+    let (code, printed) = site.run("hand-back", &hand_back);
     assert!(
-        code == 1 && said.contains("may still bring it to the cluster"),
-        "{code} {said}"
+        code == 1 && printed.contains("may still bring it to the cluster"),
+        "{code} {printed}"
     );
+
     assert_eq!(
         site.attest(step + 1).await,
         site.all(step + 1),
         "they sign on here"
     );
     here.extend(site.all(step + 1));
+
     site.postgres.sql(
         DATABASE,
         "UPDATE consigner_moves SET asked_at = asked_at - interval '10 minutes'",
@@ -329,18 +344,21 @@ async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
         "and every one there"
     );
 
-    let (code, said) = site.run("take-over", &take_over);
+    let (code, printed) = site.run("take-over", &take_over);
     assert!(
-        code == 0 && said.contains("5 moved"),
-        "over once more: {code} {said}"
+        code == 0 && printed.contains("5 moved"),
+        "over once more: {code} {printed}"
     );
+
     let unfinished = site.postgres.sql(
         DATABASE,
         "SELECT count(*) FROM consigner_moves WHERE off_since IS NOT NULL",
     );
     assert_eq!(unfinished.trim(), "0");
+
     here.extend(site.attest(step + 1).await);
     assert!(here.is_superset(&site.all(step + 1)));
+
     let both: Vec<_> = site.signed_there().intersection(&here).copied().collect();
     assert!(both.is_empty(), "signed in both places: {both:?}");
 
@@ -360,6 +378,7 @@ async fn keys_that_do_not_move_get_their_history(
             &format!("UPDATE validators SET enabled = {is_on}"),
         )
     };
+
     let target = site.target(step);
     enable(true);
     site.postgres.sql(
@@ -368,14 +387,18 @@ async fn keys_that_do_not_move_get_their_history(
     );
     enable(false);
 
-    let (code, said) = site.run("take-over", take_over);
-    assert!(code == 0 && said.contains("5 unchanged"), "{code} {said}");
+    let (code, printed) = site.run("take-over", take_over);
+    assert!(
+        code == 0 && printed.contains("5 unchanged"),
+        "{code} {printed}"
+    );
     assert!(
         site.attest(step).await.is_empty(),
         "Web3Signer has voted in this epoch"
     );
 
     assert_eq!(site.attest(step + 1).await, site.all(step + 1));
+
     let mut delete = consigner();
     delete
         .args(["keys", "delete", "--dir", &site.dir])
@@ -386,8 +409,11 @@ async fn keys_that_do_not_move_get_their_history(
     assert!(delete.output().unwrap().status.success());
     enable(true);
 
-    let (code, said) = site.run("hand-back", hand_back);
-    assert!(code == 0 && said.contains("5 unchanged"), "{code} {said}");
+    let (code, printed) = site.run("hand-back", hand_back);
+    assert!(
+        code == 0 && printed.contains("5 unchanged"),
+        "{code} {printed}"
+    );
     site.attest(step + 1).await;
     assert!(
         site.signed_there().is_disjoint(&site.all(step + 1)),

@@ -90,6 +90,7 @@ impl Import<'_> {
     fn refused(&self, dir: &Path, named: &str) {
         let arguments = self.arguments();
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+
         let (exit, stdout, stderr) = history(dir, &arguments);
         assert!(
             exit == 1 && stderr.contains(named),
@@ -141,6 +142,7 @@ fn fill(postgres: &Postgres, keys: &[PublicKey], root: &str, epoch: u64) {
     postgres.sql("postgres", &format!("CREATE DATABASE {DATABASE}"));
     postgres.sql(DATABASE, SCHEMA);
     postgres.sql(DATABASE, RECORDS);
+
     let limit = (epoch + 1000, (epoch + 1000) * 32);
     let bytes = |hexadecimal: &str| format!("'\\x{}'", hexadecimal.trim_start_matches("0x"));
     postgres.sql(
@@ -152,6 +154,7 @@ fn fill(postgres: &Postgres, keys: &[PublicKey], root: &str, epoch: u64) {
             limit.1
         ),
     );
+
     for key in keys {
         let key = bytes(&key.to_string());
         postgres.sql(DATABASE, &format!(
@@ -181,6 +184,7 @@ async fn a_thousand_validators_move_over_in_one_command() {
         .unwrap()
         .to_string();
     fill(&postgres, &keys, &root, epoch);
+
     let right = || Import {
         host: "localhost",
         port: postgres.port,
@@ -195,6 +199,7 @@ async fn a_thousand_validators_move_over_in_one_command() {
     let arguments = right().arguments();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let report = json_of(dir, &arguments, 3);
+
     let lines = report["data"].as_array().unwrap();
     let with = |status: &str| lines.iter().filter(|line| line["status"] == status).count();
     assert_eq!(
@@ -203,6 +208,7 @@ async fn a_thousand_validators_move_over_in_one_command() {
         "{}",
         lines[0]
     );
+
     let warned = |text: &str| {
         report["warnings"]
             .as_array()
@@ -214,11 +220,13 @@ async fn a_thousand_validators_move_over_in_one_command() {
         warned("110 validators (") && warned("disabled") && warned("no record at all"),
         "{report}"
     );
+
     let high = &report["high_watermark"];
     assert!(
         high["status"] == "error" && high["message"].to_string().contains("--high-watermark"),
         "it holds keys: {high}"
     );
+
     assert_eq!(shown(dir), expected(&postgres), "watermarks are equal");
     assert!(expected(&postgres).len() > 900);
 
@@ -228,6 +236,7 @@ async fn a_thousand_validators_move_over_in_one_command() {
         patiently(&signer, &double).await,
         Signed::Refused(_)
     ));
+
     let next = attestation(&chain, keys[0], 1, 1);
     assert!(matches!(
         patiently(&signer, &next).await,
@@ -244,11 +253,13 @@ async fn a_thousand_validators_move_over_in_one_command() {
             .all(|line| line["status"] == "unchanged")
     );
     assert_eq!(again["high_watermark"]["epoch"], (epoch + 1000).to_string());
+
     let beyond = attestation(&chain, keys[0], 1000, 1);
     assert!(
         matches!(patiently(&signer, &beyond).await, Signed::Refused(_)),
         "it came along"
     );
+
     let file = files.join("back.json");
     assert_eq!(
         history(dir, &["export", "--to", file.to_str().unwrap()]).0,
@@ -263,21 +274,25 @@ fn refusals<'a>(postgres: &Postgres, dir: &Path, right: impl Fn() -> Import<'a>)
         ..right()
     }
     .refused(dir, "ertificate");
+
     Import {
         certificate: None,
         ..right()
     }
     .refused(dir, "certificate");
+
     Import {
         certificate: Some("other"),
         ..right()
     }
     .refused(dir, "authentication failed");
+
     Import {
         password: "wrong-password",
         ..right()
     }
     .refused(dir, "password");
+
     let port = postgres.port;
     let plain = format!("postgres://{ROLE}@localhost:{port}/{DATABASE}");
     assert_eq!(
@@ -285,19 +300,23 @@ fn refusals<'a>(postgres: &Postgres, dir: &Path, right: impl Fn() -> Import<'a>)
         2,
         "no --db-ca"
     );
-    let (exit, _, why) = history(dir, &["import", "--web3signer-db", &plain, "--db-insecure"]);
+
+    let (exit, _, stderr) = history(dir, &["import", "--web3signer-db", &plain, "--db-insecure"]);
     assert!(
-        exit == 1 && why.contains("WARNING"),
-        "the server refuses it, too: {why}"
+        exit == 1 && stderr.contains("WARNING"),
+        "the server refuses it, too: {stderr}"
     );
+
     postgres.sql(DATABASE, "UPDATE database_version SET version = 11");
     right().refused(dir, "schema version 11");
     postgres.sql(DATABASE, "UPDATE database_version SET version = 12");
+
     postgres.sql(
         DATABASE,
         "CREATE TABLE kept AS SELECT * FROM metadata; UPDATE metadata SET genesis_validators_root = sha256('x')",
     );
     right().refused(dir, "chain");
+
     postgres.sql(DATABASE, "DELETE FROM metadata");
     right().refused(dir, "no genesis validators root");
     postgres.sql(

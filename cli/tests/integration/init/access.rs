@@ -43,6 +43,7 @@ async fn exits_need_a_role_of_their_own() {
     let site = formed_alone("", |site| {
         drop(site.ends(0, "init client --dir cluster early"))
     });
+
     site.assert_signs("validator", &site.host(1)).await;
     site.assert_signs("early", &site.host(1)).await;
     assert_eq!(exit_status(&site, "validator").await, StatusCode::FORBIDDEN);
@@ -61,6 +62,7 @@ async fn exits_need_a_role_of_their_own() {
         &site.ends(1, "policy apply --withdraw admin"),
         &["would lock you out"],
     );
+
     assert_says(
         &site.ends(2, "policy apply policy.yaml --withdraw early"),
         &["cannot be used with"],
@@ -78,6 +80,7 @@ async fn a_cluster_without_a_policy_keeps_its_rights() {
 
     assert_says(&repeated, &["holds keys and has no policy"]);
     assert_eq!(exit_status(&site, "validator").await, StatusCode::OK);
+
     assert_says(
         &site.ends(1, "policy apply --withdraw validator"),
         &["has no policy to change"],

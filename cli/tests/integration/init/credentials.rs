@@ -80,6 +80,7 @@ fn folders_of_neighbouring_steps_trust_each_other() {
             "{group}"
         );
     }
+
     assert_eq!(
         site.files("cluster/ca")
             .keys()
@@ -103,11 +104,13 @@ fn a_step_out_of_order_is_refused_and_an_interrupted_one_is_finished() {
         &site.ends(2, &format!("{RENEW} --switch-ca nodes")),
         &["run --add-ca nodes first"],
     );
+
     site.ends(0, &format!("{RENEW} --add-ca nodes"));
     assert_says(
         &site.ends(2, &format!("{RENEW} --switch-ca nodes")),
         &["are not handed out yet", "cluster/hand-out.sh"],
     );
+
     hand_out(&site, "--add-ca nodes");
     assert_says(
         &site.ends(2, &format!("{RENEW} --drop-ca nodes")),
@@ -119,9 +122,11 @@ fn a_step_out_of_order_is_refused_and_an_interrupted_one_is_finished() {
         &site.ends(2, &format!("{RENEW} --drop-ca nodes")),
         &["would be shut out"],
     );
+
     let leaked = site.read("cluster/node1/tls/node1-peer.key");
     hand_out(&site, "--switch-ca nodes --new-key node1,node2,node3");
     assert_ne!(site.read("cluster/node1/tls/node1-peer.key"), leaked);
+
     assert_says(
         &site.ends(2, &format!("{RENEW} --add-ca nodes")),
         &["finish that with --drop-ca nodes"],
@@ -165,6 +170,7 @@ fn a_ca_that_openssl_made_signs_or_is_refused_by_name() {
     );
     site.shell("cd cluster/ca; cat ../../root.pem >> nodes-next.pem; rm nodes.key");
     site.shell("cd cluster/ca; openssl rsa -traditional -in nodes-next.key -out nodes-next.key");
+
     for step in ["add", "switch", "drop"] {
         hand_out(&site, &format!("--{step}-ca nodes"));
     }
@@ -193,6 +199,7 @@ fn only_the_named_keys_are_replaced() {
     let site = initialised();
     site.shell("rm -r cluster/clients/validator");
     let before = site.files("cluster");
+
     assert_says(
         &site.ends(2, &format!("{RENEW} --new-key node4")),
         &["no such certificate", "node3"],
@@ -218,6 +225,7 @@ fn only_the_named_keys_are_replaced() {
         ]
     );
     assert!(changed.values().all(|(mode, _)| *mode == 0o600));
+
     site.shell(
         "cd cluster/clients/validator
         openssl pkcs12 -in identity.p12 -passin file:identity.password -nokeys | openssl x509 -pubkey -noout |

@@ -35,6 +35,7 @@ fn import_keys(site: &Site, epoch: u64) -> [PublicKey; 3] {
         "data": [{"pubkey": keys[0], "signed_blocks": [], "signed_attestations": [vote]}],
     });
     site.write("history.json", &history.to_string());
+
     site.ends(
         0,
         "keys import --dir cluster --web3signer-config keys --slashing-protection history.json",
@@ -98,11 +99,13 @@ async fn each_fate_of_a_duty_is_explained_from_the_records_of_all_nodes() {
         vote("nimbus", 3, known, 2).await,
         Signed::Refused(_)
     ));
+
     let report = explained(&site, known, slot, "signed");
     assert_eq!(
         (&report["duties"][0]["client"], &report["duties"][0]["node"]),
         (&json!("teku"), &json!(2))
     );
+
     let text = site.ends(
         0,
         &format!("history explain --dir cluster --pubkey {known} --epoch {epoch}"),
@@ -129,6 +132,7 @@ async fn each_fate_of_a_duty_is_explained_from_the_records_of_all_nodes() {
         summary(&explained(&site, stranger, slot, "failed")),
         &["node 3", "no key"],
     );
+
     vote("exits", 3, stranger, 1).await;
     assert_says(
         summary(&explained(&site, stranger, slot, "refused")),
@@ -142,12 +146,14 @@ async fn each_fate_of_a_duty_is_explained_from_the_records_of_all_nodes() {
     eventually("node 1 to record that it is ready", || {
         site.ends(0, readiness).contains("DONE").then_some(())
     });
+
     site.kill("node2");
     site.kill("node3");
     eventually("node 1 to record the outage", || {
         site.ends(0, readiness).contains("FAILED").then_some(())
     });
     let slot_of_outage = slot_now() + 1;
+
     assert_says(
         &site.ends(
             1,
@@ -161,9 +167,11 @@ async fn each_fate_of_a_duty_is_explained_from_the_records_of_all_nodes() {
     eventually("a long enough outage", || {
         (slot_ago(4_500) >= slot_of_outage).then_some(())
     });
+
     site.start("node2");
     site.start("node3");
     site.ends(0, "cluster status --dir cluster --wait 2min");
+
     assert_says(
         summary(&explained(&site, silent, slot_of_outage, "failed")),
         &["No request arrived", "quorum", "crashed"],

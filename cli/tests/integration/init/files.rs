@@ -18,17 +18,20 @@ fn checked(site: &Site, command: &str, node: &str) -> Command {
 fn hosts_of_every_form_get_files_that_pass_the_checks() {
     let site = Site::new();
     let hosts = "Node1.Example.,10.0.0.2:9100,FD00::3,[fd00::4]:9200,https://e.example=203.0.113.5";
-    let said = site.ends(
+
+    let printed = site.ends(
         0,
         &format!("{INIT} --host {hosts} --client true,007 --balancer Signer.Example:443"),
     );
+
     assert_says(
-        &said,
+        &printed,
         &[
             "scp -r cluster/node3 'root@[fd00::3]:'",
             "ssh root@node1.example sh node1/install.sh",
         ],
     );
+
     for node in ["node1", "node2", "node3", "node4", "node5"] {
         assert_says(
             &ended(0, &mut checked(&site, "config check", node)),
@@ -41,6 +44,7 @@ fn hosts_of_every_form_get_files_that_pass_the_checks() {
                 <= 27
         );
     }
+
     let doctor = |node| {
         objections(
             &String::from_utf8(
@@ -61,6 +65,7 @@ fn hosts_of_every_form_get_files_that_pass_the_checks() {
             "warn access.bind"
         ]
     );
+
     assert_eq!(
         site.certificate("cluster/node1/tls/node1-api.pem").hosts,
         ["node1.example", "signer.example"]
@@ -88,6 +93,7 @@ fn hosts_of_every_form_get_files_that_pass_the_checks() {
 fn secrets_are_private_and_each_ca_signs_one_group() {
     let site = Site::new();
     site.ends(0, &format!("{INIT} --host 10.0.0.1,10.0.0.2,10.0.0.3"));
+
     let files = site.files("cluster");
     for (name, (mode, content)) in &files {
         let is_key = String::from_utf8_lossy(content).contains("PRIVATE KEY");
@@ -99,10 +105,12 @@ fn secrets_are_private_and_each_ca_signs_one_group() {
         let copies = files.values().filter(|(_, other)| other == content).count();
         assert!(!is_key || copies == 1, "{name} is in two places");
     }
+
     assert_eq!(
         site.read("cluster/node1/sealing.key"),
         site.read("cluster/node3/sealing.key")
     );
+
     need::program("openssl");
     let script = "cd cluster
         for ca in nodes clients admins; do
@@ -121,7 +129,8 @@ fn secrets_are_private_and_each_ca_signs_one_group() {
 #[ignore = "needs bash"]
 fn bad_input_is_named_and_leaves_nothing() {
     let site = Site::new();
-    for (flags, said) in [
+
+    for (flags, message) in [
         ("--host a,b", "1, 3, 5 or 7"),
         ("--host a,b,A", "a:9000 and a:9000 would use the same ports"),
         (
@@ -151,9 +160,10 @@ fn bad_input_is_named_and_leaves_nothing() {
             "none cannot be read",
         ),
     ] {
-        assert_says(&site.ends(2, &format!("{INIT} {flags}")), &[said]);
+        assert_says(&site.ends(2, &format!("{INIT} {flags}")), &[message]);
         assert!(!site.path("cluster").exists(), "{flags}");
     }
+
     assert_says(
         &site.ends(2, "init --to cluster --network hodi --host a"),
         &["\"hodi\" is not known", "hoodi"],
@@ -166,6 +176,7 @@ fn bad_input_is_named_and_leaves_nothing() {
         &site.ends(2, "init renew --dir ."),
         &["plan.json cannot be read"],
     );
+
     assert!(site.files(".").is_empty());
 }
 
@@ -176,6 +187,7 @@ fn no_key_is_ever_overwritten() {
     site.ends(0, &format!("{INIT} --host a --no-policy"));
     site.shell("mkdir cluster/node2; echo mine > cluster/node2/sealing.key");
     let before = site.files("cluster");
+
     assert_says(
         &site.ends(2, &format!("{INIT} --host a")),
         &["nothing is overwritten"],
@@ -204,6 +216,7 @@ fn no_key_is_ever_overwritten() {
         &site.ends(1, "init node --dir cluster b"),
         &["node2/sealing.key cannot be written"],
     );
+
     assert!(site.files("cluster") == before);
 
     let edited = site.read("cluster/node1/consigner.yaml") + "log: {level: debug}\n";
@@ -235,15 +248,18 @@ fn a_named_sealer_takes_the_place_of_the_key_file() {
             0,
             &format!("{INIT} --host 10.0.0.1 --metrics-from 10.0.0.9 {flags}"),
         );
+
         assert_says(
             &site.read("cluster/node1/consigner.yaml"),
             &[setting, "10.0.0.1:9002"],
         );
+
         let mut check = checked(&site, "config check", "node1");
         assert_says(
             &ended(0, check.env("AWS_ENDPOINT_URL", "http://127.0.0.1:1")),
             &["no problem found"],
         );
+
         assert!(
             !site
                 .files("cluster")
@@ -266,6 +282,7 @@ fn renewal_tells_of_a_ca_that_ends_or_is_gone() {
             &Authority::create(&name, key, validity).unwrap().1,
         );
     };
+
     reissue_ca(Validity::days(100));
     assert_says(
         &site.ends(0, "init renew --dir cluster"),
@@ -292,6 +309,7 @@ fn renewal_tells_of_a_ca_that_ends_or_is_gone() {
         &site.ends(1, "init renew --dir cluster"),
         &["the nodes' CA expired at 2004"],
     );
+
     site.shell("cp cluster/ca/admins.key cluster/ca/nodes.key");
     assert_says(
         &site.ends(1, "init renew --dir cluster"),

@@ -17,6 +17,7 @@ fn ten_commands_are_enough() {
     let commands: Vec<&str> = parts
         .filter(|word| !["for", "do", "done"].contains(word))
         .collect();
+
     assert!(
         commands.len() <= 10 && commands.last() == Some(&"curl"),
         "{commands:?}"
@@ -55,6 +56,7 @@ fn the_manual_leads_to_a_signature_through_haproxy() {
     for file in ["first.json", "second.json"] {
         machines.assert_signed(curl.split('\'').nth(1).unwrap(), file);
     }
+
     let objections = objections(&machines.site.read("doctor.json"));
     assert!(
         objections
@@ -62,6 +64,7 @@ fn the_manual_leads_to_a_signature_through_haproxy() {
             .all(|name| name.starts_with("warn") && !name.contains("files.")),
         "{objections:?}"
     );
+
     assert!(
         machines
             .site

@@ -90,6 +90,7 @@ impl Machines {
             .args(NAMESPACES);
         machines.arg(source.join("tests/integration/init/machines.sh"));
         machines.arg(binary()).arg(source.join("../deploy/systemd"));
+
         ended(
             0,
             machines

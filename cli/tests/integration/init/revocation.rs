@@ -22,6 +22,7 @@ async fn every_certificate_of_a_replaced_key_is_revoked_and_no_other() {
     need::program("openssl");
     let mut site = Site::new();
     site.init_three("--client teku,nimbus");
+
     assert_says(
         &site.ends(2, &format!("{UPDATE} --revoke teku")),
         &["--new-key teku"],
@@ -31,6 +32,7 @@ async fn every_certificate_of_a_replaced_key_is_revoked_and_no_other() {
         "cp -r cluster/clients/teku cluster/first; cp -r cluster/clients/nimbus cluster/bystander",
     );
     site.shell("cp cluster/node3/tls/node3-peer.pem leaked-node.pem");
+
     site.ends(0, "init renew --dir cluster");
     site.shell("cp -r cluster/clients/teku cluster/renewed");
     site.ends(0, "init renew --dir cluster --new-key teku,node3");
@@ -48,6 +50,7 @@ async fn every_certificate_of_a_replaced_key_is_revoked_and_no_other() {
     ] {
         assert_eq!(connects(&site, folder).await, is_accepted, "{folder}");
     }
+
     let verify = "openssl verify -crl_check -CAfile cluster/ca/nodes.pem -CRLfile cluster/node1/tls/peer-crl.pem";
     assert_says(
         &site.shell(&format!("{verify} leaked-node.pem || true")),
@@ -67,6 +70,7 @@ async fn every_certificate_of_a_replaced_key_is_revoked_and_no_other() {
     for step in ["add", "switch"] {
         site.ends(0, &format!("init renew --dir cluster --{step}-ca clients"));
     }
+
     until("the nodes to accept the new CA", async || {
         connects(&site, "clients/teku").await
     })
@@ -111,6 +115,7 @@ fn an_administrator_is_revoked_only_once_the_cluster_obeys_another() {
         ),
     );
     site.ends(0, "policy apply --dir cluster policy.yaml");
+
     site.ends(
         0,
         "policy show --profile cluster/admins/second/profile.yaml",

@@ -36,10 +36,12 @@ async fn a_cluster_is_formed_once_and_a_lost_node_is_replaced() {
     write_key(&site);
     site.start("node1");
     site.start("node2");
+
     assert_says(
         &site.ends(1, &format!("cluster init {PROFILE} --wait 1s")),
         &["no cluster after 1 s"],
     );
+
     wait_for(&site, &hosts[0]);
     assert_says(
         &site.ends(
@@ -53,6 +55,7 @@ async fn a_cluster_is_formed_once_and_a_lost_node_is_replaced() {
     let mut waiting = site.command(&form).spawn().map(Process).unwrap();
     site.start("node3");
     assert!(waiting.wait().unwrap().success());
+
     assert_says(
         &site.ends(0, &form),
         &["of 3 members was initialised before"],
@@ -65,11 +68,13 @@ async fn a_cluster_is_formed_once_and_a_lost_node_is_replaced() {
         &site.ends(1, &format!("{form} --member 9,node9,127.0.0.1:1")),
         &["node9", "is not among them"],
     );
+
     ended(
         0,
         site.command(IMPORT)
             .env("CONSIGNER_PROFILE", "cluster/admin/profile.yaml"),
     );
+
     let haproxy = need::program("haproxy");
     site.spawn(
         "haproxy",
@@ -86,22 +91,25 @@ async fn a_cluster_is_formed_once_and_a_lost_node_is_replaced() {
     site.kill("node1");
 
     site.ends(0, "init client --dir cluster teku");
-    let said = site.ends(
+    let steps = site.ends(
         0,
         &format!("init node --dir cluster {} --replaces 1", hosts[0]),
     );
     let printed = |start: &str| {
-        said.lines().find_map(|line| {
+        steps.lines().find_map(|line| {
             line.strip_prefix("  consigner ")
                 .filter(|line| line.starts_with(start))
         })
     };
+
     site.ends(0, printed("cluster join-token").unwrap());
     site.start("node4");
     wait_for(&site, &hosts[0]);
     site.ends(0, printed("cluster replace").unwrap());
+
     site.ends(0, &format!("policy apply {PROFILE} --grant teku=validator"));
     site.assert_signs("teku", &hosts[0]).await;
+
     assert_says(
         &site
             .ends(0, &format!("{form} --json"))
@@ -115,6 +123,7 @@ fn no_second_cluster_beside_an_empty_node(site: &Site, form: &str) {
     wait_for(site, &first);
     let status = site.ends(0, &format!("{form} --endpoint {first}"));
     assert_says(&status, &["was initialised before"]);
+
     let alone = first_member(site);
     assert_says(
         &site.ends(1, &format!("cluster init {PROFILE} --member {alone}")),
@@ -143,6 +152,7 @@ fn wait_for(site: &Site, host: &str) {
             )
         }),
     );
+
     eventually("an answer", || {
         (!status.output().unwrap().stdout.is_empty()).then_some(())
     });
@@ -180,6 +190,7 @@ async fn a_running_node_serves_renewed_certificates() {
     let certificates = "cert.pem identity.p12 cert.pem identity.p12 cert.pem health.pem node1-api.pem node1-peer.pem";
     assert_eq!(changed.collect::<Vec<_>>().join(" "), certificates);
     assert_ne!(site.shell(serial), first_serial);
+
     let shown =
         format!("openssl s_client -connect {host} </dev/null 2>/dev/null | openssl x509 || true");
     let renewed = site.read("cluster/node1/tls/node1-api.pem");
@@ -193,6 +204,7 @@ async fn a_running_node_serves_renewed_certificates() {
         .probe("/admin/v1/cluster/status", START)
         .await;
     assert_eq!(as_client, Some(StatusCode::FORBIDDEN));
+
     let as_balancer = site
         .client("haproxy/consigner", &host)
         .probe("/api/v1/eth2/publicKeys", START)
@@ -214,6 +226,7 @@ async fn the_operators_own_ca_signs_the_requests() {
             &["ca/nodes.pem"],
         );
         assert_says(&site.ends(2, "init renew --dir cluster"), &["init collect"]);
+
         let sign = "sign() { openssl x509 -req -in cluster/requests/$1.csr -out cluster/requests/$1.pem -days 90 \
                     -CA ca.pem -CAkey ca.key -copy_extensions $2; }";
         site.shell(&format!(
@@ -224,6 +237,7 @@ async fn the_operators_own_ca_signs_the_requests() {
             sign node1-api none; sign admin copy; sign balancer copy
             cp cluster/requests/admin.pem cluster/requests/client-validator.pem; cat ca.key >> cluster/requests/balancer.pem"
         ));
+
         assert_says(
             &site.ends(3, "init collect --dir cluster"),
             &[
@@ -233,6 +247,7 @@ async fn the_operators_own_ca_signs_the_requests() {
                 "balancer.pem holds a private key",
             ],
         );
+
         site.shell(&format!(
             "{sign}; for name in node1-api node1-peer client-validator balancer; do sign $name copy; done"
         ));
@@ -240,10 +255,12 @@ async fn the_operators_own_ca_signs_the_requests() {
             "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=other -keyout other.key \
                 -out cluster/ca/nodes.pem",
         );
+
         assert_says(
             &site.ends(3, "init collect --dir cluster"),
             &["ca/nodes.pem refuses", "node1-api", "node1-peer"],
         );
+
         // Joined without a line end, as Vault's certificates are.
         site.shell("(head -c -1 ca.pem; cat ca.pem) > cluster/ca/nodes.pem");
         site.shell(
@@ -261,6 +278,7 @@ async fn the_operators_own_ca_signs_the_requests() {
         );
         site.shell("cd cluster/clients/validator; openssl verify -CAfile ca.pem -untrusted cert.pem cert.pem");
     });
+
     site.assert_signs("validator", &site.host(1)).await;
 }
 
@@ -274,8 +292,8 @@ fn a_backup_names_its_master_key_and_is_tried_with_it() {
         .unwrap()
         .fingerprint();
 
-    let made = site.ends(0, "cluster backup --to backup --passphrase-file pass");
-    assert_says(&made, &[&format!("{fingerprint} (local), not tried")]);
+    let created = site.ends(0, "cluster backup --to backup --passphrase-file pass");
+    assert_says(&created, &[&format!("{fingerprint} (local), not tried")]);
 
     let verify = "cluster backup verify backup --passphrase-file pass";
     let opened = site.ends(0, &format!("{verify} --key-file cluster/sealing.key"));
@@ -311,10 +329,12 @@ pub fn formed_alone(flags: &str, prepare: impl FnOnce(&Site)) -> Site {
             site.host(1)
         ),
     );
+
     site.shell("sed -i 's|/var/lib/consigner|../../data|' cluster/node1/consigner.yaml");
     prepare(&site);
     site.start("node1");
     write_key(&site);
+
     // The administrator's folder as the default profile.
     site.shell("cp -r cluster/admin consigner");
     site.ends(0, "cluster init --wait 2m");

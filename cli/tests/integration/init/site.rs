@@ -153,11 +153,13 @@ impl Site {
                 .is_ok_and(|keys| !keys.is_empty())
         })
         .await;
+
         let chain = mainnet();
         let duty = Duty {
             public_key: public_keys(&client).await.unwrap()[0],
             body: chain.randao(1),
         };
+
         let answer = patiently(&client, &duty).await;
         let Signed::Signature(signature) = answer else {
             panic!("{answer:?}")
@@ -188,20 +190,21 @@ impl Site {
 #[track_caller]
 pub fn ended(code: i32, command: &mut Command) -> String {
     let output = command.output().unwrap();
-    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+
     assert_eq!(
         output.status.code(),
         Some(code),
-        "{:?}: {said}",
+        "{:?}: {printed}",
         command.get_args()
     );
-    said
+    printed
 }
 
 #[track_caller]
-pub fn assert_says(said: &str, parts: &[&str]) {
+pub fn assert_says(text: &str, parts: &[&str]) {
     for part in parts {
-        assert!(said.contains(part), "{part:?} is not in: {said}");
+        assert!(text.contains(part), "{part:?} is not in: {text}");
     }
 }
 
@@ -211,6 +214,7 @@ pub fn objections(report: &str) -> Vec<String> {
         serde_json::from_str(report).unwrap_or_else(|_| panic!("{report}"));
     let text =
         |finding: &serde_json::Value, field: &str| finding[field].as_str().unwrap().to_lowercase();
+
     let findings = report["findings"].as_array().unwrap().iter();
     let objected =
         findings.filter(|finding| matches!(text(finding, "status").as_str(), "warn" | "fail"));

@@ -141,10 +141,12 @@ fn a_master_key_is_not_overwritten_and_a_replaced_one_may_be_destroyed() {
     site.write("cluster/shared/master.key", "in use");
     std::fs::remove_file(site.path("cluster/sealing.key")).unwrap();
     site.ends(0, "init node --dir cluster d");
+
     assert_says(
         &site.ends(2, "init restore --dir cluster --to cluster/inner"),
         &["name a directory beside it"],
     );
+
     site.ends(0, "init restore --dir cluster --to cluster/../restored");
     assert!(!site.path("restored/node1/credentials.conf").exists());
 }
@@ -157,6 +159,7 @@ fn a_retired_name_comes_back_in_no_file_and_no_printed_step() {
     ] {
         let site = Site::new();
         site.ends(0, &format!("init --to cluster --network hoodi --host a --client leaked,good --admin first {flags}"));
+
         assert_says(
             &site.ends(2, &format!("{UPDATE} --retire first")),
             &["would leave no administrator"],
@@ -169,12 +172,14 @@ fn a_retired_name_comes_back_in_no_file_and_no_printed_step() {
             &site.ends(0, "init node --dir cluster b"),
             &["--profile cluster/admins/second/profile.yaml"],
         );
+
         let text = site.read(&format!("cluster/{file}"));
         assert_says(&text, &["good", "second"]);
         assert!(
             !text.contains("leaked") && !text.contains("\"first\""),
             "{text}"
         );
+
         assert_says(
             &site.ends(2, "init client --dir cluster leaked"),
             &["is taken"],
@@ -194,6 +199,7 @@ fn an_edited_file_stays_until_it_is_deleted() {
         assert_says(&site.ends(3, UPDATE), &["node2/consigner.yaml was edited"]);
         assert_eq!(site.read("cluster/node2/consigner.yaml"), edited);
     }
+
     assert_says(
         &site.ends(0, "init restore --dir cluster --to restored"),
         &["node2/consigner.yaml was edited"],
@@ -208,6 +214,7 @@ fn an_edited_file_stays_until_it_is_deleted() {
 fn a_removed_node_leaves_every_file_and_frees_its_host_but_not_its_id() {
     let site = initialised();
     site.ends(0, "init admin --dir cluster second");
+
     assert_says(
         &site.ends(2, &format!("{UPDATE} --remove 4")),
         &["no node has had this id"],
@@ -232,6 +239,7 @@ fn a_removed_node_leaves_every_file_and_frees_its_host_but_not_its_id() {
         let text = site.read(&format!("cluster/{file}"));
         assert!(text.contains("node2") && !text.contains("node3"), "{text}");
     }
+
     assert_says(&site.ends(0, "init renew --dir cluster"), &["8 of 8"]);
     assert_says(
         &site.ends(0, "init node --dir cluster c"),
@@ -254,6 +262,7 @@ fn a_restored_directory_keeps_the_credentials_and_nothing_of_the_old_cluster() {
         site.shell(&format!("grep -rl {} restored || true", plan["cluster_id"])),
         ""
     );
+
     let differences = site.shell(
         "LC_ALL=C diff -rq cluster restored | grep -v consigner.yaml | cut -d' ' -f2- || true",
     );
@@ -263,6 +272,7 @@ in cluster/node2: join-token
 cluster/plan.json and restored/plan.json differ
 ";
     assert_eq!(differences, expected);
+
     assert_says(
         &site.ends(2, "init restore --dir cluster --to restored"),
         &["nothing is overwritten"],
@@ -273,7 +283,9 @@ cluster/plan.json and restored/plan.json differ
 fn each_new_master_key_has_a_file_of_its_own_and_a_restore_has_all_older_ones() {
     let site = initialised();
     let new_key = format!("{UPDATE} --new-master-key");
+
     assert_says(&site.ends(0, &new_key), &["keys rewrap"]);
+
     assert_says(
         &site.ends(2, &new_key),
         &["the change to shared/master-2.key is not finished"],
@@ -313,6 +325,7 @@ fn each_new_master_key_has_a_file_of_its_own_and_a_restore_has_all_older_ones() 
     );
 
     std::fs::remove_file(site.path("cluster/shared/master-3.key")).unwrap();
+
     for command in [
         UPDATE,
         "init node --dir cluster d",

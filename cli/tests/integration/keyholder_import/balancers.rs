@@ -41,6 +41,7 @@ impl ByRequest {
             hides_keyholder,
             ..Self::default()
         };
+
         let serving = balancer.clone();
         tokio::spawn(async move {
             for node in nodes.iter().cycle() {
@@ -62,6 +63,7 @@ impl ByRequest {
                 .ok()
                 .filter(|read| *read > 0)?;
         }
+
         let (method, rest) = head.split_once(' ')?;
         let (path, _) = rest.split_once(' ')?;
         let length = head
@@ -69,12 +71,14 @@ impl ByRequest {
             .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
         let mut body = vec![0; length.unwrap_or_default()];
         stream.read_exact(&mut body).await.ok()?;
+
         if method == "POST" {
             self.posted
                 .lock()
                 .unwrap()
                 .push(String::from_utf8(body.clone()).unwrap());
         }
+
         let path = if self.hides_keyholder {
             path.replace("keyholder", "unknown")
         } else {
@@ -85,6 +89,7 @@ impl ByRequest {
             .await
             .ok()?
             .response;
+
         let length = answer.body.len();
         let head = format!(
             "HTTP/1.1 {}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n",

@@ -34,10 +34,10 @@ fn column(report: &Value, field: &str) -> Value {
 
 /// The statuses of `keys.keyholder`, and its reasons.
 fn doctor(site: &Site, urls: &[String], flags: &[&str]) -> (Vec<String>, String) {
-    let (_, report, said) = site.run(urls, &[&["doctor", "--json"], flags].concat());
+    let (_, report, printed) = site.run(urls, &[&["doctor", "--json"], flags].concat());
     let findings = report["findings"]
         .as_array()
-        .unwrap_or_else(|| panic!("{said}"));
+        .unwrap_or_else(|| panic!("{printed}"));
     let ours = findings
         .iter()
         .filter(|finding| finding["id"] == "keys.keyholder");
@@ -53,6 +53,7 @@ async fn assert_signs(site: &Site, node: u16, secret: &SecretKey) {
         public_key: secret.public_key(),
         body: chain.randao(chain.first_slot(chain.newest_fork_epoch())),
     };
+
     let signed = patiently(&site.client(node), &duty).await;
     assert!(
         matches!(&signed, Signed::Signature(signature) if chain.verify(&duty, signature).unwrap()),
@@ -67,9 +68,11 @@ async fn enclaves_are_unlocked_and_take_secrets_that_no_node_sees() {
     site.initialise().await;
     site.start_keyholder(2, Some(IMAGE)).await;
     site.start_keyholder(3, Some(IMAGE)).await;
+
     let [pcr0, root] = [hex::encode(IMAGE), site.path("root.pem")];
     let named = ["--pcr0", &pcr0, "--root-ca", &root];
     let balancer = [balancers::by_connection([1, 2, 3].map(|id| site.address(id, 0)).into()).await];
+
     let unlock = |site: &Site, file: &str| {
         site.run(
             &balancer,
@@ -86,9 +89,10 @@ async fn enclaves_are_unlocked_and_take_secrets_that_no_node_sees() {
             .concat(),
         )
     };
+
     let import = |site: &Site, urls: &[String], indexes: Range<u64>| {
         let files = site.key_files(&format!("keys{}", indexes.start), &secrets(indexes.clone()));
-        let (code, report, said) = site.run(
+        let (code, report, printed) = site.run(
             urls,
             &[
                 &["keys", "import", "--json", "--web3signer-config", &files],
@@ -99,30 +103,31 @@ async fn enclaves_are_unlocked_and_take_secrets_that_no_node_sees() {
         assert_eq!(
             (code, &report["encryption"]),
             (0, &json!("attested")),
-            "{said}"
+            "{printed}"
         );
-        assert_eq!(report["imported"], indexes.count(), "{said}");
+        assert_eq!(report["imported"], indexes.count(), "{printed}");
     };
 
-    let (code, report, said) = unlock(&site, "other.key");
+    let (code, report, printed) = unlock(&site, "other.key");
     assert_eq!(
         (code, column(&report, "own_master_key")),
         (1, json!([null, false, false])),
-        "{said}"
+        "{printed}"
     );
-    let (code, report, said) = unlock(&site, "sealing.key");
+
+    let (code, report, printed) = unlock(&site, "sealing.key");
     assert_eq!(
         (code, column(&report, "status")),
         (0, json!(["skipped", "unlocked", "unlocked"])),
-        "{said}"
+        "{printed}"
     );
     assert_eq!(column(&report, "own_master_key"), json!([null, true, true]));
     site.audit_with(2, "keyholder_unlock");
 
     // No two requests in a row reach the same node.
-    let seen = ByRequest::to([1, 2, 3].map(|id| site.client(id)).into(), false).await;
-    import(&site, std::slice::from_ref(&seen.url), 0..3);
-    let posted = seen.posted.lock().unwrap().concat();
+    let proxy = ByRequest::to([1, 2, 3].map(|id| site.client(id)).into(), false).await;
+    import(&site, std::slice::from_ref(&proxy.url), 0..3);
+    let posted = proxy.posted.lock().unwrap().concat();
     for secret in secrets(0..3) {
         assert!(
             posted.contains(&secret.public_key().to_string()),
@@ -133,10 +138,12 @@ async fn enclaves_are_unlocked_and_take_secrets_that_no_node_sees() {
             "{posted}"
         );
     }
+
     import(&site, &balancer, 3..5);
     for node in 1..=3 {
         assert_signs(&site, node, &interop_secret(node.into())).await;
     }
+
     let all = [1, 2, 3].map(|id| site.url(id));
     let (statuses, reasons) = doctor(&site, &all, &named);
     assert_eq!(statuses, ["FAIL", "PASS", "PASS"], "{reasons}");
@@ -151,8 +158,10 @@ async fn enclaves_are_unlocked_and_take_secrets_that_no_node_sees() {
 
     site.stop_keyholder(2).await;
     assert_eq!(doctor(&site, &all, &[]).0, ["SKIP", "FAIL", "WARN"]);
-    let (_, _, said) = site.run(&all, &["cluster", "status"]);
-    assert!(said.contains("no keyholder: "), "{said}");
+
+    let (_, _, printed) = site.run(&all, &["cluster", "status"]);
+    assert!(printed.contains("no keyholder: "), "{printed}");
+
     let page = site
         .client(1)
         .call(
@@ -164,16 +173,17 @@ async fn enclaves_are_unlocked_and_take_secrets_that_no_node_sees() {
         )
         .await;
     assert!(String::from_utf8_lossy(&page.unwrap().response.body).contains("no keyholder: "));
+
     import(&site, &all, 5..6);
 
     site.start_keyholder(2, Some(IMAGE)).await;
-    let (_, report, said) = unlock(&site, "sealing.key");
+    let (_, report, printed) = unlock(&site, "sealing.key");
     assert_eq!(
         column(&report, "keys_open"),
         json!([null, true, true]),
-        "{said}"
+        "{printed}"
     );
-    assert_eq!(column(&report, "keys"), json!([null, 6, 6]), "{said}");
+    assert_eq!(column(&report, "keys"), json!([null, 6, 6]), "{printed}");
     assert_signs(&site, 2, &interop_secret(5)).await;
 }
 
@@ -189,13 +199,15 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
         "bb".repeat(48),
         site.path("root.pem"),
     ];
+
     let named = ["--pcr0", &pcr0, "--root-ca", &root];
-    let seen = ByRequest::to(vec![site.client(1)], false).await;
+    let proxy = ByRequest::to(vec![site.client(1)], false).await;
     let earlier = ByRequest::to(vec![site.client(1)], true).await;
     let files = site.key_files("keys", &secrets(0..1));
     let chain = mainnet().network().genesis_validators_root().unwrap();
     let history = site.write("history.json", &Interchange::new(chain).to_json());
     let key_file = site.path("sealing.key");
+
     let import = [
         "keys",
         "import",
@@ -205,24 +217,26 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
         &history,
     ];
     let unlock = ["keyholder", "unlock", "--key-file", &key_file];
-    let refused = |site: &Site, through: &ByRequest, flags: &[&str], why: &str| {
+
+    let refused = |site: &Site, through: &ByRequest, flags: &[&str], reason: &str| {
         for command in [&import[..], &unlock] {
-            let (code, _, said) = site.run(
+            let (code, _, printed) = site.run(
                 std::slice::from_ref(&through.url),
                 &[command, flags].concat(),
             );
             assert!(
-                code == 1 && said.contains(why),
-                "{command:?} {flags:?}: {code}: {said}"
+                code == 1 && printed.contains(reason),
+                "{command:?} {flags:?}: {code}: {printed}"
             );
         }
         assert_eq!(*through.posted.lock().unwrap(), Vec::<String>::new());
     };
-    let fails = |site: &Site, flags: &[&str], why: &str| {
-        refused(site, &seen, flags, why);
+
+    let fails = |site: &Site, flags: &[&str], reason: &str| {
+        refused(site, &proxy, flags, reason);
         let (statuses, reasons) = doctor(site, &[site.url(1)], flags);
         assert!(
-            statuses == ["FAIL"] && reasons.contains(why),
+            statuses == ["FAIL"] && reasons.contains(reason),
             "{statuses:?}: {reasons}"
         );
     };
@@ -239,26 +253,35 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
         &format!("PCR8 is {pcr8}"),
     );
     fails(&site, &["--pcr0", &pcr0], "trusted root CA");
+
     refused(
         &site,
-        &seen,
+        &proxy,
         &[],
         &format!(
             "PCR0 {pcr0}, PCR3 {}, PCR8 {pcr8}, and no measurement is named",
             "03".repeat(48)
         ),
     );
-    let (code, _, said) = site.run(
+
+    let (code, _, printed) = site.run(
         &[site.url(1)],
         &[&unlock[..], &["--pcr8", &pcr8, "--root-ca", &root]].concat(),
     );
-    assert!(code == 2 && said.contains("PCR8 alone"), "{code}: {said}");
+    assert!(
+        code == 2 && printed.contains("PCR8 alone"),
+        "{code}: {printed}"
+    );
+
     refused(&site, &earlier, &named, "has no keyholder");
+
     device.set_clock_offset_ms(-3_600_000);
     fails(&site, &named, "s old");
+
     site.start_keyholder(1, Some([0; 48])).await;
     fails(&site, &named, "debug mode");
     fails(&site, &[], "debug mode");
+
     site.start_keyholder(1, None).await;
     fails(&site, &named, "no attestation document");
 
@@ -274,6 +297,7 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
             site.url(1)
         ),
     );
+
     for (profile, variable) in [(&plain, pcr0.as_str()), (&strict, "")] {
         let ended = consigner()
             .args(import)
@@ -286,6 +310,7 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
             "{ended:?}"
         );
     }
+
     let password = site.write("password", "a long enough password");
     let [out, mnemonic] = [site.path("new"), site.path("mnemonic")];
     let generate = [
@@ -300,10 +325,12 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
         &out,
     ];
     let more = ["--password-file", &password, "--mnemonic-out", &mnemonic];
-    let (code, _, said) = site.run(&[site.url(1)], &[&generate[..], &more, &named].concat());
+    let (code, _, printed) = site.run(&[site.url(1)], &[&generate[..], &more, &named].concat());
     assert!(
-        code == 1 && said.contains("nothing was generated") && !std::fs::exists(mnemonic).unwrap(),
-        "{said}"
+        code == 1
+            && printed.contains("nothing was generated")
+            && !std::fs::exists(mnemonic).unwrap(),
+        "{printed}"
     );
 }
 
@@ -313,6 +340,7 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
     let mut site = Site::start(&[APART]);
     site.start_keyholder(1, None).await;
     let node = [site.url(1)];
+
     let unlock = |site: &Site, file: &str, flags: &[&str]| {
         site.run(
             &node,
@@ -323,13 +351,16 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
             .concat(),
         )
     };
+
     // There is no cluster yet.
-    let (code, _, said) = unlock(&site, "sealing.key", &[]);
-    assert!(code == 1 && said.contains("--unattested"), "{said}");
-    let (code, _, said) = unlock(&site, "sealing.key", &["--unattested"]);
-    assert!(code == 0 && said.contains("is its own"), "{said}");
+    let (code, _, printed) = unlock(&site, "sealing.key", &[]);
+    assert!(code == 1 && printed.contains("--unattested"), "{printed}");
+
+    let (code, _, printed) = unlock(&site, "sealing.key", &["--unattested"]);
+    assert!(code == 0 && printed.contains("is its own"), "{printed}");
+
     site.initialise().await;
-    let (code, _, said) = site.run(
+    let (code, _, printed) = site.run(
         &node,
         &[
             "keys",
@@ -339,8 +370,8 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
         ],
     );
     assert!(
-        code == 0 && said.contains("encrypted to the node's keyholder, which is not attested"),
-        "{said}"
+        code == 0 && printed.contains("encrypted to the node's keyholder, which is not attested"),
+        "{printed}"
     );
     assert_eq!(doctor(&site, &node, &[]).0, ["PASS"]);
 
@@ -353,6 +384,7 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
         .identity
         .unwrap()
         .recipient;
+
     let key = |index| interop_secret(index).public_key();
     let send = async |recipient: Recipient, pairs: &[(u64, u64)]| {
         let item = |&(named, secret): &(u64, u64)| {
@@ -367,11 +399,13 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
             .post::<Data<KeyStatus>>(path::KEYS_IMPORT, &request)
             .await
     };
+
     let misdirected = send(ParcelKey::generate().unwrap().recipient(), &[(1, 1)]).await;
     assert!(
         matches!(misdirected, Err(CallError::Status { status, .. }) if status == 421),
         "{misdirected:?}"
     );
+
     let answers = send(own, &[(2, 3), (4, 4)]).await.unwrap().data;
     let statuses: Vec<&str> = answers
         .iter()
@@ -383,6 +417,7 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
             .audit_with(1, &key(4).to_string())
             .contains(&key(1).to_string())
     );
+
     let plain = keys::import(&client, &[&interop_secret(5)], None, None, &[], None)
         .await
         .unwrap();
@@ -397,20 +432,22 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
             .all(|key| !key.open)
     })
     .await;
-    let (code, _, said) = unlock(&site, "other.key", &["--unattested"]);
+
+    let (code, _, printed) = unlock(&site, "other.key", &["--unattested"]);
     assert!(
-        code == 1 && said.contains("nothing was sent: the key file is master key"),
-        "{said}"
+        code == 1 && printed.contains("nothing was sent: the key file is master key"),
+        "{printed}"
     );
-    let (code, _, said) = unlock(&site, "sealing.key", &["--unattested"]);
+
+    let (code, _, printed) = unlock(&site, "sealing.key", &["--unattested"]);
     assert!(
-        code == 0 && said.contains("is its own; all 3 keys are open"),
-        "{said}"
+        code == 0 && printed.contains("is its own; all 3 keys are open"),
+        "{printed}"
     );
     assert_signs(&site, 1, &interop_secret(4)).await;
 
     let config = site.path("node1/config.yaml");
-    let (code, _, said) = output(&[
+    let (code, _, printed) = output(&[
         "cluster",
         "restore",
         "--config",
@@ -419,7 +456,7 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
         &site.path("node1/data"),
     ]);
     assert!(
-        code == 2 && said.contains("CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=FILE"),
-        "{said}"
+        code == 2 && printed.contains("CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=FILE"),
+        "{printed}"
     );
 }

@@ -46,6 +46,7 @@ impl Site {
             port: reserve_nodes(count),
             work,
         };
+
         site.certificates()
             .ensure(["node1", "node2", "node3"].into_iter())
             .unwrap();
@@ -60,6 +61,7 @@ impl Site {
             &json!({"key-file-digest": digest}).to_string(),
         );
         site.write("root.pem", &site.root.pem());
+
         for (id, keys) in (1..).zip(keys) {
             site.start_node(id, keys);
         }
@@ -77,6 +79,7 @@ impl Site {
             with_test_defaults("")
         );
         let config = self.write(&format!("node{id}/config.yaml"), &config);
+
         let log = std::fs::File::create(self.path(&format!("node{id}/log"))).unwrap();
         let mut command = consigner();
         command
@@ -95,6 +98,7 @@ impl Site {
             })
             .await;
         }
+
         let members: Vec<String> = ids
             .map(|id| format!("--member={id},node{id},{}", self.address(id, 1)))
             .collect();
@@ -102,8 +106,9 @@ impl Site {
             .into_iter()
             .chain(members.iter().map(String::as_str))
             .collect();
-        let (code, _, said) = self.run(&[self.url(1)], &arguments);
-        assert_eq!(code, 0, "{said}");
+        let (code, _, printed) = self.run(&[self.url(1)], &arguments);
+        assert_eq!(code, 0, "{printed}");
+
         for id in (1..).take(self.nodes.len()) {
             let client = self.client(id);
             until("a member", async || {
@@ -116,11 +121,13 @@ impl Site {
     /// Replaces the keyholder of a node by an enclave of this image, or by a process.
     pub async fn start_keyholder(&mut self, id: u16, image: Option<Pcr>) -> Option<TestNsm> {
         self.stop_keyholder(id).await;
+
         let file = |name: &str| self.path(&format!("node{id}/{name}"));
         let device = image.map(|pcr0| TestNsm::new(&self.root, pcr0, SIGNER).unwrap());
         let serving = device
             .as_ref()
             .map(|device| device.serve(file("nsm").as_ref()).unwrap());
+
         let mut command = consigner();
         command.args([
             "keyholder",
@@ -138,6 +145,7 @@ impl Site {
                 &self.path("image.json"),
             ]);
         }
+
         self.keyholders.insert(
             id,
             (
@@ -235,6 +243,7 @@ impl Site {
                 &key,
             ]
         };
+
         let (code, stdout, stderr) = output(&[arguments, &access].concat());
         (
             code,

@@ -12,6 +12,7 @@ use std::net::TcpListener;
 fn mock() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
+
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let lines = BufReader::new(&stream).lines().map_while(Result::ok);
@@ -38,6 +39,7 @@ fn mock() -> String {
             );
         }
     });
+
     address
 }
 
@@ -55,12 +57,14 @@ async fn a_node_and_the_import_read_azure_and_gcp() {
         ("IDENTITY_ENDPOINT", ""),
         ("GOOGLE_APPLICATION_CREDENTIALS", ""),
     ];
+
     let mode = "SYSTEM_ASSIGNED_MANAGED_IDENTITY";
     let sources = json!({
         "azure-vault": {"enabled": true, "name": "v", "auth-mode": mode, "tags": ["for=node"], "endpoint": address},
         "gcp-secrets": {"enabled": true, "project-id": "p", "endpoint": address},
     });
     let overlay = files.write("overlay.yaml", &format!("keys: {{source: {sources}}}\n"));
+
     let port = reserve_nodes(1).to_string();
     let arguments = [
         "--nodes",
@@ -74,9 +78,11 @@ async fn a_node_and_the_import_read_azure_and_gcp() {
     ];
     let mut dev = start_dev_with(work.path(), &arguments, &variables);
     dev.until_ready();
+
     let deployment = deployment(work.path());
     let signer = deployment.signer(1).unwrap();
     until_held(&signer, &[&secret(40)]).await;
+
     let status = reloaded(&deployment, 1).await;
     assert!(
         status["lastError"]
@@ -85,6 +91,7 @@ async fn a_node_and_the_import_read_azure_and_gcp() {
             .contains("blank: the secret is empty"),
         "{status}"
     );
+
     let health = signer
         .call(
             http::Method::GET,
@@ -126,6 +133,7 @@ async fn a_node_and_the_import_read_azure_and_gcp() {
         "--gcp-endpoint",
         &address,
     ]);
+
     let output = import.output().unwrap();
     assert_eq!(output.status.code(), Some(3), "{output:?}");
     until_held(&signer, &[&secret(40), &secret(41)]).await;

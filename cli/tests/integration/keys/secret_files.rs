@@ -28,6 +28,7 @@ fn generate(
     let password = files.write("password", password);
     let passphrase = files.write("passphrase", passphrase);
     let out = files.path(out).display().to_string();
+
     let mut arguments = vec![
         "keys",
         "generate",
@@ -44,6 +45,7 @@ fn generate(
         &passphrase,
     ]);
     arguments.extend(more);
+
     let (code, stdout, stderr) = output(&arguments);
     (
         code,
@@ -64,22 +66,23 @@ fn a_marked_passphrase_never_makes_other_keys_silently() {
     let typed = key_of("open sesame", 0);
     let saved = |index| key_of("\u{feff}open sesame", index);
 
-    let (_, made, said) = generate(&files, "new", marked, &[]);
-    assert_eq!(made["pubkey"], typed, "{said}");
+    let (_, key, stderr) = generate(&files, "new", marked, &[]);
+    assert_eq!(key["pubkey"], typed, "{stderr}");
     assert!(
-        said.contains(&typed[..18])
-            && said.contains(&saved(0)[..18])
-            && said.contains("read as typed"),
-        "{said}"
+        stderr.contains(&typed[..18])
+            && stderr.contains(&saved(0)[..18])
+            && stderr.contains("read as typed"),
+        "{stderr}"
     );
+
     let keystore =
-        Keystore::parse(&std::fs::read(made["keystore"].as_str().unwrap()).unwrap()).unwrap();
+        Keystore::parse(&std::fs::read(key["keystore"].as_str().unwrap()).unwrap()).unwrap();
     keystore.decrypt(&Password::new(PASSWORD)).unwrap();
 
     let work = tempfile::tempdir().unwrap();
     let _dev = dev(work.path(), 1, &[]);
     let cluster = work.path().to_str().unwrap();
-    let (_, made, said) = generate(
+    let (_, key, stderr) = generate(
         &files,
         "old",
         marked,
@@ -90,38 +93,44 @@ fn a_marked_passphrase_never_makes_other_keys_silently() {
             cluster,
         ],
     );
-    assert_eq!(made["pubkey"], saved(0), "{said}");
+    assert_eq!(key["pubkey"], saved(0), "{stderr}");
+
     for (out, more) in [
         ("old", vec!["--start-index=1"]),
         ("other", vec!["--start-index=1", "--dir", cluster]),
     ] {
-        let (_, made, said) = generate(&files, out, marked, &more);
+        let (_, key, stderr) = generate(&files, out, marked, &more);
         assert!(
-            made["pubkey"] == saved(1) && said.contains("read as saved, like the keys that exist"),
-            "{said}"
+            key["pubkey"] == saved(1) && stderr.contains("read as saved, like the keys that exist"),
+            "{stderr}"
         );
     }
-    let (code, _, said) = generate(
+
+    let (code, _, stderr) = generate(
         &files,
         "new",
         marked,
         &["--start-index=1", "--dir", cluster],
     );
-    assert!(code == 1 && said.contains("keys of both exist"), "{said}");
+    assert!(
+        code == 1 && stderr.contains("keys of both exist"),
+        "{stderr}"
+    );
 
     let retyped = (PASSWORD, "open sesame\n");
-    let (code, _, said) = generate(&files, "old", retyped, &["--start-index=2"]);
+    let (code, _, stderr) = generate(&files, "old", retyped, &["--start-index=2"]);
     assert!(
-        code == 1 && said.contains("--mnemonic-passphrase-as marked"),
-        "{said}"
+        code == 1 && stderr.contains("--mnemonic-passphrase-as marked"),
+        "{stderr}"
     );
-    let (_, made, said) = generate(
+
+    let (_, key, stderr) = generate(
         &files,
         "old",
         retyped,
         &["--start-index=2", "--mnemonic-passphrase-as=marked"],
     );
-    assert_eq!(made["pubkey"], saved(2), "{said}");
+    assert_eq!(key["pubkey"], saved(2), "{stderr}");
 }
 
 #[test]
@@ -133,11 +142,12 @@ fn runs_in_the_same_second_keep_their_files_apart() {
     for time in now..now + 60 {
         std::fs::write(out.join(format!("deposit_data-{time}.json")), "[]").unwrap();
     }
-    let (code, _, said) = generate(&files, "out", (PASSWORD, "open sesame"), &[]);
+
+    let (code, _, stderr) = generate(&files, "out", (PASSWORD, "open sesame"), &[]);
     assert_eq!(
         (code, std::fs::read_dir(&out).unwrap().count()),
         (0, 62),
-        "{said}"
+        "{stderr}"
     );
 }
 
@@ -145,18 +155,20 @@ fn runs_in_the_same_second_keep_their_files_apart() {
 fn nothing_is_made_of_a_file_with_a_second_line() {
     let files = Files::new();
     let two_lines = "correct horse battery\nsince May\n";
+
     for secrets in [(two_lines, "open sesame"), (PASSWORD, two_lines)] {
-        let (code, _, said) = generate(&files, "new", secrets, &[]);
+        let (code, _, stderr) = generate(&files, "new", secrets, &[]);
         assert!(
-            code == 2 && said.contains("line 2 is not empty") && !files.path("new").exists(),
-            "{said}"
+            code == 2 && stderr.contains("line 2 is not empty") && !files.path("new").exists(),
+            "{stderr}"
         );
     }
-    let (_, made, said) = generate(
+
+    let (_, key, stderr) = generate(
         &files,
         "new",
         (PASSWORD, two_lines),
         &["--mnemonic-passphrase-as=saved"],
     );
-    assert_eq!(made["pubkey"], key_of(two_lines.trim_end(), 0), "{said}");
+    assert_eq!(key["pubkey"], key_of(two_lines.trim_end(), 0), "{stderr}");
 }

@@ -18,11 +18,11 @@ async fn connect_from(source: &str, to: &str) -> std::io::Result<TcpStream> {
 }
 
 /// Whether the server closes the connection before it sends anything.
-async fn is_closed_at_once(source: &str, to: &str, said: &[u8]) -> bool {
+async fn is_closed_at_once(source: &str, to: &str, bytes: &[u8]) -> bool {
     let Ok(mut stream) = connect_from(source, to).await else {
         return true;
     };
-    let _closed_already = stream.write_all(said).await;
+    let _closed_already = stream.write_all(bytes).await;
     let read = tokio::time::timeout(TIMEOUT, stream.read(&mut [0; 1]))
         .await
         .expect("neither closed nor answered");
@@ -35,13 +35,16 @@ async fn who_calls_from_elsewhere_is_closed_before_the_handshake() {
     site.start(
         "api: {ip-allowlist: [127.0.0.1]}\nmetrics: {ip-allowlist: [127.0.0.1]}\npeer: {ip-allowlist: [127.0.0.1]}\n",
     );
+
     let client = site.api_client(&site.identity("client"));
     assert_eq!(upcheck(&client).await, Some(StatusCode::OK));
+
     let metrics = site.deployment().nodes[0].metrics_url.clone();
     let metrics = metrics
         .trim_start_matches("http://")
         .trim_end_matches("/metrics");
     let peer = site.deployment().nodes[0].peer_addr.clone();
+
     for (address, listener) in [
         (site.api().as_str(), "api"),
         (metrics, "metrics"),
@@ -64,6 +67,7 @@ async fn who_calls_from_elsewhere_is_closed_before_the_handshake() {
         })
         .await;
     }
+
     let counted = "consigner_door_address_refused_total{door=\"api\"}";
     until("it is counted once", async || {
         site.metric(counted).await.as_deref() == Some("1")
@@ -86,6 +90,7 @@ async fn a_policy_narrows_each_listener_by_what_is_served_there_also_after_a_res
     let listener = site.port(3);
     let overlay = format!("token-door: {{listen: \"127.0.0.1:{listener}\"}}\n");
     site.start(&overlay);
+
     let token_listener = format!("127.0.0.1:{listener}");
     let metrics = site.deployment().nodes[0].metrics_url.clone();
     let metrics = metrics
@@ -98,8 +103,8 @@ async fn a_policy_narrows_each_listener_by_what_is_served_there_also_after_a_res
         "nothing is narrowed yet"
     );
 
-    let (applied, said) = apply(&site.api_client(&site.identity("admin")), POLICY).await;
-    assert_eq!(applied, StatusCode::OK, "{said}");
+    let (applied, response) = apply(&site.api_client(&site.identity("admin")), POLICY).await;
+    assert_eq!(applied, StatusCode::OK, "{response}");
     for start in ["running", "started again"] {
         for address in [&metrics, &token_listener] {
             let closed = async || is_closed_at_once("127.0.0.1", address, request).await;
@@ -109,6 +114,7 @@ async fn a_policy_narrows_each_listener_by_what_is_served_there_also_after_a_res
                 "{start}"
             );
         }
+
         // Administrators are let in from everywhere, and they come through this port, too.
         let upcheck = upcheck(&site.api_client(&site.identity("admin"))).await;
         assert_eq!(upcheck, Some(StatusCode::OK), "{start}");
@@ -137,12 +143,14 @@ fn start_balancer(haproxy: &std::path::Path, site: &Site) -> Server {
 async fn behind_a_balancer_it_is_the_client_that_counts() {
     let mut site = Site::new();
     site.start("api: {ip-allowlist: [127.0.0.1, 127.0.0.4], balancers: [127.0.0.3]}\n");
+
     let client = site.identity("client");
     assert_eq!(
         upcheck(&site.api_client(&client)).await,
         Some(StatusCode::OK),
         "without a balancer, without a header"
     );
+
     let header = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\x7f\0\0\x01\x7f\0\0\x01\x30\x39\x23\x28";
     let api = site.api();
     assert!(
@@ -161,6 +169,7 @@ async fn behind_a_balancer_it_is_the_client_that_counts() {
         upcheck(&site.client(&client, balancer.port)).await,
         Some(StatusCode::OK)
     );
+
     // As somebody who may not administrate, from two addresses: one that is allowed, one that is
     // not.
     let url = format!(
@@ -194,8 +203,9 @@ async fn behind_a_balancer_it_is_the_client_that_counts() {
         ];
         ran(&curl, &[&write[..], &more].concat())
     };
-    let (_, status, said) = from("127.0.0.4");
-    assert_eq!(status, "403", "{said}");
+
+    let (_, status, stderr) = from("127.0.0.4");
+    assert_eq!(status, "403", "{stderr}");
     let audited = [
         "audit",
         "admin_access",
@@ -212,6 +222,7 @@ async fn behind_a_balancer_it_is_the_client_that_counts() {
             .is_empty(),
         "not the balancer"
     );
+
     let (reached, status, _) = from("127.0.0.5");
     assert!(!reached && status == "000", "{status}");
     let audited = [

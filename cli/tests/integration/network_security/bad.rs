@@ -122,22 +122,23 @@ impl Place {
     fn refused(&self, text: &str) -> String {
         std::fs::write(&self.file, text).unwrap();
         let file = self.file.to_str().unwrap();
-        let (code, _, said) = output(&["config", "check", "--config", file]);
-        assert_eq!(code, 2, "{text}: {said}");
-        let (code, _, said_by_run) = output(&["run", "--config", file]);
+        let (code, _, check_error) = output(&["config", "check", "--config", file]);
+        assert_eq!(code, 2, "{text}: {check_error}");
+
+        let (code, _, run_error) = output(&["run", "--config", file]);
         // A file that is not there may come later.
         let expected = if text.contains("gone") { 1 } else { 2 };
-        assert_eq!((code, &said_by_run), (expected, &said), "{text}");
-        said
+        assert_eq!((code, &run_error), (expected, &check_error), "{text}");
+        check_error
     }
 
     fn is_said(&self, text: &str, key: &str, what: &str) {
-        let said = self.refused(text);
+        let error = self.refused(text);
         let file = self.file.display().to_string();
-        let is_it = |line: &str| {
+        let is_expected = |line: &str| {
             line.contains(&file) && line.contains(&format!("{key}: ")) && line.contains(what)
         };
-        assert!(said.lines().any(is_it), "{key}, {what}: {said}");
+        assert!(error.lines().any(is_expected), "{key}, {what}: {error}");
     }
 }
 
@@ -145,15 +146,18 @@ impl Place {
 fn a_bad_file_stops_the_start_with_its_key_and_the_reason() {
     let place = Place::new();
     std::fs::write(&place.file, CONFIG).unwrap();
-    let (code, _, said) = output(&["config", "check", "--config", place.file.to_str().unwrap()]);
-    assert_eq!(code, 0, "{said}");
+    let (code, _, stderr) = output(&["config", "check", "--config", place.file.to_str().unwrap()]);
+    assert_eq!(code, 0, "{stderr}");
+
     let good = "{cert: certs/node1.pem, key: certs/node1-key.pem, client-ca: certs/ca.pem}";
     for (tls, key, what) in TLS {
         place.is_said(&CONFIG.replace(good, tls), key, what);
     }
+
     for (section, key, what) in SECTIONS {
         place.is_said(&format!("{CONFIG}{section}\n"), key, what);
     }
+
     let balancers = CONFIG.replace("  clients: [vc]", "  clients: [vc]\n  balancers: [\"*\"]");
     place.is_said(&balancers, "api.balancers", "listed one by one");
 }
@@ -182,6 +186,7 @@ fn a_wrong_password_stops_the_start_and_is_not_repeated() {
         "pass:another",
     ];
     assert!(ran(&openssl, &arguments).0);
+
     let tls = "{pkcs12: store.p12, pkcs12-password-file: password, client-ca: certs/ca.pem}";
     let text = CONFIG.replace(
         "{cert: certs/node1.pem, key: certs/node1-key.pem, client-ca: certs/ca.pem}",

@@ -15,7 +15,7 @@ fn text(path: &Path) -> &str {
 
 /// `COMMON-NAME AA:BB:..`, as Web3Signer's file has it.
 fn known(openssl: &Path, name: &str, cert: &Path) -> String {
-    let (done, fingerprint, said) = ran(
+    let (succeeded, fingerprint, stderr) = ran(
         openssl,
         &[
             "x509",
@@ -26,7 +26,7 @@ fn known(openssl: &Path, name: &str, cert: &Path) -> String {
             "-sha256",
         ],
     );
-    assert!(done, "{said}");
+    assert!(succeeded, "{stderr}");
     format!("{name} {}\n", fingerprint.trim().split_once('=').unwrap().1)
 }
 
@@ -47,8 +47,9 @@ fn key_store(openssl: &Path, site: &Site) {
         text(&file),
     ];
     arguments.extend(["-passout", &password]);
-    let (done, _, said) = ran(openssl, &arguments);
-    assert!(done, "{said}");
+
+    let (succeeded, _, stderr) = ran(openssl, &arguments);
+    assert!(succeeded, "{stderr}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -58,20 +59,24 @@ async fn a_key_store_and_known_clients_as_web3signer_has_them() {
     let mut site = Site::new();
     key_store(&openssl, &site);
     site.write("password", format!("{PASSWORD}\n"));
+
     let strangers = Authority::new(&site, "strangers");
     let (named, unnamed) = (
         strangers.client("named", "vc-1", 1),
         strangers.client("unnamed", "vc-1", 2),
     );
+
     let certificates = site.certificates();
     let own = known(&openssl, "dev-client", &certificates.cert("client"))
         + &known(&openssl, "dev-admin", &certificates.cert("admin"));
     let all = format!("{own}{}", known(&openssl, "vc-1", &named.cert));
     site.write("known-clients", &all);
+
     site.start(
         "api: {clients: [dev-client, vc-1], tls: {cert: null, key: null, client-ca: null, pkcs12: ../node1.p12, \
          pkcs12-password-file: ../password, known-clients: ../known-clients}}\n",
     );
+
     assert_eq!(
         upcheck(&site.api_client(&named)).await,
         Some(StatusCode::OK),
@@ -100,6 +105,7 @@ async fn a_key_store_and_known_clients_as_web3signer_has_them() {
             Some(StatusCode::OK),
             "{name}: the old one stays in use"
         );
+
         site.write(name, good);
         let gauge = "consigner_tls_reload_failed{door=\"api\"}";
         until("it is mended", async || {
@@ -107,8 +113,10 @@ async fn a_key_store_and_known_clients_as_web3signer_has_them() {
         })
         .await;
     }
+
     let kept = site.api_client(&named);
     assert_eq!(upcheck(&kept).await, Some(StatusCode::OK));
+
     site.write("known-clients", own);
     until("who is known no more is out", async || {
         upcheck(&site.api_client(&named)).await.is_none()
@@ -119,6 +127,7 @@ async fn a_key_store_and_known_clients_as_web3signer_has_them() {
         upcheck(&kept).await.is_none()
     })
     .await;
+
     assert_eq!(
         upcheck(&site.api_client(&site.identity("client"))).await,
         Some(StatusCode::OK)
@@ -148,13 +157,16 @@ async fn administrators_have_a_ca_of_their_own_and_clients_speak_tls_1_3_only() 
         operators.client("op", "dev-admin", 1),
         operators.client("guest", "somebody", 2),
     );
+
     site.start("{}\n");
     assert_eq!(
         status_of_cluster(&site, &site.identity("admin")).await,
         Some(StatusCode::OK)
     );
+
     site.stop();
     site.start("api: {tls: {admin-ca: ../certs/operators.pem, min-version: \"1.3\"}}\n");
+
     let forbidden = Some(StatusCode::FORBIDDEN);
     assert_eq!(
         status_of_cluster(&site, &site.identity("admin")).await,
@@ -179,9 +191,10 @@ async fn administrators_have_a_ca_of_their_own_and_clients_speak_tls_1_3_only() 
         let arguments = [
             "s_client", "-connect", &address, version, "-cert", cert, "-key", key,
         ];
-        let (_, said, _) = ran(&openssl, &arguments);
-        said.contains("Cipher is TLS_") || said.contains("Cipher is ECDHE")
+        let (_, stdout, _) = ran(&openssl, &arguments);
+        stdout.contains("Cipher is TLS_") || stdout.contains("Cipher is ECDHE")
     };
+
     assert!(speaks("-tls1_3") && !speaks("-tls1_2"));
 }
 
@@ -192,6 +205,7 @@ async fn a_common_name_with_spaces_is_listed_like_any_other() {
     let admin = authority.client("zoe", "Zoë Miller (ops), Inc.", 1);
     let other = authority.client("other", "Zoë Miller", 2);
     site.start("api: {clients: [dev-client, Zoë Miller], admins: [dev-admin, \"Zoë Miller (ops), Inc.\"]}\n");
+
     assert_eq!(status_of_cluster(&site, &admin).await, Some(StatusCode::OK));
     assert_eq!(
         status_of_cluster(&site, &other).await,

@@ -28,10 +28,11 @@ async fn a_client_that_is_revoked_is_out_at_once_and_its_connection_closed() {
     let identity = authority.client("vc-1", "vc-1", 4711);
     site.write("clients.crl", authority.revoked(&[1]));
     site.start(OVERLAY);
+
     let client = site.api_client(&identity);
     assert_eq!(upcheck(&client).await, Some(StatusCode::OK));
-    let mut held = hold(&need::program("openssl"), &site.api(), &identity);
-    answered(&mut held);
+    let mut connection = hold(&need::program("openssl"), &site.api(), &identity);
+    answered(&mut connection);
 
     site.write("clients.crl", "no list at all");
     let bad = ["TLS files not reloaded", "clients.crl"];
@@ -63,7 +64,7 @@ async fn a_client_that_is_revoked_is_out_at_once_and_its_connection_closed() {
     })
     .await;
 
-    let ended = || held.try_wait().unwrap();
+    let ended = || connection.try_wait().unwrap();
     eventually("the end of the open connection", ended);
     eprintln!("its open connection was closed after {:?}", begun.elapsed());
     let audited = ["audit", "connection", "refused", "vc-1", "api"];
@@ -71,6 +72,7 @@ async fn a_client_that_is_revoked_is_out_at_once_and_its_connection_closed() {
         !site.lines_with(&audited).is_empty()
     })
     .await;
+
     let other = site.identity("client");
     assert_eq!(
         upcheck(&site.api_client(&other)).await,
@@ -102,24 +104,27 @@ fn hold(openssl: &Path, address: &str, identity: &ClientTls) -> Process {
         .arg(&identity.key)
         .arg("-CAfile")
         .arg(&identity.ca);
-    let mut held = command
+
+    let mut connection = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
         .map(Process)
         .unwrap();
-    held.stdin
+
+    connection
+        .stdin
         .as_mut()
         .unwrap()
         .write_all(b"GET /upcheck HTTP/1.1\r\nHost: localhost\r\n\r\n")
         .unwrap();
-    held
+    connection
 }
 
-fn answered(held: &mut Process) {
+fn answered(connection: &mut Process) {
     let mut line = String::new();
-    BufReader::new(held.stdout.as_mut().unwrap())
+    BufReader::new(connection.stdout.as_mut().unwrap())
         .read_line(&mut line)
         .unwrap();
     assert!(line.starts_with("HTTP/1.1 200"), "{line}");

@@ -89,6 +89,7 @@ impl Site {
         ];
         let mut arguments = arguments.to_vec();
         arguments.push(overlay.to_str().unwrap());
+
         let mut dev = start_dev(self.work.path(), &arguments);
         dev.until_ready();
         self.dev = Some(dev);
@@ -159,6 +160,7 @@ impl Site {
             .unwrap(),
             1,
         );
+
         let url = self.deployment().nodes[0].metrics_url.clone();
         let answer = client
             .request(Method::GET, &url, &[], Bytes::new(), CALL)

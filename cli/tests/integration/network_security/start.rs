@@ -59,13 +59,15 @@ impl Place {
             (expected, &Value::from(expected == 0)),
             "{text}: {report}"
         );
-        let said: Vec<&str> = report[list]
+
+        let reasons: Vec<&str> = report[list]
             .as_array()
             .unwrap()
             .iter()
             .map(|line| line.as_str().unwrap())
             .collect();
-        let said = said.join("; ");
+        let reasons = reasons.join("; ");
+
         let doctor = self.ask(text, &[&["doctor", "--json"], flags].concat()).1;
         let doctor: Value = serde_json::from_str(&doctor).unwrap();
         let valid = doctor["findings"]
@@ -76,9 +78,9 @@ impl Place {
             .unwrap();
         assert_eq!(
             (valid["status"].as_str(), valid["reason"].as_str()),
-            (Some(status), Some(said.as_str()))
+            (Some(status), Some(reasons.as_str()))
         );
-        said
+        reasons
     }
 }
 
@@ -102,6 +104,7 @@ fn what_run_refuses_the_checks_refuse_and_only_a_lasting_mistake_is_exit_code_2(
     };
     let disk = std::sync::Arc::new(consigner_storage::RealDisk);
     drop(consigner_storage::DataDir::open(disk, &site.path("second"), identity).unwrap());
+
     let with = |more: &str| format!("{CONFIG}{more}\n");
     for (text, code, key, what) in [
         (
@@ -178,20 +181,22 @@ fn what_run_refuses_the_checks_refuse_and_only_a_lasting_mistake_is_exit_code_2(
             "another node's data: node 2, configured 1",
         ),
     ] {
-        let said = place.checked(&text, &[], "FAIL");
+        let problems = place.checked(&text, &[], "FAIL");
         assert!(
-            said.contains(key) && said.contains(what),
-            "{key}, {what}: {said}"
+            problems.contains(key) && problems.contains(what),
+            "{key}, {what}: {problems}"
         );
-        let (ended, _, log) = place.ask(&text, &["run", "--log-format", "json"]);
+
+        let (exit_code, _, log) = place.ask(&text, &["run", "--log-format", "json"]);
         let line: Value =
             serde_json::from_str(&log).unwrap_or_else(|error| panic!("{error}: {log}"));
         assert_eq!(
-            (ended, line["level"].as_str(), line["error"].as_str()),
-            (code, Some("ERROR"), Some(&*said))
+            (exit_code, line["level"].as_str(), line["error"].as_str()),
+            (code, Some("ERROR"), Some(&*problems))
         );
     }
     assert!(!site.path("data").exists(), "nothing was begun");
+
     // A permanent problem still gives exit code 2 when there is a transient one too.
     assert_eq!(
         place
@@ -202,11 +207,13 @@ fn what_run_refuses_the_checks_refuse_and_only_a_lasting_mistake_is_exit_code_2(
             .0,
         2
     );
+
     assert_eq!(
         output(&["run", "--config", site.path("later.yaml").to_str().unwrap()]).0,
         1
     );
     assert_eq!(place.ask("", &["run"]).0, 1);
+
     let (code, _, log) = place.ask(&with("log: {format: json}\nlisten: here"), &["run"]);
     assert!(
         code == 2 && serde_json::from_str::<Value>(&log).is_ok(),
@@ -239,8 +246,10 @@ fn what_others_will_refuse_is_a_warning() {
     site.write("own.crl", authority.revoked(&[7]));
     site.write("other.crl", Authority::new(site, "third").revoked(&[]));
     site.write("join-token", "");
+
     let suites = "cipher-suites: [TLS_AES_256_GCM_SHA384, TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384]";
     let api = |more: &str| CONFIG.replace("  clients:", &format!("  {more}\n  clients:"));
+
     let (code, stdout, _) = place.ask(
         &node("data-dir: new/data, pid-file: new/pid"),
         &["config", "check", "--strict"],
@@ -249,11 +258,13 @@ fn what_others_will_refuse_is_a_warning() {
         code == 0 && stdout.contains("no problem found"),
         "the node makes these directories: {stdout}"
     );
+
     let (code, _, stderr) = place.ask(&showing(API, "foreign"), &["config", "check", "--strict"]);
     assert!(
         code == 0 && stderr.contains("comes without its issuer CN=other"),
         "that may be a root: {code} {stderr}"
     );
+
     for (text, what) in [
         (
             showing(PEER, "server"),
@@ -324,8 +335,9 @@ fn what_others_will_refuse_is_a_warning() {
             "join-token is empty",
         ),
     ] {
-        let said = place.checked(&text, &[], "WARN");
-        assert!(said.contains(what), "{what}: {said}");
+        let warnings = place.checked(&text, &[], "WARN");
+        assert!(warnings.contains(what), "{what}: {warnings}");
+
         let (code, stdout, stderr) = place.ask(&text, &["config", "check", "--strict"]);
         assert!(
             code == 2 && stdout.contains("would start, with") && stderr.contains(what),
@@ -340,8 +352,10 @@ fn a_cluster_of_one_serves_with_a_certificate_for_servers_only_and_says_so() {
     issue(&site, &Authority::of_dev(&site), "server", |params| {
         params.extended_key_usages = vec![ServerAuth]
     });
+
     site.start("peer: {tls: {cert: ../certs/server.pem, key: ../certs/server-key.pem}}");
     site.stop();
+
     assert_eq!(
         site.lines_with(&["WARN", "peer.tls.cert", "lacks clientAuth"])
             .len(),
@@ -356,23 +370,27 @@ fn what_the_user_of_the_node_cannot_read_is_said() {
     let place = Place::new();
     let site = &place.site;
     set_permissions(site.path(""), Permissions::from_mode(0o755)).unwrap();
-    let said = place.checked(CONFIG, &["--user", "54321"], "FAIL");
+
+    let problems = place.checked(CONFIG, &["--user", "54321"], "FAIL");
     assert!(
-        said.contains("sealing.key cannot be read by user 54321 (named by --user)"),
-        "{said}"
+        problems.contains("sealing.key cannot be read by user 54321 (named by --user)"),
+        "{problems}"
     );
-    assert!(said.contains("has mode 600"), "{said}");
+    assert!(problems.contains("has mode 600"), "{problems}");
+
     // Only root can give files away.
     std::fs::create_dir(site.path("data")).unwrap();
     let give = |name: &str| std::os::unix::fs::chown(site.path(name), Some(54321), Some(54321));
     if give("data").is_err() {
         return;
     }
+
     assert!(
         place
             .checked(CONFIG, &[], "FAIL")
             .contains("sealing.key cannot be read by user 54321 (the owner of")
     );
+
     give("sealing.key")
         .and_then(|()| give("certs/node1-key.pem"))
         .unwrap();
@@ -383,12 +401,14 @@ fn what_the_user_of_the_node_cannot_read_is_said() {
             .checked(&joining, &[], "WARN")
             .contains("join-token cannot be read by user 54321")
     );
+
     site.write("data/lock", "");
     assert!(
         place
             .checked(CONFIG, &[], "FAIL")
             .contains("lock cannot be written by user 54321")
     );
+
     assert_eq!(
         place.ask(CONFIG, &["config", "check", "--user", "root"]).0,
         0
@@ -404,6 +424,7 @@ fn a_certificate_of_version_1_is_called_so() {
     let request = path("old.csr");
     let key = path("certs/node1-key.pem");
     let cert = path("old.pem");
+
     assert!(
         ran(
             &openssl,
@@ -429,19 +450,20 @@ fn a_certificate_of_version_1_is_called_so() {
         )
         .0
     );
+
     // OpenSSL 3.2 and later make version 3 by themselves.
     if ran(&openssl, &["x509", "-in", &cert, "-noout", "-text"])
         .1
         .contains("Version: 1")
     {
-        let said = place.checked(
+        let problems = place.checked(
             &CONFIG.replacen("certs/node1.pem", "old.pem", 1),
             &[],
             "FAIL",
         );
         assert!(
-            said.contains("api.tls.cert: ") && said.contains("X.509 version 1"),
-            "{said}"
+            problems.contains("api.tls.cert: ") && problems.contains("X.509 version 1"),
+            "{problems}"
         );
     }
 }

@@ -45,6 +45,7 @@ async fn a_token_in_the_url_signs_through_its_own_listener_and_nowhere_else() {
     site.start(&format!(
         "admin: {{listen: \"127.0.0.1:{admin_port}\"}}\ntoken-door: {{listen: \"127.0.0.1:{token_port}\"}}\n"
     ));
+
     let admin = site.client(&site.identity("admin"), admin_port);
     let status = "/admin/v1/cluster/status";
     assert_eq!(get(&admin, status, None).await, Some(StatusCode::OK));
@@ -64,11 +65,12 @@ async fn a_token_in_the_url_signs_through_its_own_listener_and_nowhere_else() {
         "administrators have a listener of their own"
     );
 
-    let (applied, said) = apply(&admin, POLICY).await;
-    assert_eq!(applied, StatusCode::OK, "{said}");
-    let wish = json!({"name": "vc-behind-a-url", "roles": ["validator"]});
-    let (made, answer) = post(&admin, "/admin/v1/policy/tokens", &wish).await;
-    assert_eq!(made, StatusCode::OK, "{answer}");
+    let (applied, detail) = apply(&admin, POLICY).await;
+    assert_eq!(applied, StatusCode::OK, "{detail}");
+
+    let request = json!({"name": "vc-behind-a-url", "roles": ["validator"]});
+    let (created, answer) = post(&admin, "/admin/v1/policy/tokens", &request).await;
+    assert_eq!(created, StatusCode::OK, "{answer}");
     let token = answer["token"].as_str().unwrap();
 
     let curl = need::program("curl");
@@ -89,10 +91,11 @@ async fn a_token_in_the_url_signs_through_its_own_listener_and_nowhere_else() {
             &[&arguments[..], &["--write-out", " %{http_code}", &url]].concat(),
         )
     };
-    let (_, answer, said) = keys(&format!("any:{token}@"), token_port);
+
+    let (_, answer, detail) = keys(&format!("any:{token}@"), token_port);
     assert!(
         answer.ends_with(" 200") && answer.contains("0x"),
-        "{answer} {said}"
+        "{answer} {detail}"
     );
     assert!(
         keys("", token_port).1.ends_with(" 401"),
@@ -110,6 +113,7 @@ async fn a_token_in_the_url_signs_through_its_own_listener_and_nowhere_else() {
         !keys(&format!("any:{token}@"), site.port(0) - 2).0,
         "the API port asks for a certificate"
     );
+
     assert!(!site.log().contains(token), "no token in the log");
 }
 
@@ -136,6 +140,7 @@ async fn a_token_file_is_read_again_when_told_to_and_a_bad_one_changes_nothing()
         "keymanager: {{listen: \"127.0.0.1:{}\", token-file: ../token, tls: {{client-certificate: optional}}}}\n",
         site.port(1)
     ));
+
     assert_eq!(keystores(&site, old).await, Some(StatusCode::OK));
     assert_eq!(keystores(&site, new).await, Some(StatusCode::UNAUTHORIZED));
 
@@ -154,13 +159,14 @@ async fn a_token_file_is_read_again_when_told_to_and_a_bad_one_changes_nothing()
 
     site.write("token", new);
     let admin = site.api_client(&site.identity("admin"));
-    let (accepted, said) = post(&admin, "/reload", &json!({})).await;
-    assert_eq!(accepted, StatusCode::ACCEPTED, "{said}");
+    let (accepted, response) = post(&admin, "/reload", &json!({})).await;
+    assert_eq!(accepted, StatusCode::ACCEPTED, "{response}");
     until("the new token counts", async || {
         keystores(&site, new).await == Some(StatusCode::OK)
     })
     .await;
     assert_eq!(keystores(&site, old).await, Some(StatusCode::UNAUTHORIZED));
+
     let reloaded = ["audit", "tls_reload", "done", "keymanager"];
     until("TLS files are read again as well", async || {
         !site.lines_with(&reloaded).is_empty()

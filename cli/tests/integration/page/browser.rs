@@ -51,6 +51,7 @@ impl Browser {
             found,
             "it is not on PATH; .ci/install installs it",
         );
+
         let profile = tempfile::tempdir().unwrap();
         let mut command = command("/bin/sh");
         // Chromium reads commands from descriptor 3 and answers on 4.
@@ -74,6 +75,7 @@ impl Browser {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
+
         let stdout = BufReader::new(child.stdout.take().unwrap());
         let (sender, messages) = channel();
         std::thread::spawn(move || {
@@ -82,6 +84,7 @@ impl Browser {
                 .map_while(|message| serde_json::from_slice(&message.ok()?).ok());
             read.try_for_each(|message| sender.send(message))
         });
+
         let mut browser = Self {
             child,
             messages,
@@ -90,12 +93,14 @@ impl Browser {
             events: Vec::new(),
             _profile: profile,
         };
+
         let tab = browser.call("Target.createTarget", json!({"url": "about:blank"}));
         let attached = browser.call(
             "Target.attachToTarget",
             json!({"targetId": tab["targetId"], "flatten": true}),
         );
         browser.session = attached["sessionId"].as_str().map(str::to_owned);
+
         for domain in ["Page", "Runtime", "Log", "Network"] {
             browser.call(&format!("{domain}.enable"), json!({}));
         }
@@ -115,11 +120,12 @@ impl Browser {
             .unwrap()
             .write_all(format!("{call}\0").as_bytes())
             .unwrap();
+
         loop {
             let mut message = self
                 .messages
                 .recv_timeout(START)
-                .unwrap_or_else(|why| panic!("{method}: {why}"));
+                .unwrap_or_else(|error| panic!("{method}: {error}"));
             if message["id"] == self.calls {
                 assert_eq!(message["error"], Value::Null, "{method}");
                 return message["result"].take();
@@ -162,6 +168,7 @@ impl Browser {
             json!({"value": !with_scripts}),
         );
         self.events.clear();
+
         let begun = self.call("Page.navigate", json!({"url": url}));
         assert_eq!(begun["errorText"], Value::Null);
         self.until_loaded(|loader| *loader == begun["loaderId"]);

@@ -22,11 +22,13 @@ impl Forwarder {
         let url = format!("http://{}", listener.local_addr().unwrap());
         let answered: Arc<Mutex<Vec<String>>> = Arc::default();
         let log = Arc::clone(&answered);
+
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(forward(stream, node.clone(), Arc::clone(&log)));
             }
         });
+
         Self { url, answered }
     }
 }
@@ -40,11 +42,13 @@ async fn forward(
     let first = lines.next_line().await.ok()??;
     let (method, rest) = first.split_once(' ')?;
     let (path, _version) = rest.split_once(' ')?;
+
     let mut headers: Vec<(HeaderName, HeaderValue)> = Vec::new();
     while let Some((name, value)) = lines.next_line().await.ok()??.split_once(": ") {
         headers.push((name.parse().ok()?, value.parse().ok()?));
     }
     headers.retain(|(name, _)| !["host", "connection", "content-length"].contains(&name.as_str()));
+
     let answer = node
         .call(method.parse().ok()?, path, &headers, Bytes::new(), START)
         .await
@@ -53,6 +57,7 @@ async fn forward(
     log.lock()
         .unwrap()
         .push(format!("{method} {path} {}", answer.status.as_u16()));
+
     let fields = answer
         .headers
         .iter()

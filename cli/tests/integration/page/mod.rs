@@ -58,6 +58,7 @@ impl Site {
         let arguments = format!("--nodes {nodes} --validators {validators} --base-port {port}");
         let mut dev = start_dev(dir.path(), &arguments.split(' ').collect::<Vec<_>>());
         dev.until_ready();
+
         let runtime = Runtime::new().unwrap();
         let cluster = deployment(dir.path());
         let forwarder = runtime.block_on(Forwarder::to(
@@ -103,6 +104,7 @@ impl Site {
             target: epoch,
             head,
         });
+
         let keys = eventually("the keys", || {
             self.runtime.block_on(public_keys(&signer)).ok()
         });
@@ -129,6 +131,7 @@ impl Site {
             .arg(self.dir.path())
             .args(flags);
         let mut child = command.stdout(Stdio::piped()).spawn().map(Process).unwrap();
+
         let mut lines = Vec::new();
         for line in BufReader::new(child.stdout.take().unwrap())
             .lines()
@@ -140,6 +143,7 @@ impl Site {
                 break;
             }
         }
+
         child.kill().unwrap();
         child.wait().unwrap();
         assert!(
@@ -159,28 +163,31 @@ impl Drop for Site {
 /// Loads the page without JavaScript until it has this headline, and checks what must hold in every
 /// state.
 fn look(browser: &mut Browser, site: &Site, state: &str, headline: &str) {
-    let mut seen = String::new();
+    let mut heading = String::new();
     let begun = std::time::Instant::now();
-    while !seen.starts_with(headline) {
+    while !heading.starts_with(headline) {
         assert!(begun.elapsed() < START, "{state}: {}", browser.text("body"));
         browser.open(&site.page(), false);
-        seen = browser.text("h1");
+        heading = browser.text("h1");
     }
+
     assert_eq!(browser.complaints(), Vec::<&Value>::new(), "{state}");
     assert_eq!(browser.requests(), [site.page()], "{state}");
+
     let tree = browser.accessibility_tree();
     let has = |role: &str, name: &str| {
         tree.iter()
             .any(|node| node.0 == role && node.1.eq_ignore_ascii_case(name))
     };
     assert!(
-        has("heading", &seen) && has("link", "Reload") && has("main", ""),
+        has("heading", &heading) && has("link", "Reload") && has("main", ""),
         "{state}: {tree:?}"
     );
     assert!(
         REGIONS.iter().all(|name| has("region", name)),
         "{state}: {tree:?}"
     );
+
     let members = deployment(site.dir.path()).nodes;
     assert!(
         members
@@ -195,6 +202,7 @@ fn look(browser: &mut Browser, site: &Site, state: &str, headline: &str) {
         3,
         "{state}"
     );
+
     let needs_name = [
         "image",
         "table",
@@ -211,6 +219,7 @@ fn look(browser: &mut Browser, site: &Site, state: &str, headline: &str) {
         None,
         "{state}"
     );
+
     check_layout(browser, state);
 }
 
@@ -238,6 +247,7 @@ fn check_layout(browser: &mut Browser, state: &str) {
             assert_eq!(browser.eval(include_str!("faults.js")), json!([]), "{view}");
         }
     }
+
     browser.show_on(SCREENS[0].1, "light");
 }
 
@@ -247,11 +257,13 @@ fn the_page_tells_in_every_state_whether_everything_is_signing() {
     let browser = &mut Browser::start();
     let mut site = Site::start(3, 6);
     let epoch = mainnet().network().epoch_at_time(now_ms()).unwrap();
+
     assert!(
         site.attest(epoch, 1)
             .iter()
             .all(|answer| matches!(answer, Signed::Signature(_)))
     );
+
     follows_the_cluster(browser, &site, epoch);
     look(browser, &site, "healthy", "Everything is signing");
     assert!(browser.text("#elections").contains("node"));
@@ -273,6 +285,7 @@ fn the_page_tells_in_every_state_whether_everything_is_signing() {
             .text("#hour")
             .contains("node3 does not answer: its counts are missing")
     );
+
     site.freeze(2);
     look(browser, &site, "no-quorum", "Not signing: no quorum");
     assert!(
@@ -280,6 +293,7 @@ fn the_page_tells_in_every_state_whether_everything_is_signing() {
             .text("#verdict")
             .contains("node1 reaches 1 of 3 voters and needs 2")
     );
+
     let watched = site
         .watch(&[], "from node 1: Not signing: no quorum")
         .join("\n");
@@ -298,6 +312,7 @@ fn the_page_tells_in_every_state_whether_everything_is_signing() {
             .contains("Everything below is from")
     );
     check_layout(browser, "lost");
+
     site.thaw();
     browser.eval(BACK_TO_THE_TAB);
     eventually("the node is back", || {
@@ -322,6 +337,7 @@ fn the_page_tells_in_every_state_whether_everything_is_signing() {
     .unwrap();
     signal_pid(site.pid(1), Signal::KILL);
     site.watch(&["--json"], "waiting for a sealer");
+
     look(
         browser,
         &site,
@@ -330,6 +346,7 @@ fn the_page_tells_in_every_state_whether_everything_is_signing() {
     );
     assert!(browser.text("#keys").contains("6 keys wait for a sealer"));
     assert!(browser.text("#hour").contains("node1 restarted at"));
+
     another_site_changes_nothing(browser, &site);
 }
 
@@ -338,11 +355,13 @@ fn follows_the_cluster(browser: &mut Browser, site: &Site, epoch: u64) {
     browser.show_on(SCREENS[0].1, "light");
     browser.open(&format!("{}/", site.forwarder.url), true);
     assert_eq!(browser.eval("location.pathname"), "/admin/status");
+
     browser.press("Tab", 9);
     browser.press("Enter", 13);
     assert!(
         browser.text("h1").starts_with("Paused.") && browser.text(":focus") == "Resume updates"
     );
+
     browser.press("Enter", 13);
     browser.until_text(".figures", "Signed, 1 h\n6");
     browser.press("Tab", 9);
@@ -364,6 +383,7 @@ fn follows_the_cluster(browser: &mut Browser, site: &Site, epoch: u64) {
     );
     assert_eq!(browser.eval(place), json!(["Show as a table", true, true]));
     assert_eq!(browser.complaints(), Vec::<&Value>::new());
+
     let answered = site.forwarder.answered.lock().unwrap().clone();
     assert!(
         answered[0] == "GET / 307"
@@ -396,6 +416,7 @@ fn another_site_changes_nothing(browser: &mut Browser, site: &Site) {
         true,
     );
     browser.submit();
+
     assert!(
         site.forwarder
             .answered

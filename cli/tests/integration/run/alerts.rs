@@ -17,6 +17,7 @@ fn selectors() -> Vec<(String, String)> {
     let text: String = files
         .map(|file| std::fs::read_to_string(file).unwrap())
         .collect();
+
     let selector = |(at, _)| {
         let from: &str = &text[at..];
         let (name, rest) = from.split_at(
@@ -28,6 +29,7 @@ fn selectors() -> Vec<(String, String)> {
             .map_or("", |rest| rest.split_once('}').unwrap().0);
         (name.to_owned(), matchers.to_owned())
     };
+
     text.match_indices("consigner_").map(selector).collect()
 }
 
@@ -46,6 +48,7 @@ async fn every_counter_of_an_alert_is_there_before_its_first_event() {
         format!("archive: {{postgres: {{url: '{url}', insecure-no-tls: true}}}}\n"),
     )
     .unwrap();
+
     let port = reserve_nodes(1).to_string();
     let overlay = overlay.path().to_str().unwrap();
     let mut dev = start_dev(
@@ -67,12 +70,14 @@ async fn every_counter_of_an_alert_is_there_before_its_first_event() {
         .filter(|(name, _)| name.ends_with("_total"))
         .collect();
     assert!(counters.len() > 3, "{counters:?}");
+
     for (name, matchers) in counters {
         let at_zero: Vec<&str> = text
             .lines()
             .filter(|line| line.starts_with(&name) && line.ends_with(" 0"))
             .collect();
         assert!(!at_zero.is_empty(), "{name} does not start at 0:\n{text}");
+
         for (label, values) in matchers
             .split(',')
             .filter_map(|matcher| matcher.split_once(['=', '!']))
@@ -86,6 +91,7 @@ async fn every_counter_of_an_alert_is_there_before_its_first_event() {
             }
         }
     }
+
     for gauge in [
         "consigner_ready ",
         "consigner_cluster_info{cluster_id=\"",
@@ -96,6 +102,7 @@ async fn every_counter_of_an_alert_is_there_before_its_first_event() {
             "{gauge} is not in\n{text}"
         );
     }
+
     web3signers_dashboard_has_data(&text);
 }
 
@@ -109,6 +116,7 @@ fn web3signers_dashboard_has_data(text: &str) {
             .parse()
             .unwrap()
     };
+
     for series in [
         "http_bls_malformed_request_count_total ",
         "eth2_slashingprotection_prevented_signings_total ",
@@ -121,6 +129,7 @@ fn web3signers_dashboard_has_data(text: &str) {
     ] {
         assert!(value(series) >= 0.0, "{series}");
     }
+
     assert!(value("signing_signers_loaded_count ") >= 1.0);
     assert!(value("process_release{version=\"consigner/v") == 1.0);
     assert!(value("process_threads ") > 1.0);

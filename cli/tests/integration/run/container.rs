@@ -29,6 +29,7 @@ fn get(metrics_url: &str, path: &str, host: &str) -> String {
         "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
     )
     .unwrap();
+
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
     response
@@ -40,15 +41,18 @@ fn a_node_without_a_quorum_is_live_but_not_ready() {
     let port = reserve_nodes(3).to_string();
     let mut dev = common::start_dev(dir.path(), &["--base-port", &port]);
     dev.until_ready();
+
     let nodes = common::deployment(dir.path()).nodes;
     let url = &nodes[0].metrics_url;
     let config = dir.path().join("node1/config.yaml");
     let until_health = |code: i32| {
         eventually("a change of health", || {
-            Some(health(&config, &[])).filter(|said| said.0 == code)
+            Some(health(&config, &[])).filter(|printed| printed.0 == code)
         })
     };
+
     assert_eq!(until_health(0).1, "ready\n");
+
     // The kubelet sends the pod's address as the host.
     eventually("a probe", || {
         get(url, "/ready", "10.1.2.3")
@@ -60,26 +64,30 @@ fn a_node_without_a_quorum_is_live_but_not_ready() {
     nodes[1..]
         .iter()
         .for_each(|node| signal_pid(node.pid, Signal::STOP));
-    let (_, _, said) = until_health(1);
+    let (_, _, printed) = until_health(1);
     let foreign = get(url, "/ready", "10.1.2.3");
     let live = output(&["health", "--live", "--url", url]);
     nodes[1..]
         .iter()
         .for_each(|node| signal_pid(node.pid, Signal::CONT));
+
     assert!(
-        said.contains("not ready: ") && (said.contains("quorum") || said.contains("leader")),
-        "{said}"
+        printed.contains("not ready: ")
+            && (printed.contains("quorum") || printed.contains("leader")),
+        "{printed}"
     );
     assert!(
         foreign.starts_with("HTTP/1.1 503") && foreign.contains("metrics.host-allowlist"),
         "{foreign}"
     );
     assert_eq!((live.0, live.1.as_str()), (0, "live\n"));
+
     until_health(0);
 
     dev.signal(Signal::TERM);
     dev.ended(common::STOP);
     assert_eq!(health(&config, &["--live"]).0, 1);
+
     assert_eq!(health(&dir.path().join("missing.yaml"), &[]).0, 1);
 }
 
@@ -101,12 +109,14 @@ fn run_with_memlock(dir: &Path, bytes: usize) -> (String, String) {
         .arg(consigner().get_program())
         .args(["run", "--config"])
         .arg(&config);
+
     let _node = Process(
         command
             .stderr(std::fs::File::create(&log).unwrap())
             .spawn()
             .unwrap(),
     );
+
     eventually("a ready node", || {
         (health(&config, &[]).0 == 0).then_some(())
     });
@@ -123,6 +133,7 @@ fn run_with_memlock(dir: &Path, bytes: usize) -> (String, String) {
 fn keys_fit_into_sixteen_locked_pages_and_none_is_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     cluster_of_one(dir.path());
+
     // With pages of 4 KiB this is 64 KiB, the smallest default of a container runtime.
     let (metrics, log) = run_with_memlock(
         dir.path(),
@@ -132,6 +143,7 @@ fn keys_fit_into_sixteen_locked_pages_and_none_is_a_warning() {
         metrics.contains("consigner_key_memory_locked 1") && !log.contains("memlock"),
         "{log}"
     );
+
     let (metrics, log) = run_with_memlock(dir.path(), 0);
     assert!(
         metrics.contains("consigner_key_memory_locked 0") && log.contains("memlock limit is 0 KiB"),
@@ -150,6 +162,7 @@ fn a_credential_stands_in_only_for_the_sealing_key_of_its_name() {
         credentials.join("sealing.key"),
     )
     .unwrap();
+
     let starts_with_key = |name: &str| {
         let mut command = consigner();
         command
@@ -160,6 +173,7 @@ fn a_credential_stands_in_only_for_the_sealing_key_of_its_name() {
             .env("CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE", name);
         command.output().unwrap().status.success()
     };
+
     assert!(starts_with_key("sealing.key"));
     assert!(!starts_with_key("next.key"));
 }
@@ -193,8 +207,10 @@ fn credential_acl(uid: u32) -> Vec<u8> {
 fn the_sealing_key_may_be_shared_with_the_node_alone() {
     const NODE: u32 = 54321;
     need::root();
+
     let dir = tempfile::tempdir().unwrap();
     cluster_of_one(dir.path());
+
     // The build directory may be closed to other users.
     let binary = dir.path().join("consigner");
     assert!(
@@ -213,6 +229,7 @@ fn the_sealing_key_may_be_shared_with_the_node_alone() {
             .unwrap()
             .success()
     );
+
     let key = dir.path().join("sealing.key");
     let share = |group: u32, mode: u32| {
         std::os::unix::fs::chown(&key, Some(0), Some(group)).unwrap();
@@ -232,9 +249,11 @@ fn the_sealing_key_may_be_shared_with_the_node_alone() {
             String::from_utf8(output.stderr).unwrap(),
         )
     };
+
     share(NODE, 0o440);
-    let (passes, said) = check();
-    assert!(passes, "{said}");
+    let (passes, stderr) = check();
+    assert!(passes, "{stderr}");
+
     let config = dir.path().join("node1/config.yaml");
     let as_root = |user| {
         output(&[
@@ -248,12 +267,14 @@ fn the_sealing_key_may_be_shared_with_the_node_alone() {
         .0
     };
     assert_eq!(["54321:54321", "root"].map(as_root), [0, 2]);
+
     share(NODE, 0o444);
-    let (passes, said) = check();
+    let (passes, stderr) = check();
     assert!(
-        !passes && said.contains("sealing.key has mode 444"),
-        "{said}"
+        !passes && stderr.contains("sealing.key has mode 444"),
+        "{stderr}"
     );
+
     share(0, 0o400);
     let flags = rustix::fs::XattrFlags::empty();
     if let Err(error) = rustix::fs::setxattr(
@@ -267,6 +288,6 @@ fn the_sealing_key_may_be_shared_with_the_node_alone() {
             format!("this file system has no access control lists: {error}"),
         );
     }
-    let (passes, said) = check();
-    assert!(passes, "{said}");
+    let (passes, stderr) = check();
+    assert!(passes, "{stderr}");
 }

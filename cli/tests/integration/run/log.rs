@@ -90,6 +90,7 @@ async fn a_node_signs_while_nobody_reads_its_log_and_tells_afterwards_what_it_dr
     let deployment = common::deployment(dir.path());
     let signer = deployment.signer(1).unwrap();
     until_ready(&signer).await;
+
     // The line about each answer holds the path.
     let long = format!("/{}", "x".repeat(8_000));
     until("a full queue", async || {
@@ -99,6 +100,7 @@ async fn a_node_signs_while_nobody_reads_its_log_and_tells_afterwards_what_it_dr
         dropped(&deployment).await > 0
     })
     .await;
+
     signs(&signer, &deployment, 0).await;
 
     log.set_read_timeout(Some(END)).unwrap();
@@ -107,12 +109,13 @@ async fn a_node_signs_while_nobody_reads_its_log_and_tells_afterwards_what_it_dr
         .map(Result::unwrap)
         .filter(|line| !line.is_empty());
     let mut lines = lines.map(|line| serde_json::from_str::<serde_json::Value>(&line).unwrap());
-    let told = lines.find(|line| {
+    let notice = lines.find(|line| {
         line["message"]
             .as_str()
             .is_some_and(|text| text.contains("lines were dropped"))
     });
-    assert_eq!(told.unwrap()["count"], dropped(&deployment).await);
+    assert_eq!(notice.unwrap()["count"], dropped(&deployment).await);
+
     signal_pid(node.0.id(), Signal::TERM);
     assert!(
         lines.any(|line| line["message"] == "node stopped"),
@@ -162,6 +165,7 @@ async fn a_log_that_nobody_reads_keeps_no_node_and_no_sidecar_from_serving_or_en
     for (mut second, _unread) in [run(), connect()] {
         assert_eq!(second.ended(), Some(1));
     }
+
     std::fs::write(dir.path().join("bad.yaml"), "nod: {}").unwrap();
     let (mut refused, _unread) = stalled(
         consigner()
@@ -169,6 +173,7 @@ async fn a_log_that_nobody_reads_keeps_no_node_and_no_sidecar_from_serving_or_en
             .arg(dir.path().join("bad.yaml")),
     );
     assert_eq!(refused.ended(), Some(2));
+
     for process in [&mut sidecar, &mut node] {
         signal_pid(process.0.id(), Signal::TERM);
         assert_eq!(process.ended(), Some(0));
@@ -188,6 +193,7 @@ fn a_panic_is_logged_and_a_stalled_log_does_not_hold_its_thread() {
             .unwrap_err();
         return logging::finish();
     }
+
     let mut child = this_test();
     child.stdout(Stdio::null());
     let line: serde_json::Value = serde_json::from_slice(&child.output().unwrap().stderr).unwrap();
@@ -195,6 +201,7 @@ fn a_panic_is_logged_and_a_stalled_log_does_not_hold_its_thread() {
         line["message"].as_str().unwrap().contains("on purpose"),
         "{line}"
     );
+
     let (_unread, full) = full_socket();
     assert_eq!(
         Process(child.stderr(full).spawn().unwrap()).ended(),
@@ -220,24 +227,28 @@ fn a_peer_that_goes_and_returns_is_named_and_failed_calls_are_not_logged() {
         &["--nodes", "3", "--validators", "1", "--base-port", &port],
     );
     dev.until_ready();
+
     let logs = || {
         [1, 2].map(|node| {
             std::fs::read_to_string(dir.path().join(format!("node{node}/log"))).unwrap()
         })
     };
     let both_say_last = |words: &str| {
-        let says = |log: &String| {
+        let ends_with_words = |log: &String| {
             log.lines()
                 .rfind(|line| line.contains("node 3 (node3)"))
                 .is_some_and(|line| line.contains(words))
         };
-        eventually(words, || logs().iter().all(says).then_some(()));
+        eventually(words, || logs().iter().all(ends_with_words).then_some(()));
     };
+
     let frozen = Frozen(common::deployment(dir.path()).nodes[2].pid);
     signal_pid(frozen.0, Signal::STOP);
     both_say_last("WARN consigner_raft::status::warnings: node 3 (node3) does not answer");
+
     drop(frozen);
     both_say_last("node 3 (node3) answers again after");
+
     for log in logs() {
         assert!(
             !log.contains("openraft::replication") && !log.contains("WARN openraft"),

@@ -54,6 +54,7 @@ impl Site {
         dev.until_ready();
         dev.signal(rustix::process::Signal::TERM);
         assert_eq!(dev.ended(STOP).code(), Some(0));
+
         let site = Self { dir, port };
         for node in 1..=3 {
             std::fs::remove_dir_all(site.file(node, "data")).unwrap();
@@ -102,7 +103,7 @@ impl Site {
 
     /// Repeats `consigner cluster ..` through node 1 until it exits with this code and prints this
     /// text.
-    fn cluster(&self, command: &str, code: i32, says: &str) {
+    fn cluster(&self, command: &str, code: i32, expected: &str) {
         let certs = self.dir.path().join("certs").display().to_string();
         let access =
             format!("--ca {certs}/ca.pem --cert {certs}/admin.pem --key {certs}/admin-key.pem");
@@ -110,15 +111,16 @@ impl Site {
             "cluster {command} --endpoint {} {access}",
             self.addresses(1).1
         );
+
         let begun = std::time::Instant::now();
         loop {
-            let (ended, stdout, stderr) = output(&line.split(' ').collect::<Vec<_>>());
-            if ended == code && (stdout.contains(says) || stderr.contains(says)) {
+            let (exit_code, stdout, stderr) = output(&line.split(' ').collect::<Vec<_>>());
+            if exit_code == code && (stdout.contains(expected) || stderr.contains(expected)) {
                 return;
             }
             assert!(
                 begun.elapsed() < START,
-                "{command}: {ended} {stdout} {stderr}"
+                "{command}: {exit_code} {stdout} {stderr}"
             );
         }
     }
@@ -143,6 +145,7 @@ impl Site {
 async fn a_node_of_another_network_neither_founds_a_cluster_nor_starts_in_it() {
     let site = Site::new();
     let _right = [1, 2].map(|node| site.start(node, "network: mainnet"));
+
     let odd = site.start(3, "network: hoodi\ngenesis-time: 1606824023");
     assert!(
         odd.log().contains("does not fit network hoodi"),
@@ -150,6 +153,7 @@ async fn a_node_of_another_network_neither_founds_a_cluster_nor_starts_in_it() {
         odd.log()
     );
     site.cluster(&site.init(3), 1, BOTH_NAMES);
+
     drop(odd);
     let third = site.start(3, "network: mainnet");
     site.cluster(&site.init(3), 0, "is initialised");
@@ -161,9 +165,11 @@ async fn a_node_of_another_network_neither_founds_a_cluster_nor_starts_in_it() {
     let hidden = format!("network: hoodi\ngenesis-validators-root: \"{root}\"");
     site.run(3, "network: hoodi").ends_with(2, BOTH_NAMES);
     site.run(3, &hidden).ends_with(2, BOTH_NAMES);
+
     // As on data of an earlier version.
     std::fs::remove_file(site.file(3, "data/network")).unwrap();
     site.run(3, &hidden).ends_with(1, BOTH_NAMES);
+
     // Only the other members can detect that this file is wrong.
     let file = "CONFIG_NAME: gnosis-preset\nPRESET_BASE: gnosis\nGENESIS_FORK_VERSION: 0x00000000\nSECONDS_PER_SLOT: 12\n";
     std::fs::write(site.file(3, "odd.yaml"), file).unwrap();
@@ -190,6 +196,7 @@ async fn a_node_of_another_network_neither_founds_a_cluster_nor_starts_in_it() {
         matches!(signed, Signed::Signature(_)),
         "the right nodes go on: {signed:?}"
     );
+
     let _mended = site.start(3, "network: mainnet");
     site.until_noted(3);
 }
@@ -212,8 +219,10 @@ fn a_node_joins_with_one_more_fork_to_come_and_with_no_other_difference() {
     };
     let altair =
         |epoch: u64| format!("ALTAIR_FORK_VERSION: 0x01000009\nALTAIR_FORK_EPOCH: {epoch}\n");
+
     let _first = site.start(1, &network("devnet", ""));
     site.cluster(&site.init(1), 0, "is initialised");
+
     let config = std::fs::read_to_string(site.file(2, "config.yaml")).unwrap();
     std::fs::write(
         site.file(2, "config.yaml"),
@@ -234,6 +243,7 @@ fn a_node_joins_with_one_more_fork_to_come_and_with_no_other_difference() {
         1,
         "network devnet is not network forked: fork ALTAIR is unscheduled",
     );
+
     drop(odd);
     let newer = site.start(2, &network("newer", &altair(90_000_000)));
     site.cluster(&add, 0, "");
@@ -254,6 +264,7 @@ fn sepolia_without_gloas(site: &Site) -> String {
     ]
     .map(String::from)
     .to_vec();
+
     for fork in Fork::ALL
         .iter()
         .copied()
@@ -265,6 +276,7 @@ fn sepolia_without_gloas(site: &Site) -> String {
         ));
         lines.push(format!("{fork}_FORK_EPOCH: {}", sepolia.fork_epoch(fork)));
     }
+
     let file = site.dir.path().join("sepolia.yaml");
     std::fs::write(&file, lines.join("\n")).unwrap();
     format!(
@@ -294,6 +306,7 @@ fn a_cluster_learns_a_past_fork_node_by_node_and_the_first_node_can_go_back() {
     eventually("the warning", || {
         third.log().contains(warning).then_some(())
     });
+
     drop(third);
     drop(site.start(3, &old));
 

@@ -37,6 +37,7 @@ fn a_start_that_hangs_says_where_and_is_ended_but_not_one_that_waits_for_its_clu
     cluster_of_one(dir.path());
     let config = dir.path().join("node1/config.yaml");
     let log = dir.path().join("log");
+
     // Opening a pipe that nobody writes blocks like a dead mount.
     let pipe = dir
         .path()
@@ -53,8 +54,9 @@ fn a_start_that_hangs_says_where_and_is_ended_but_not_one_that_waits_for_its_clu
     let hung = run(&config, &log, &[]);
     until_logged(&log, "starting: checking the snapshots");
     let code = eventually("the phase in `health`", || {
-        let (code, _, said) = health(&config, &[]);
-        said.contains("not ready: the node is starting: checking the snapshots")
+        let (code, _, printed) = health(&config, &[]);
+        printed
+            .contains("not ready: the node is starting: checking the snapshots")
             .then_some(code)
     });
     assert_eq!(code, 1);
@@ -81,27 +83,30 @@ fn a_start_that_hangs_says_where_and_is_ended_but_not_one_that_waits_for_its_clu
             pipe_too.to_str().unwrap(),
         ],
     );
+
     assert_eq!(
         eventually("the end of the preflight", || early.0.try_wait().unwrap()).code(),
         Some(1)
     );
-    let said = std::fs::read_to_string(&early_log).unwrap();
+    let printed = std::fs::read_to_string(&early_log).unwrap();
     assert!(
-        said.contains("no progress for 5s while reading the files that the configuration names"),
-        "{said}"
+        printed.contains("no progress for 5s while reading the files that the configuration names"),
+        "{printed}"
     );
+
     assert_eq!(
         eventually("the end of the start", || hung.0.try_wait().unwrap()).code(),
         Some(1)
     );
-    let said = std::fs::read_to_string(&log).unwrap();
+    let printed = std::fs::read_to_string(&log).unwrap();
     for part in [
         "no progress for 5s while checking the snapshots",
         "data/snapshots",
         "node.start-timeout",
     ] {
-        assert!(said.contains(part), "{part} in {said}");
+        assert!(printed.contains(part), "{part} in {printed}");
     }
+
     assert_eq!(
         waiting.0.try_wait().unwrap(),
         None,

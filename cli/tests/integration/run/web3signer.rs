@@ -63,6 +63,7 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
             std::fs::read_to_string(dir.path().join("consigner.yaml")).unwrap(),
             yaml
         );
+
         let log = dir.path().join("log");
         let mut run = consigner();
         run.args(step(&notes, "consigner run"))
@@ -75,8 +76,10 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
                 .spawn()
                 .unwrap(),
         );
+
         let init = step(&notes, "consigner cluster init");
         eventually("a cluster", || (output(&init).0 == 0).then_some(()));
+
         let read = || std::fs::read_to_string(&log).unwrap();
         let warning = "consigner keys take-over --web3signer-db postgres://USER@db:5432/w3s";
         assert!(yaml.contains(warning), "{yaml}");
@@ -93,6 +96,7 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
             "{notes}"
         );
         assert!(!yaml.contains("source:"), "{yaml}");
+
         let waiting = "its history is still in Web3Signer's database";
         eventually("the key to wait", || {
             (hosts != "*" || read().contains(waiting)).then_some(())
@@ -107,11 +111,13 @@ fn what_was_printed_gets_its_files_and_nothing_is_overwritten() {
     let to = ["--to", dir.path().to_str().unwrap()];
     let file = dir.path().join("consigner.yaml");
     let line = command_line(9000, "localhost");
+
     let (code, yaml, notes) = convert(&[], &line);
     assert!(
         code == 0 && notes.contains("--to DIR") && yaml.contains("127.0.0.1:9001"),
         "{yaml}{notes}"
     );
+
     std::fs::write(&file, &yaml).unwrap();
     assert_eq!(convert(&to, &line).0, 0);
     let (code, _, stderr) = output(&["config", "check", "--config", file.to_str().unwrap()]);
@@ -123,6 +129,7 @@ fn what_was_printed_gets_its_files_and_nothing_is_overwritten() {
     };
     let before = kept();
     assert_eq!(convert(&to, &line).0, 0);
+
     let (code, stdout, stderr) = convert(&to, &command_line(9500, "localhost"));
     assert!(
         code == 2 && stdout.is_empty() && stderr.contains("already exists with different settings"),

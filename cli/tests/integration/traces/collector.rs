@@ -74,6 +74,7 @@ impl Collector {
             .unwrap()
         });
         let scheme = if tls.is_some() { "https" } else { "http" };
+
         let limits = ListenerLimits {
             drain_timeout: Duration::ZERO,
             ..ListenerLimits::default()
@@ -86,6 +87,7 @@ impl Collector {
         };
         let listener = HttpListener::bind(options).await.unwrap();
         let url = format!("{scheme}://{}", listener.local_addr());
+
         let state = Arc::<Mutex<State>>::default();
         let shared = Arc::clone(&state);
         let stop = CancellationToken::new();
@@ -138,9 +140,11 @@ async fn answer(
         ("POST", "/v1/traces")
     );
     assert_eq!(head.headers["content-type"], "application/x-protobuf");
+
     let request =
         ExportTraceServiceRequest::decode(body.collect().await.unwrap().to_bytes()).unwrap();
     state.lock().unwrap().headers = head.headers;
+
     let fault = state.lock().unwrap().faults.pop_front();
     let mut response = Response::new(Full::default());
     match fault {
@@ -157,6 +161,7 @@ async fn answer(
         }
         Some(Fault::Hang) => std::future::pending().await,
     }
+
     Ok(response)
 }
 

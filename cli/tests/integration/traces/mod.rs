@@ -47,8 +47,10 @@ impl Cluster {
             reserve_nodes(nodes)
         );
         let arguments: Vec<&str> = line.split(' ').chain(file.path().to_str()).collect();
+
         let mut dev = start_dev_with(dir.path(), &arguments, variables);
         dev.until_ready();
+
         let deployment = deployment(dir.path());
         let signer = deployment.signer(16).unwrap();
         let keys = public_keys(&signer).await.unwrap();
@@ -83,6 +85,7 @@ impl Cluster {
         static STEP: AtomicU64 = AtomicU64::new(1);
         let step = STEP.fetch_add(1, Ordering::Relaxed);
         let duty = attestation(&mainnet(), self.keys[0], step, 1);
+
         let answer = self
             .ask(
                 &self.nodes[0],
@@ -124,23 +127,24 @@ fn traceparent(trace_id: u128) -> String {
 }
 
 async fn request_span(collector: &Collector, trace_id: u128) -> Seen {
-    let is_it =
+    let is_request =
         |seen: &Seen| seen.span.name == REQUEST && seen.span.trace_id == trace_id.to_be_bytes();
-    collector.find("the span of the request", is_it).await
+    collector.find("the span of the request", is_request).await
 }
 
 /// Waits for a child that did not fail: on a busy machine an earlier try may time out.
 async fn child(collector: &Collector, parent: &Seen, name: &str, kind: SpanKind) -> Seen {
-    let is_it =
+    let is_child =
         |seen: &Seen| seen.span.parent_span_id == parent.span.span_id && seen.span.name == name;
     let child = collector
-        .find(name, |seen| is_it(seen) && seen.span.status.is_none())
+        .find(name, |seen| is_child(seen) && seen.span.status.is_none())
         .await;
     assert_eq!(
         (child.span.kind(), &child.span.trace_id),
         (kind, &parent.span.trace_id),
         "{name}"
     );
+
     let times = [
         parent.span.start_time_unix_nano,
         child.span.start_time_unix_nano,
@@ -159,6 +163,7 @@ async fn forwarded_record(collector: &Collector, request: &Seen) -> Seen {
     let authorize = child(collector, request, "authorize", SpanKind::Internal).await;
     let forward = child(collector, &authorize, "forward", SpanKind::Client).await;
     let record = child(collector, &forward, "record", SpanKind::Server).await;
+
     assert_eq!(
         record.get("service.instance.id"),
         forward.get("consigner.leader")
@@ -176,7 +181,7 @@ async fn forwarded_record(collector: &Collector, request: &Seen) -> Seen {
 
 /// Requests at once share a call to the leader; every other one is sampled.
 async fn signatures_at_a_follower(cluster: &Cluster, follower: &NodeEntry, collector: &Collector) {
-    let asked = (1..).zip(&cluster.keys).map(async |(trace_id, key)| {
+    let requests = (1..).zip(&cluster.keys).map(async |(trace_id, key)| {
         let mut parent = traceparent(trace_id);
         if trace_id % 2 == 0 {
             parent = parent.replace("-01", "-00");
@@ -190,11 +195,13 @@ async fn signatures_at_a_follower(cluster: &Cluster, follower: &NodeEntry, colle
             )
             .await
     });
-    let answers = futures::future::join_all(asked).await;
+
+    let answers = futures::future::join_all(requests).await;
     assert!(
         answers.iter().all(|answer| answer.status == StatusCode::OK),
         "{answers:?}"
     );
+
     for ((trace_id, key), answer) in (1..).zip(&cluster.keys).zip(&answers).step_by(2) {
         let request = request_span(collector, trace_id).await;
         assert_eq!(request.span.parent_span_id, CLIENT_SPAN.to_be_bytes());
@@ -218,17 +225,20 @@ async fn signatures_at_a_follower(cluster: &Cluster, follower: &NodeEntry, colle
         ] {
             assert_eq!(request.get(name), value, "{request:?}");
         }
+
         assert!(matches!(
             forwarded_record(collector, &request)
                 .await
                 .get("consigner.verdict"),
             "safe" | "repeat"
         ));
+
         let sign = child(collector, &request, "sign", SpanKind::Internal).await;
         assert!(
             sign.get("thread.name").starts_with("consigner-sign-"),
             "{sign:?}"
         );
+
         let body = String::from_utf8_lossy(&answer.body);
         let signature = &body.split_once("0x").unwrap().1[..32];
         assert!(!format!("{:?}", collector.trace(trace_id)).contains(signature));
@@ -246,6 +256,7 @@ async fn batch_at_a_follower(cluster: &Cluster, follower: &NodeEntry, collector:
         traceparent(100).parse().unwrap(),
     )];
     let client = cluster.signer.only(&follower.api_url);
+
     client
         .call(
             Method::POST,
@@ -256,18 +267,19 @@ async fn batch_at_a_follower(cluster: &Cluster, follower: &NodeEntry, collector:
         )
         .await
         .unwrap();
+
     let request = collector
         .find("the span of the batch", |seen| {
             seen.span.name == "POST /api/v1/eth2/sign"
         })
         .await;
-    let told = [
+    let attributes = [
         "consigner.keys",
         "consigner.keys_signed",
         "consigner.outcome",
     ]
     .map(|name| request.get(name));
-    assert_eq!(told, ["3", "2", "unknown_key"]);
+    assert_eq!(attributes, ["3", "2", "unknown_key"]);
     forwarded_record(collector, &request).await;
 }
 
@@ -283,12 +295,15 @@ async fn a_request_is_one_trace_across_follower_leader_and_signing_thread() {
         &long_lease,
     )
     .await;
+
     let leader = faults::leader(&deployment(cluster.dir.path()).admin().unwrap())
         .await
         .unwrap();
     let follower = cluster.nodes.iter().find(|node| node.id != leader).unwrap();
+
     signatures_at_a_follower(&cluster, follower, &collector).await;
     batch_at_a_follower(&cluster, follower, &collector).await;
+
     let chain = mainnet();
     let key = cluster.keys[0];
     let ask = async |trace_id, duty: Duty| {
@@ -323,6 +338,7 @@ async fn a_request_is_one_trace_across_follower_leader_and_signing_thread() {
     };
     let unslashable = ask(102, randao.clone()).await;
     child(&collector, &unslashable, "sign", SpanKind::Internal).await;
+
     let malformed = ask(
         103,
         Duty {
@@ -353,12 +369,16 @@ async fn a_request_is_one_trace_across_follower_leader_and_signing_thread() {
             cluster.ask(follower, &duty, headers).await.status,
             StatusCode::OK
         );
-        let is_it = |seen: &Seen| {
+        let is_new_trace = |seen: &Seen| {
             seen.span.parent_span_id.is_empty()
                 && seen.get("consigner.public_key") == key.to_string()
         };
         assert_eq!(
-            collector.find("a new trace", is_it).await.span.trace_state,
+            collector
+                .find("a new trace", is_new_trace)
+                .await
+                .span
+                .trace_state,
             ""
         );
     }
@@ -367,6 +387,7 @@ async fn a_request_is_one_trace_across_follower_leader_and_signing_thread() {
     others().for_each(|node| faults::signal_pid(node.pid, Signal::STOP));
     let unavailable = ask(105, attestation(&chain, key, 1, 1)).await;
     others().for_each(|node| faults::signal_pid(node.pid, Signal::CONT));
+
     assert_eq!(
         (
             unavailable.get("consigner.outcome"),
@@ -395,6 +416,7 @@ async fn a_failing_collector_costs_counted_drops_and_no_signature() {
         &[],
     )
     .await;
+
     for name in [
         "consigner_trace_spans_exported_total",
         REFUSED,
@@ -403,6 +425,7 @@ async fn a_failing_collector_costs_counted_drops_and_no_signature() {
     ] {
         assert_eq!(cluster.metric(name).await, Some(0), "{name}");
     }
+
     collector
         .state()
         .faults
@@ -419,6 +442,7 @@ async fn a_failing_collector_costs_counted_drops_and_no_signature() {
         })
         .await;
     };
+
     for (fault, name) in [
         (Fault::RejectOne, REFUSED),
         (Fault::Status(StatusCode::UNAUTHORIZED), REFUSED),
@@ -427,7 +451,9 @@ async fn a_failing_collector_costs_counted_drops_and_no_signature() {
         collector.state().faults.push_back(fault);
         sign_until_it_grows(name).await;
     }
+
     request_span(&collector, cluster.sign().await).await;
+
     drop(collector);
     sign_until_it_grows(UNREACHABLE).await;
     let log = cluster.stop();
@@ -443,6 +469,7 @@ async fn a_collector_behind_tls_gets_a_renewed_token_and_the_last_spans() {
     let certs = CertificateDir::new(dir.path().to_owned());
     certs.ensure(["collector"].into_iter()).unwrap();
     let collector = Collector::start(Some(&certs)).await;
+
     let headers = dir.path().join("headers");
     let write = |text: &str| files::replace(&headers, text.as_bytes(), files::SECRET).unwrap();
     write("Authorization: Bearer first-token\n");
@@ -452,6 +479,7 @@ async fn a_collector_behind_tls_gets_a_renewed_token_and_the_last_spans() {
         certs.cert("ca").display(),
         headers.display()
     );
+
     let cluster = Cluster::start(1, &overlay, &[]).await;
     request_span(&collector, cluster.sign().await).await;
     assert_eq!(
@@ -462,10 +490,10 @@ async fn a_collector_behind_tls_gets_a_renewed_token_and_the_last_spans() {
     write("bare-token\n");
     let config = cluster.dir.path().join("node1/config.yaml");
     let (code, stdout, stderr) = output(&["config", "check", "--config", config.to_str().unwrap()]);
-    let said = stdout + &stderr;
+    let printed = stdout + &stderr;
     assert!(
-        code != 0 && said.contains("traces.headers-file") && !said.contains("bare-token"),
-        "{said}"
+        code != 0 && printed.contains("traces.headers-file") && !printed.contains("bare-token"),
+        "{printed}"
     );
 
     write("Authorization: Bearer second-token\n");
@@ -478,15 +506,18 @@ async fn a_collector_behind_tls_gets_a_renewed_token_and_the_last_spans() {
         cluster.metric(REFUSED).await > Some(0)
     })
     .await;
+
     let unsampled = attestation(&mainnet(), cluster.keys[1], 0, 1);
     assert_eq!(
         cluster.ask(&cluster.nodes[0], &unsampled, &[]).await.status,
         StatusCode::OK
     );
+
     // The stop has no time for a new connection on a busy machine.
     request_span(&collector, cluster.sign().await).await;
     let last = cluster.sign().await;
     let log = cluster.stop();
+
     assert_eq!(collector.trace(last).len(), 4);
     assert_eq!(
         collector.state().headers["authorization"],
@@ -510,6 +541,7 @@ async fn a_collector_behind_tls_gets_a_renewed_token_and_the_last_spans() {
 async fn without_an_endpoint_in_its_settings_a_node_sends_nothing() {
     let collector = Collector::start(None).await;
     let cluster = Cluster::start(1, "{}", &[("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.url)]).await;
+
     cluster.sign().await;
     assert_eq!(cluster.metric(REFUSED).await, None);
     cluster.stop();

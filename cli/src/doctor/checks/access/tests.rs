@@ -24,6 +24,7 @@ fn ends_of_tokens() {
         (&[token(Some(1_000_001)), token(None)], Warn),
         (&[token(Some(999_999))], Warn),
     ];
+
     for (list, status) in cases {
         assert_eq!(tokens(list, now).status, status, "{list:?}");
     }
@@ -45,7 +46,8 @@ fn what_was_proved_of_a_record() {
         location,
         what: "altered".to_owned(),
     };
-    for (verified, asked, status, said) in [
+
+    for (verified, asked, status, expected_reason) in [
         (
             Ok(report.clone()),
             true,
@@ -72,6 +74,10 @@ fn what_was_proved_of_a_record() {
     ] {
         let verdict = record(&verified, asked);
         assert_eq!(verdict.status, status, "{verdict:?}");
-        assert!(verdict.reason.contains(said), "{}", verdict.reason);
+        assert!(
+            verdict.reason.contains(expected_reason),
+            "{}",
+            verdict.reason
+        );
     }
 }
