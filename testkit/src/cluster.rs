@@ -45,6 +45,7 @@ impl Dev {
             settings = std::fs::read_to_string(arguments[flag + 1])?;
             arguments.drain(flag..flag + 2);
         }
+
         let overlay = NamedTempFile::new()?;
         std::fs::write(&overlay, with_test_defaults(&settings))?;
 
@@ -145,6 +146,7 @@ impl Dev {
             )
             .unwrap();
         }
+
         text
     }
 }

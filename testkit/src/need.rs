@@ -116,6 +116,7 @@ pub fn find_program(name: &str) -> Option<PathBuf> {
         &std::env::var_os("PATH").unwrap_or_default(),
     ));
     directories.extend(["/usr/sbin".into(), "/sbin".into()]);
+
     directories
         .iter()
         .map(|directory| directory.join(name))

@@ -8,7 +8,7 @@ use crate::server::Server;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-/// A running pooler for the sessions of one role: it shows Postgres that role's certificate.
+/// A running pooler for the sessions of one role. It presents that role's certificate to Postgres.
 pub struct PgBouncer {
     _server: Server,
     role: String,
@@ -27,6 +27,7 @@ impl PgBouncer {
         let dir = postgres.path(&format!("pgbouncer-{role}"));
         std::fs::create_dir_all(&dir).unwrap();
         postgres::give(&dir, postgres.user());
+
         let name = format!("pgbouncer-{role}/server");
         postgres.issue_server(&name, ServerCertificate::Right);
         for file in [format!("{role}.pem"), format!("{role}-key.pem")] {
@@ -42,6 +43,7 @@ impl PgBouncer {
             postgres::as_user(program, postgres.user()).arg(dir.join("pgbouncer.ini")),
             port,
         );
+
         Self {
             _server: server,
             role: role.to_owned(),
@@ -59,21 +61,22 @@ impl PgBouncer {
 }
 
 fn configure(postgres: &Postgres, dir: &Path, role: &str, port: u16) {
-    let (own, ca) = (dir.display(), postgres.path("ca.pem"));
+    let (pooler_dir, ca) = (dir.display(), postgres.path("ca.pem"));
     let settings = format!(
         "[databases]\n* = host=localhost port={server}\n\
          [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n\
-         auth_type = scram-sha-256\nauth_file = {own}/users.txt\n\
+         auth_type = scram-sha-256\nauth_file = {pooler_dir}/users.txt\n\
          pool_mode = transaction\ndefault_pool_size = 4\nserver_login_retry = 1\nquery_wait_timeout = 5\n\
          client_tls_sslmode = verify-full\nclient_tls_ca_file = {ca}\n\
-         client_tls_cert_file = {own}/server.pem\nclient_tls_key_file = {own}/server-key.pem\n\
+         client_tls_cert_file = {pooler_dir}/server.pem\nclient_tls_key_file = {pooler_dir}/server-key.pem\n\
          server_tls_sslmode = verify-full\nserver_tls_ca_file = {ca}\n\
-         server_tls_cert_file = {own}/{role}.pem\nserver_tls_key_file = {own}/{role}-key.pem\n\
-         pidfile = {own}/pid-{port}\n",
+         server_tls_cert_file = {pooler_dir}/{role}.pem\nserver_tls_key_file = {pooler_dir}/{role}-key.pem\n\
+         pidfile = {pooler_dir}/pid-{port}\n",
         server = postgres.port,
         ca = ca.display()
     );
     let users = format!("\"{role}\" \"{PASSWORD}\"\n");
+
     for (file, text) in [("pgbouncer.ini", settings), ("users.txt", users)] {
         let file = dir.join(file);
         std::fs::write(&file, text).unwrap();

@@ -74,6 +74,7 @@ impl Leaf {
 
         let key = KeyPair::generate().unwrap();
         let cert = certify(&params, &key, issuer);
+
         let serial = params
             .serial_number
             .unwrap()
@@ -81,6 +82,7 @@ impl Leaf {
             .iter()
             .fold(0, |high, byte| high << 8 | u64::from(*byte));
         let fingerprint = hex::encode(Sha256::digest(cert.der()));
+
         Self {
             cert: cert.pem(),
             key: key.serialize_pem(),
@@ -111,7 +113,6 @@ impl Subject {
         }
     }
 
-    /// A client.
     #[must_use]
     pub fn client(name: &str) -> Self {
         Self {
@@ -134,14 +135,12 @@ impl Subject {
         }
     }
 
-    /// With a DNS name.
     #[must_use]
     pub fn dns(mut self, name: &str) -> Self {
         self.dns.push(name.to_owned());
         self
     }
 
-    /// With a URI.
     #[must_use]
     pub fn uri(mut self, uri: &str) -> Self {
         self.uris.push(uri.to_owned());
@@ -155,7 +154,6 @@ impl Subject {
         self
     }
 
-    /// Expired.
     #[must_use]
     pub const fn expired(mut self) -> Self {
         self.years = Some((2020, 2021));
@@ -176,11 +174,13 @@ impl Subject {
                 .subject_alt_names
                 .push(SanType::URI(uri.as_str().try_into().unwrap()));
         }
+
         params.distinguished_name = named(&self.name);
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages.clone_from(&self.usages);
         params.serial_number = Some(NEXT_SERIAL.fetch_add(1, Ordering::Relaxed).into());
+
         let (first, last) = self.years.unwrap_or((2020, 4095));
         params.not_before = date_time_ymd(first, 1, 1);
         params.not_after = date_time_ymd(last, 12, 31);

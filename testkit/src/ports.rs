@@ -61,6 +61,7 @@ pub fn reserve_nodes(nodes: u16) -> u16 {
             return base;
         }
     }
+
     panic!(
         "no ports for {nodes} nodes are free in {PORTS:?}; stop other test runs, or raise `ulimit -n`"
     );

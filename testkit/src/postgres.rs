@@ -37,16 +37,16 @@ pub struct Postgres {
     issuer: Authority,
 }
 
-/// What a server's certificate may be like.
+/// The kinds of server certificate that a test can choose from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerCertificate {
     /// For `localhost` and `127.0.0.1`.
     Right,
     /// For `elsewhere.example`.
     OtherName,
-    /// Its time is over.
+    /// Past its validity period.
     Expired,
-    /// Its time has not come.
+    /// Not yet valid.
     NotYet,
     /// Issued by a CA that is not `ca.pem`.
     UnknownCa,
@@ -68,17 +68,19 @@ impl Postgres {
     pub fn start_if_installed(dir: &Path) -> Option<Self> {
         let bin = installed()?;
 
-        // The server's user must be able to reach what is its own.
+        // The server's user must be able to reach its own files.
         std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o755)).unwrap();
         let (user, data) = (user(), dir.join("data"));
         let issuer = Authority::new("CA of the database");
         issuer.write(dir, "ca");
+
         std::fs::create_dir(&data).unwrap();
         give(&data, user);
         std::fs::set_permissions(&data, std::fs::Permissions::from_mode(0o700)).unwrap();
+
         let mut initdb = as_user(&bin.join("initdb"), user);
-        // Not by the locale of whoever runs the tests: it may not exist here, and messages would be
-        // in its language.
+        // Ignore the locale of whoever runs the tests: it may not exist here, and it would change
+        // the language of messages.
         initdb
             .args([
                 "-U",
@@ -92,11 +94,11 @@ impl Postgres {
                 "-D",
             ])
             .arg(&data);
-        let made = initdb.output().unwrap();
+        let output = initdb.output().unwrap();
         assert!(
-            made.status.success(),
+            output.status.success(),
             "{}",
-            String::from_utf8_lossy(&made.stderr)
+            String::from_utf8_lossy(&output.stderr)
         );
 
         let postgres = Self {
@@ -110,6 +112,7 @@ impl Postgres {
         postgres.certificates();
         configure(dir, postgres.port, user);
         postgres.go();
+
         Some(postgres)
     }
 
@@ -122,8 +125,9 @@ impl Postgres {
         std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(0o755)).unwrap();
         give(&data, self.user);
         std::fs::set_permissions(&data, std::fs::Permissions::from_mode(0o700)).unwrap();
-        let mut copy = as_user(&self.bin.join("pg_basebackup"), self.user);
-        copy.args([
+
+        let mut basebackup = as_user(&self.bin.join("pg_basebackup"), self.user);
+        basebackup.args([
             "-U",
             "postgres",
             "-p",
@@ -132,7 +136,7 @@ impl Postgres {
             "--checkpoint=fast",
             "--no-sync",
         ]);
-        let copied = copy
+        let output = basebackup
             .arg("-h")
             .arg(self.path("data"))
             .arg("-D")
@@ -140,10 +144,11 @@ impl Postgres {
             .output()
             .unwrap();
         assert!(
-            copied.status.success(),
+            output.status.success(),
             "{}",
-            String::from_utf8_lossy(&copied.stderr)
+            String::from_utf8_lossy(&output.stderr)
         );
+
         let issuer = Authority::new("issues nothing");
         let bin = self.bin.clone();
         let standby = Self {
@@ -156,9 +161,9 @@ impl Postgres {
         };
 
         // Read after the primary's `test.conf`.
-        let own = data.join("conf.d/the-standby.conf");
+        let standby_config = data.join("conf.d/the-standby.conf");
         std::fs::write(
-            &own,
+            &standby_config,
             format!(
                 "port = {}\nunix_socket_directories = '{}'\n",
                 standby.port,
@@ -166,7 +171,8 @@ impl Postgres {
             ),
         )
         .unwrap();
-        give(&own, self.user);
+        give(&standby_config, self.user);
+
         standby.go();
         standby
     }
@@ -178,7 +184,7 @@ impl Postgres {
 
     /// Starts it again on the same port, after [`Postgres::stop`] or [`Postgres::kill`].
     pub fn go(&self) {
-        // The shared memory of a killed server takes a moment to go.
+        // The shared memory of a killed server takes a moment to be released.
         eventually("Postgres to start", || self.try_go().then_some(()));
     }
 
@@ -193,8 +199,9 @@ impl Postgres {
             .spawn()
             .unwrap();
         *self.child.lock().unwrap() = Some(Process(child));
+
         eventually("the start of Postgres", || {
-            let over = self
+            let has_exited = self
                 .child
                 .lock()
                 .unwrap()
@@ -203,8 +210,8 @@ impl Postgres {
                 .try_wait()
                 .unwrap()
                 .is_some();
-            // The socket lies in its own directory, so an answer is its own.
-            (over || self.try_sql("postgres", "SELECT 1").is_ok()).then_some(!over)
+            // The socket is in this server's own directory, so no other server can answer.
+            (has_exited || self.try_sql("postgres", "SELECT 1").is_ok()).then_some(!has_exited)
         })
     }
 
@@ -219,8 +226,8 @@ impl Postgres {
         }
     }
 
-    /// `kill -9`, of all its processes: one that serves a session could otherwise still answer
-    /// once.
+    /// Kills all of its processes with SIGKILL. A surviving backend could otherwise answer one more
+    /// query.
     pub fn kill(&self) {
         let Some(mut child) = self.child.lock().unwrap().take() else {
             return;
@@ -245,10 +252,10 @@ impl Postgres {
             &format!("ALTER SYSTEM SET listen_addresses = '127.0.0.1,{address}'"),
         );
 
-        let access = self.path("data/pg_hba.conf");
+        let hba_file = self.path("data/pg_hba.conf");
         std::fs::write(
-            &access,
-            std::fs::read_to_string(&access)
+            &hba_file,
+            std::fs::read_to_string(&hba_file)
                 .unwrap()
                 .replace("127.0.0.0/8", "samenet"),
         )
@@ -256,15 +263,15 @@ impl Postgres {
         self.restart();
     }
 
-    /// From now on nothing can be written to this database (or, again, it can); sessions end so
-    /// that all notice.
+    /// Turns read-only mode on or off for a database, and ends all sessions so that it takes
+    /// effect.
     pub fn read_only(&self, database: &str, on: bool) {
         // The superuser's own session is spared, else it could not be turned off again.
-        let set = format!(
+        let statement = format!(
             "ALTER DATABASE {database} SET default_transaction_read_only = {}",
             if on { "on" } else { "off" }
         );
-        self.sql("postgres", &set);
+        self.sql("postgres", &statement);
         self.end_sessions();
     }
 
@@ -277,10 +284,11 @@ impl Postgres {
         );
     }
 
-    /// Shows this certificate to all who connect from now on.
+    /// Presents this certificate to all new connections.
     pub fn show(&self, certificate: ServerCertificate) {
         self.issue_server("server", certificate);
         give(&self.path("server-key.pem"), self.user);
+
         let reloads = || {
             self.log()
                 .matches("received SIGHUP, reloading configuration files")
@@ -292,15 +300,15 @@ impl Postgres {
         // A process that is forked after the line in the log has the new certificate.
     }
 
-    /// Roles and a database as `archive migrate` expects them: an owner, a writer, a reader.
-    /// Answers its name.
+    /// Creates a database with the roles that `archive migrate` expects (owner, writer, reader),
+    /// and returns its name.
     pub fn archive(&self, database: &'static str) -> &'static str {
         for role in [OWNER, WRITER, READER] {
-            let known = self.sql(
+            let existing = self.sql(
                 "postgres",
                 &format!("SELECT 1 FROM pg_roles WHERE rolname = '{role}'"),
             );
-            if known.trim().is_empty() {
+            if existing.trim().is_empty() {
                 self.sql(
                     "postgres",
                     &format!("CREATE ROLE {role} LOGIN PASSWORD '{PASSWORD}'"),
@@ -308,6 +316,7 @@ impl Postgres {
                 self.issue(role, role);
             }
         }
+
         self.sql(
             "postgres",
             &format!("CREATE DATABASE {database} OWNER {OWNER}"),
@@ -331,13 +340,14 @@ impl Postgres {
         std::fs::read_to_string(self.dir.join("postgres.log")).unwrap_or_default()
     }
 
-    /// Runs SQL as the superuser over the local socket; the rows, columns apart by commas.
+    /// Runs SQL as the superuser over the local socket, and returns the rows with comma-separated
+    /// columns.
     pub fn sql(&self, database: &str, text: &str) -> String {
         self.try_sql(database, text)
-            .unwrap_or_else(|why| panic!("{why}"))
+            .unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// As [`Postgres::sql`]; what psql complained about.
+    /// Like [`Postgres::sql`], but returns psql's error output instead of panicking.
     pub fn try_sql(&self, database: &str, text: &str) -> Result<String, String> {
         let mut psql = command(self.bin.join("psql"));
         // Not bound by what `read_only` set.
@@ -362,6 +372,7 @@ impl Postgres {
             "-c",
             text,
         ]);
+
         let output = psql.stdin(Stdio::null()).output().unwrap();
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         if output.status.success() {
@@ -371,8 +382,8 @@ impl Postgres {
         }
     }
 
-    /// Writes `FILE.pem` and `FILE-key.pem`: a client certificate of this common name, of the right
-    /// CA.
+    /// Writes `FILE.pem` and `FILE-key.pem`: a client certificate with this common name, issued by
+    /// the trusted CA.
     pub fn issue(&self, file: &str, common_name: &str) {
         self.issuer
             .issue(&Subject::client(common_name))
@@ -386,15 +397,14 @@ impl Postgres {
             .write(&self.dir, file);
     }
 
-    /// A client certificate whose time is over.
+    /// An expired client certificate.
     pub fn issue_expired(&self, file: &str, common_name: &str) {
         self.issuer
             .issue(&Subject::client(common_name).expired())
             .write(&self.dir, file);
     }
 
-    /// Writes `FILE.pem` and `FILE-key.pem` for a server (of this machine, unless it is to be
-    /// wrong).
+    /// Writes `FILE.pem` and `FILE-key.pem`: a server certificate of the given kind.
     pub fn issue_server(&self, file: &str, certificate: ServerCertificate) {
         let localhost = Subject::node("localhost");
         let subject = match certificate {
@@ -432,7 +442,7 @@ impl Postgres {
         write_secret(&self.path("wrong-password"), "another one");
     }
 
-    /// For what runs beside it as the same user: a pooler.
+    /// The server's uid and gid, so that a pooler can run as the same user.
     pub(super) const fn user(&self) -> Option<(u32, u32)> {
         self.user
     }
@@ -448,8 +458,8 @@ impl Drop for Postgres {
     }
 }
 
-/// The newest version that is installed.
-/// The directory of the server's programs, for a test that starts it in its own way.
+/// The program directory of the newest installed version, for a test that starts the server in its
+/// own way.
 pub fn programs() -> PathBuf {
     need::require(
         "postgres",
@@ -465,6 +475,7 @@ fn installed() -> Option<PathBuf> {
         .flatten();
     let mut found: Vec<PathBuf> = versions.map(|version| version.path().join("bin")).collect();
     found.sort();
+
     let path = std::env::var_os("PATH").unwrap_or_default();
     let places = found.into_iter().rev().chain(std::env::split_paths(&path));
     let mut places = places.filter(|bin| {
@@ -475,13 +486,14 @@ fn installed() -> Option<PathBuf> {
     places.next()
 }
 
-/// Postgres refuses to run as root: then as `postgres`, else as `nobody`.
+/// Postgres refuses to run as root, so root runs it as `postgres` or, failing that, as `nobody`.
 fn user() -> Option<(u32, u32)> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }
+
     let users = std::fs::read_to_string("/etc/passwd").unwrap();
-    let of = |name: &str| {
+    let ids_of = |name: &str| {
         let line = users
             .lines()
             .find(|line| line.split(':').next() == Some(name))?;
@@ -491,14 +503,15 @@ fn user() -> Option<(u32, u32)> {
             .map(|number| number.parse().unwrap());
         Some((numbers.next()?, numbers.next()?))
     };
+
     Some(
-        of("postgres")
-            .or_else(|| of("nobody"))
+        ids_of("postgres")
+            .or_else(|| ids_of("nobody"))
             .expect("a user without rights"),
     )
 }
 
-/// Makes it that user's own.
+/// Makes `user` the owner of `path`.
 pub(super) fn give(path: &Path, user: Option<(u32, u32)>) {
     if let Some((uid, gid)) = user {
         chown(path, Some(uid), Some(gid)).unwrap();
@@ -523,18 +536,21 @@ fn configure(dir: &Path, port: u16, user: Option<(u32, u32)>) {
         data = data.display(),
         dir = dir.display()
     );
-    // Read after postgresql.conf is; so the defaults of initdb stay.
+
+    // Read after postgresql.conf, so initdb's other defaults stay in effect.
     let file = data.join("conf.d");
     std::fs::create_dir_all(&file).unwrap();
     give(&file, user);
     let file = file.join("test.conf");
     std::fs::write(&file, settings).unwrap();
     give(&file, user);
+
     let main = data.join("postgresql.conf");
     let text = std::fs::read_to_string(&main).unwrap();
     if !text.contains("\ninclude_dir = 'conf.d'") {
         std::fs::write(&main, text + "\ninclude_dir = 'conf.d'\n").unwrap();
     }
+
     // No connection without TLS, the password and a certificate of that name.
     let access = "local all postgres trust\nlocal replication postgres trust\n\
                  hostssl all all 127.0.0.0/8 scram-sha-256 clientcert=verify-full\n";

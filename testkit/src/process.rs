@@ -180,8 +180,8 @@ impl Drop for Process {
 /// The processes that `pid` has started and that still run.
 pub(crate) fn children(pid: u32) -> Vec<u32> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let all = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    all.filter(|other| parent(*other) == Some(pid)).collect()
+    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter(|other| parent(*other) == Some(pid)).collect()
 }
 
 /// Whether a process runs; a zombie does not.

@@ -72,6 +72,7 @@ impl Server {
             );
             TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()
         });
+
         server
     }
 

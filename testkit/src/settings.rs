@@ -18,11 +18,13 @@ pub fn with_test_defaults(sections: &str) -> String {
         .filter(|line| line.trim() != "{}")
         .map(str::to_owned)
         .collect();
+
     match lines.iter_mut().find(|line| line.starts_with("raft:")) {
         Some(line) if line.contains("leader-wait") => {}
         Some(line) => *line = line.replacen('{', &format!("{{{LEADER_WAIT}, "), 1),
         None => lines.push(format!("raft: {{{LEADER_WAIT}}}")),
     }
+
     let text = lines.join("\n") + "\n";
     if text.lines().any(|line| line.starts_with("disk:")) {
         text
@@ -41,11 +43,13 @@ mod tests {
             with_test_defaults(""),
             format!("raft: {{{LEADER_WAIT}}}\n{DISK}")
         );
-        let own =
+
+        let custom =
             "keymanager: {enabled: true}\nraft: {snapshot-every: 40}\ndisk: {stop-percent: 90}\n";
-        let expected = own.replace("raft: {", &format!("raft: {{{LEADER_WAIT}, "));
-        assert_eq!(with_test_defaults(own), expected);
+        let expected = custom.replace("raft: {", &format!("raft: {{{LEADER_WAIT}, "));
+        assert_eq!(with_test_defaults(custom), expected);
         assert_eq!(with_test_defaults(&expected), expected);
+
         assert_eq!(
             with_test_defaults("a:\n  b: c"),
             format!("a:\n  b: c\nraft: {{{LEADER_WAIT}}}\n{DISK}")

@@ -84,6 +84,7 @@ impl Deadline {
             "timed out after {:?}: {what}",
             self.limit
         );
+
         (waited / 10).clamp(Duration::from_millis(2), Duration::from_millis(100))
     }
 }
