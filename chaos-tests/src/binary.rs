@@ -72,10 +72,11 @@ fn existing(path: PathBuf) -> Result<PathBuf, BinaryError> {
 
 /// `target/<profile>`, from `target/<profile>/consigner-chaos` or `target/<profile>/deps/<test>`.
 fn profile_dir() -> Result<PathBuf, BinaryError> {
-    let own = std::env::current_exe().map_err(BinaryError::OwnPath)?;
-    let dir = own
+    let executable = std::env::current_exe().map_err(BinaryError::OwnPath)?;
+    let dir = executable
         .parent()
-        .ok_or_else(|| BinaryError::Place(own.clone()))?;
+        .ok_or_else(|| BinaryError::Place(executable.clone()))?;
+
     let is_deps = dir.file_name().is_some_and(|name| name == "deps");
     let dir = if is_deps {
         dir.parent().unwrap_or(dir)

@@ -22,7 +22,7 @@ pub struct Cli {
 /// The result of a command.
 #[derive(Debug, Clone)]
 pub struct CommandOutput {
-    /// Exit code; `None`: a signal.
+    /// The exit code, or `None` if a signal ended the process.
     pub code: Option<i32>,
     /// Standard output.
     pub stdout: String,
@@ -74,6 +74,7 @@ async fn ended(mut command: Command) -> std::io::Result<CommandOutput> {
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
+
     let output = tokio::time::timeout(DEADLINE, command.output()).await??;
     Ok(CommandOutput {
         code: output.status.code(),

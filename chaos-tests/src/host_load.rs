@@ -27,16 +27,18 @@ impl HostLoad {
     #[must_use]
     pub fn observe() -> Self {
         let delays = Arc::<Mutex<Vec<_>>>::default();
-        let seen = delays.clone();
+        let recorded = delays.clone();
         let task = tokio::spawn(async move {
             loop {
                 let due = Instant::now() + TICK;
                 tokio::time::sleep(TICK).await;
-                seen.lock()
+                recorded
+                    .lock()
                     .unwrap_or_else(PoisonError::into_inner)
                     .push((due, due.elapsed()));
             }
         });
+
         Self { delays, task }
     }
 

@@ -26,7 +26,7 @@ const CALL_DEADLINE: Duration = Duration::from_secs(120);
 /// How long an unacknowledged deletion is retried, to outlast elections and restarts.
 const PROMISE_DEADLINE: Duration = Duration::from_secs(300);
 
-/// Between two tries.
+/// The pause between two attempts.
 const AGAIN: Duration = Duration::from_millis(200);
 
 /// PBKDF2 rounds of the keystores made here: the minimum, as key derivation is not under test.
@@ -46,7 +46,7 @@ pub struct LockedKey {
 /// The response to a deletion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deleted {
-    /// In the order of asking: `deleted`, `not_active`, `not_found`, `error`.
+    /// One per key, in request order: `deleted`, `not_active`, `not_found` or `error`.
     pub statuses: Vec<String>,
     /// EIP-3076 text.
     pub interchange: String,
@@ -58,20 +58,14 @@ pub enum KeyManagerError {
     /// No answer.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Another status than 200.
+    /// A status other than 200.
     #[error("{status}: {body}")]
-    Status {
-        /// The status.
-        status: u16,
-        /// The body.
-        body: String,
-    },
+    Status { status: u16, body: String },
     /// 200, but in no known form.
     #[error("the answer cannot be read ({why}): {body}")]
     Answer {
         /// What is wrong with it.
         why: String,
-        /// The body.
         body: String,
     },
     /// No deletion was acknowledged in time.
@@ -132,9 +126,8 @@ impl KeyManager {
         Self { recorder }
     }
 
-    /// Imports keystores, with a history if given, and returns the status of each. Retries while
-    /// the cluster answers
-    /// 503. After an error the keys may still have been imported.
+    /// Imports keystores, with a history if given, and returns the status of each. Retries on
+    /// status 503. After an error the keys may still have been imported.
     pub async fn import(
         &self,
         node: u64,
@@ -148,7 +141,8 @@ impl KeyManager {
         let begin = |key: &LockedKey| {
             history.importing(node, key.validator, marks.get(&key.validator).copied())
         };
-        let places: Vec<usize> = keys.iter().map(begin).collect();
+        let indexes: Vec<usize> = keys.iter().map(begin).collect();
+
         let mut body = json!({
             "keystores": keys.iter().map(|key| key.keystore.as_str()).collect::<Vec<_>>(),
             "passwords": keys.iter().map(|key| key.password.as_str()).collect::<Vec<_>>(),
@@ -156,9 +150,10 @@ impl KeyManager {
         if let Some(text) = interchange {
             body["slashing_protection"] = text.into();
         }
-        let until = Instant::now() + PROMISE_DEADLINE;
+
+        let deadline = Instant::now() + PROMISE_DEADLINE;
         let body = body.to_string();
-        let mut is_again = false;
+        let mut is_retry = false;
         // Without a quorum the keys may or may not be imported. The retries count as one import in
         // the history.
         let answer = loop {
@@ -168,16 +163,19 @@ impl KeyManager {
                 Ok(answer) => answer.data.iter().any(Status::is_undecided),
                 Err(error) => matches!(error, KeyManagerError::Status { status: 503, .. }),
             };
-            if !is_undecided || Instant::now() >= until {
+            if !is_undecided || Instant::now() >= deadline {
                 break answer?;
             }
 
-            is_again = true;
+            is_retry = true;
             tokio::time::sleep(AGAIN).await;
         };
-        places.into_iter().for_each(|place| history.imported(place));
+
+        indexes
+            .into_iter()
+            .for_each(|index| history.imported(index));
         let status = |entry: Status| match entry.status.as_str() {
-            "duplicate" if is_again => "imported".to_owned(),
+            "duplicate" if is_retry => "imported".to_owned(),
             _ => entry.status,
         };
         Ok(answer.data.into_iter().map(status).collect())
@@ -186,14 +184,16 @@ impl KeyManager {
     /// Deletes keys, without retrying. After an error the keys may still have been deleted.
     pub async fn delete(&self, node: u64, keys: &[PublicKey]) -> Result<Deleted, KeyManagerError> {
         let history = self.recorder.history();
-        let places: Vec<usize> = keys
+        let indexes: Vec<usize> = keys
             .iter()
             .map(|key| history.deleting(node, *key))
             .collect();
+
         let response = self
             .call(node, Method::DELETE, json!({"pubkeys": keys}).to_string())
             .await?;
         let at = history.acknowledged().await;
+
         let answer: Statuses = read(&response)?;
         let statuses: Vec<String> = answer.data.into_iter().map(|entry| entry.status).collect();
         let unreadable = |why: String| KeyManagerError::Answer {
@@ -203,13 +203,15 @@ impl KeyManager {
         let interchange = answer
             .slashing_protection
             .ok_or_else(|| unreadable("no slashing_protection".to_owned()))?;
-        let all = observation::marks(interchange.as_bytes()).map_err(unreadable)?;
-        for ((key, place), status) in keys.iter().zip(places).zip(&statuses) {
+        let marks_by_key = observation::marks(interchange.as_bytes()).map_err(unreadable)?;
+
+        for ((key, index), status) in keys.iter().zip(indexes).zip(&statuses) {
             if matches!(status.as_str(), "deleted" | "not_active") {
-                let marks: Marks = all.get(key).copied().unwrap_or_default();
-                history.deleted(place, DeletionAck { at, marks });
+                let marks: Marks = marks_by_key.get(key).copied().unwrap_or_default();
+                history.deleted(index, DeletionAck { at, marks });
             }
         }
+
         Ok(Deleted {
             statuses,
             interchange,
@@ -222,12 +224,12 @@ impl KeyManager {
         node: u64,
         keys: &[PublicKey],
     ) -> Result<Deleted, KeyManagerError> {
-        let until = Instant::now() + PROMISE_DEADLINE;
+        let deadline = Instant::now() + PROMISE_DEADLINE;
         loop {
             let outcome = self.delete(node, keys).await;
             match &outcome {
                 Ok(deleted) if deleted.is_promise() => return outcome,
-                Ok(_) | Err(_) if Instant::now() < until => tokio::time::sleep(AGAIN).await,
+                Ok(_) | Err(_) if Instant::now() < deadline => tokio::time::sleep(AGAIN).await,
                 Ok(deleted) => {
                     return Err(KeyManagerError::NoPromise {
                         last: format!("{deleted:?}"),
@@ -302,6 +304,7 @@ mod tests {
         let opened = Keystore::parse(locked.keystore.as_bytes())
             .unwrap()
             .decrypt(&Password::new("correct horse"));
+
         assert_eq!(opened.unwrap().public_key(), locked.validator);
         assert!(!format!("{locked:?}").contains("horse"));
     }

@@ -227,7 +227,8 @@ const EXAMPLES: &str = "Examples:
 /// The run could not take place.
 const COULD_NOT: u8 = 2;
 
-// One thread: what is read first is stamped first (see `consigner_chaos::oracle::key_events`).
+// A single thread, so that responses are timestamped in the order in which they are read (see
+// `consigner_chaos::oracle::key_events`).
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let args = Args::parse();
@@ -258,30 +259,30 @@ async fn reported(mut args: Args, json: bool) -> Result<ExitCode, Box<dyn std::e
         Some(Measure::Archive(args)) => archived(args, json)
             .await
             .map(|(text, is_good)| print(&text, is_good)),
-        Some(Measure::Partition(own)) => {
+        Some(Measure::Partition(subcommand)) => {
             // These mean the same before the subcommand as after it.
-            let seed = own.seed.or(args.seed);
-            let html = own.html.or(args.html);
-            let binary = own.binary.or(args.binary);
+            let seed = subcommand.seed.or(args.seed);
+            let html = subcommand.html.or(args.html);
+            let binary = subcommand.binary.or(args.binary);
             partitioned(
                 Partition {
                     seed,
                     html,
                     binary,
-                    ..own
+                    ..subcommand
                 },
                 json,
             )
             .await
         }
-        Some(Measure::Devnet(own)) => {
-            let html = own.html.or(args.html);
-            let binary = own.binary.or(args.binary);
+        Some(Measure::Devnet(subcommand)) => {
+            let html = subcommand.html.or(args.html);
+            let binary = subcommand.binary.or(args.binary);
             run_devnet(
                 Devnet {
                     html,
                     binary,
-                    ..own
+                    ..subcommand
                 },
                 json,
             )
@@ -322,7 +323,8 @@ impl Page for devnet::Report {
     }
 }
 
-/// Tries the page's path first, so that no long run is lost to a wrong one.
+/// Runs `run` and writes its page. The path is tested first, so that a bad one cannot waste a long
+/// run.
 async fn with_page(
     page: Option<PathBuf>,
     json: bool,
@@ -334,6 +336,7 @@ async fn with_page(
             page.display()
         )
     };
+
     if let Some(page) = &page {
         let is_new = !page.exists();
         File::options()
@@ -345,8 +348,10 @@ async fn with_page(
             std::fs::remove_file(page)?;
         }
     }
+
     let report = run.await?;
     let code = print(&text(&report, json), report.is_good());
+
     if let Some(page) = &page {
         std::fs::write(page, report.page()).map_err(|error| unwritable(page, error))?;
         eprintln!("report: {}", page.display());
@@ -365,6 +370,7 @@ async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn st
         binary,
         inside,
     } = args;
+
     let seed = seed_or_random(seed)?;
     let binary = binary::absolute(binary.map_or_else(binary::beside, Ok)?)?;
     let nodes = nodes.unwrap_or(if faults.is_empty() && seed % 2 == 0 {
@@ -372,6 +378,7 @@ async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn st
     } else {
         5
     });
+
     let options = partition::Options {
         seed,
         nodes,
@@ -381,10 +388,12 @@ async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn st
         binary,
     };
     options.check()?;
+
     let Some(dir) = inside else {
         partition::check_host(&options).await?;
         return Ok(repeat_in_namespaces().await?);
     };
+
     eprintln!("again: {}", options.command());
     let page = html.unwrap_or_else(|| format!("chaos-{seed}.html").into());
     with_page(Some(page), json, async {
@@ -411,6 +420,7 @@ async fn run_devnet(args: Devnet, json: bool) -> Result<ExitCode, Box<dyn std::e
         devnet::check_host().await?;
         return Ok(repeat_in_namespaces().await?);
     };
+
     eprintln!("again: {}", options.command());
     let page = args.html.unwrap_or_else(|| "devnet.html".into());
     with_page(Some(page), json, async {
@@ -442,6 +452,7 @@ fn text<R: serde::Serialize + std::fmt::Display>(report: &R, json: bool) -> Stri
 async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn std::error::Error>> {
     let binary = args.binary.map_or_else(binary::beside, Ok)?;
     let _turn = Turn::wait().await?;
+
     if args.throughput {
         let Archive {
             rounds,
@@ -462,19 +473,21 @@ async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn s
             .ok_or("there is no Postgres")?;
         return Ok((text(&report, json), true));
     }
+
     let seed = seed_or_random(args.seed)?;
-    let ways = args.way.map_or_else(
+    let modes = args.way.map_or_else(
         || vec![ConnectionMode::Direct, ConnectionMode::Pgbouncer],
         |way| vec![way],
     );
+
     let mut reports = Vec::new();
     let mut is_good = true;
-    for way in &ways {
+    for way in &modes {
         let options = ArchiveOptions {
             seed,
             binary: binary.clone(),
             // The runs share the requested number of decisions.
-            decisions: args.decisions / ways.len() as u64,
+            decisions: args.decisions / modes.len() as u64,
             way: *way,
             troubles: args.postgres_faults.clone(),
             leader_kills: args.kills,
@@ -488,12 +501,13 @@ async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn s
         is_good &= report.is_good();
         reports.push(text(&report, json));
     }
-    let all = if json {
+
+    let output = if json {
         format!("[{}]", reports.join(","))
     } else {
         reports.join("\n\n")
     };
-    Ok((all, is_good))
+    Ok((output, is_good))
 }
 
 async fn measured(args: Failover) -> Result<FailoverReport, Box<dyn std::error::Error>> {
@@ -507,6 +521,7 @@ async fn measured(args: Failover) -> Result<FailoverReport, Box<dyn std::error::
         config_overlay,
         binary,
     } = args;
+
     let binary = binary.map_or_else(binary::beside, Ok)?;
     let overlay = config_overlay.map(std::fs::read_to_string).transpose()?;
     let freeze = Duration::from_millis(freeze);
@@ -520,6 +535,7 @@ async fn measured(args: Failover) -> Result<FailoverReport, Box<dyn std::error::
         validators,
         overlay,
     };
+
     let _turn = Turn::wait().await?;
     Ok(failover::run(&options).await?)
 }
@@ -552,6 +568,7 @@ async fn run(args: Args) -> Result<Report, Box<dyn std::error::Error>> {
         validators,
         rounds_per_second: rate,
     };
+
     eprintln!("again: {}", options.command());
     let _turn = Turn::wait().await?;
     Ok(scenario::run(&options).await?)

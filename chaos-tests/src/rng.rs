@@ -29,7 +29,7 @@ impl Rng {
         if bound == 0 { 0 } else { self.next() % bound }
     }
 
-    /// True once in so many times.
+    /// Returns `true` with a probability of one in `times`.
     pub const fn one_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }

@@ -114,9 +114,11 @@ impl Needles {
             bytes.len() >= BYTES_MIN,
             "{name} is too short to be searched for"
         );
+
         if self.needles.iter().any(|needle| needle.bytes == bytes) {
             return;
         }
+
         if self.beginnings.is_empty() {
             self.beginnings = vec![Vec::new(); 1 << 16];
         }
@@ -125,6 +127,7 @@ impl Needles {
         {
             beginning.push(self.needles.len());
         }
+
         self.needles.push(Needle {
             name,
             bytes: bytes.to_vec(),
@@ -145,15 +148,19 @@ impl Needles {
 
     /// Finds the secrets in these bytes, each once.
     #[must_use]
-    pub fn find(&self, place: &str, hay: &[u8]) -> BTreeSet<Finding> {
-        let mut found = BTreeSet::new();
+    pub fn find(&self, place: &str, haystack: &[u8]) -> BTreeSet<Finding> {
+        let mut findings = BTreeSet::new();
         let mut position = 0;
-        while let Some(rest) = hay.get(position..).filter(|rest| rest.len() >= BYTES_MIN) {
+        while let Some(rest) = haystack
+            .get(position..)
+            .filter(|rest| rest.len() >= BYTES_MIN)
+        {
             // Log segments are preallocated with zeros, and mostly stay so.
             if rest.starts_with(&NOTHING) {
                 position += NOTHING.len() - BYTES_MIN;
                 continue;
             }
+
             let candidates = beginning(rest).and_then(|beginning| self.beginnings.get(beginning));
             for needle in candidates
                 .into_iter()
@@ -161,7 +168,7 @@ impl Needles {
                 .filter_map(|index| self.needles.get(*index))
             {
                 if rest.starts_with(&needle.bytes) {
-                    found.insert(Finding {
+                    findings.insert(Finding {
                         what: needle.name.clone(),
                         place: place.to_owned(),
                     });
@@ -169,7 +176,8 @@ impl Needles {
             }
             position += 1;
         }
-        found
+
+        findings
     }
 
     /// Finds the secrets in the files below a directory, except those that `may_hold` exempts.
@@ -188,6 +196,7 @@ impl Needles {
                 }
             }
         }
+
         Ok(searched)
     }
 }
@@ -199,19 +208,20 @@ pub struct Searched {
     pub files: Vec<PathBuf>,
     /// Their total size.
     pub bytes: u64,
-    /// Secrets.
+    /// The secrets that were found.
     pub found: BTreeSet<Finding>,
 }
 
 impl Searched {
     fn add(&mut self, needles: &Needles, file: &Path) -> io::Result<()> {
         let content = match std::fs::metadata(file) {
-            Ok(known) if known.len() > FILE_BYTES_MAX => {
+            Ok(metadata) if metadata.len() > FILE_BYTES_MAX => {
                 return Err(io::ErrorKind::FileTooLarge.into());
             }
             Ok(_) => std::fs::read(file),
             Err(error) => Err(error),
         };
+
         match content {
             Ok(content) => {
                 self.found
@@ -282,10 +292,11 @@ mod tests {
             STANDARD_NO_PAD.encode("user:correct horse battery").into(),
             hex::encode("correct horse battery").into(),
         ];
+
         for form in forms {
-            let hay = [b"level=info message=\"", form.as_slice(), b"\" more"].concat();
+            let haystack = [b"level=info message=\"", form.as_slice(), b"\" more"].concat();
             assert!(
-                !needles().find("a line", &hay).is_empty(),
+                !needles().find("a line", &haystack).is_empty(),
                 "{:?}",
                 String::from_utf8_lossy(&form)
             );
@@ -313,9 +324,11 @@ mod tests {
         std::fs::write(dir.path().join("a/b/planted"), SECRET).unwrap();
         std::fs::write(dir.path().join("a/the.key"), SECRET).unwrap();
         std::fs::write(dir.path().join("clean"), "nothing").unwrap();
+
         let searched = needles()
             .find_below(dir.path(), &|path| path.ends_with("the.key"))
             .unwrap();
+
         assert_eq!((searched.files.len(), searched.found.len()), (2, 1));
         assert!(
             searched

@@ -24,7 +24,6 @@ pub enum ServiceError {
     Silent {
         /// The request's path.
         path: String,
-        /// The cause.
         source: std::io::Error,
     },
     /// It answers with an error.
@@ -32,9 +31,7 @@ pub enum ServiceError {
     Answer {
         /// The request's path.
         path: String,
-        /// Its status.
         status: u16,
-        /// The body.
         body: String,
     },
 }
@@ -59,17 +56,19 @@ impl Service {
         } else {
             body.to_string()
         };
+
         let authority = format!("127.0.0.1:{}", self.server.port);
-        let called = timeout(
+        let result = timeout(
             CALL_DEADLINE,
             plain::call(&authority, method, path, headers, &body),
         )
         .await;
-        let called = called.unwrap_or_else(|_late| Err(std::io::ErrorKind::TimedOut.into()));
-        let (status, body) = called.map_err(|source| ServiceError::Silent {
+        let result = result.unwrap_or_else(|_late| Err(std::io::ErrorKind::TimedOut.into()));
+        let (status, body) = result.map_err(|source| ServiceError::Silent {
             path: path.to_owned(),
             source,
         })?;
+
         if (200..300).contains(&status) {
             return Ok(serde_json::from_slice(&body).unwrap_or_default());
         }

@@ -41,6 +41,7 @@ fn stat(pid: u32) -> Option<Stat> {
     // The name is in parentheses and may contain anything; the third field follows it.
     let rest: Vec<&str> = text.rsplit_once(')')?.1.split_ascii_whitespace().collect();
     let number = |field: usize| rest.get(field - 3)?.parse::<u64>().ok();
+
     let own = number(14)? + number(15)?;
     let waited_for = number(16)? + number(17)?;
     Some(Stat {

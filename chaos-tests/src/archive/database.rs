@@ -36,25 +36,27 @@ pub struct Database {
 
 impl Database {
     /// Starts the database, or returns `None` if a program is missing.
-    pub fn start(way: ConnectionMode) -> std::io::Result<Option<Self>> {
+    pub fn start(mode: ConnectionMode) -> std::io::Result<Option<Self>> {
         let home = tempfile::Builder::new()
             .prefix("consigner-archive-")
             .tempdir()?;
         let Some(postgres) = Postgres::start_if_installed(home.path()) else {
             return Ok(None);
         };
+
         postgres.archive(NAME);
-        let pooler = match way {
+        let pooler = match mode {
             ConnectionMode::Direct => None,
             ConnectionMode::Pgbouncer => match find_program("pgbouncer") {
                 Some(program) => Some(PgBouncer::start_program(&program, &postgres, WRITER)),
                 None => return Ok(None),
             },
         };
+
         Ok(Some(Self {
             postgres: Arc::new(postgres),
             pooler,
-            way,
+            way: mode,
             host: "localhost".to_owned(),
             _home: home,
         }))
@@ -80,10 +82,12 @@ impl Database {
             ConnectionMode::Direct => "require",
             ConnectionMode::Pgbouncer => "prefer",
         };
+
         let ca = self.file("ca.pem");
         let password = self.file("password");
         let cert = self.file(&format!("{WRITER}.pem"));
         let key = self.file(&format!("{WRITER}-key.pem"));
+
         format!(
             "archive:\n  postgres:\n    url: {url}\n    ca: {ca}\n    cert: {cert}\n    key: {key}\n    \
              password-file: {password}\n    channel-binding: {binding}\n    flush-interval: 250ms\n    \
@@ -120,6 +124,7 @@ impl Database {
             ("--db-key", key),
             ("--db-password-file", file("password")),
         ];
+
         pairs
             .into_iter()
             .flat_map(|(flag, value)| [flag.to_owned(), value])
@@ -152,6 +157,7 @@ impl Database {
                 .and_then(|text| rows(&text))?;
             Ok((signed, refused))
         };
+
         self.aside(read)
             .await
             .unwrap_or_else(|| Err("the look at the rows broke off".to_owned()))
@@ -186,8 +192,8 @@ impl Database {
 }
 
 /// Injects a fault; [`end`] removes it.
-pub(super) fn begin(postgres: &Postgres, trouble: DatabaseFault) {
-    match trouble {
+pub(super) fn begin(postgres: &Postgres, fault: DatabaseFault) {
+    match fault {
         DatabaseFault::Kill | DatabaseFault::KillWithLeader => postgres.kill(),
         DatabaseFault::Stop => postgres.stop(),
         DatabaseFault::ReadOnly => postgres.read_only(NAME, true),
@@ -208,8 +214,8 @@ pub(super) fn begin(postgres: &Postgres, trouble: DatabaseFault) {
 }
 
 /// Removes a fault.
-pub(super) fn end(postgres: &Postgres, trouble: DatabaseFault) {
-    match trouble {
+pub(super) fn end(postgres: &Postgres, fault: DatabaseFault) {
+    match fault {
         DatabaseFault::Kill | DatabaseFault::KillWithLeader | DatabaseFault::Stop => postgres.go(),
         DatabaseFault::ReadOnly => postgres.read_only(NAME, false),
         DatabaseFault::Untrusted => {

@@ -16,17 +16,12 @@ use consigner_rules::{PublicKey, Signature};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The name of a check in reports; see the module's table.
+/// The names of the checks in reports; see the table above.
 pub const COMPLETE: &str = "archive is complete";
-/// See the table above.
 pub const NOTHING_ELSE: &str = "archive has nothing else";
-/// See the table above.
 pub const SAFE: &str = "S1 in the archive";
-/// See the table above.
 pub const LIVE: &str = "archive agrees with the live state";
-/// See the table above.
 pub const EXPORT: &str = "export of the archive";
-/// See the table above.
 pub const L2: &str = "L2";
 
 /// Violations of one kind that a report lists; the total is reported too.
@@ -56,7 +51,6 @@ pub struct ArchiveEvidence {
     pub exported: Vec<Claim>,
     /// By node: the watermarks that it exports.
     pub live: BTreeMap<u64, BTreeMap<PublicKey, Marks>>,
-    /// Outages.
     pub outages: Vec<Outage>,
 }
 
@@ -73,39 +67,39 @@ struct Outcomes {
 
 /// Runs all checks.
 #[must_use]
-pub fn judge(proof: &ArchiveEvidence) -> Vec<Violation> {
+pub fn judge(evidence: &ArchiveEvidence) -> Vec<Violation> {
     [
-        rows_match_requests(proof),
-        live(proof),
-        export(proof),
-        outages(proof),
+        rows_match_requests(evidence),
+        live(evidence),
+        export(evidence),
+        outages(evidence),
     ]
     .concat()
 }
 
 /// Runs the checks that need only the requests and the rows.
 #[must_use]
-pub fn rows_match_requests(proof: &ArchiveEvidence) -> Vec<Violation> {
-    let fates = fates(&proof.exchanges);
+pub fn rows_match_requests(evidence: &ArchiveEvidence) -> Vec<Violation> {
+    let fates = fates(&evidence.exchanges);
     [
-        signatures(proof, &fates),
-        refusals(proof, &fates),
-        s1(proof),
+        signatures(evidence, &fates),
+        refusals(evidence, &fates),
+        s1(evidence),
     ]
     .concat()
 }
 
 /// The number of signature rows whose reply no client received.
 #[must_use]
-pub fn untold(proof: &ArchiveEvidence) -> usize {
-    let fates = fates(&proof.exchanges);
-    proof
+pub fn untold(evidence: &ArchiveEvidence) -> usize {
+    let fates = fates(&evidence.exchanges);
+    evidence
         .signed
         .iter()
         .filter(|row| {
             fates
                 .get(&row.claim)
-                .is_none_or(|fate| fate.acknowledged == 0)
+                .is_none_or(|outcomes| outcomes.acknowledged == 0)
         })
         .count()
 }
@@ -114,41 +108,46 @@ fn fates(exchanges: &[Exchange]) -> BTreeMap<Claim, Outcomes> {
     let mut fates: BTreeMap<Claim, Outcomes> = BTreeMap::new();
     for exchange in exchanges {
         let message = &exchange.message;
-        let fate = fates
+        let outcomes = fates
             .entry((message.validator, message.content, message.root))
             .or_default();
-        fate.nodes.insert(exchange.node);
+        outcomes.nodes.insert(exchange.node);
         match exchange.status() {
-            Some(200) => fate.acknowledged += 1,
-            Some(412) => fate.refused += 1,
+            Some(200) => outcomes.acknowledged += 1,
+            Some(412) => outcomes.refused += 1,
             // Answered without a decision: a redirect or a client error.
             Some(300..500) => {}
-            Some(_) | None => fate.open += 1,
+            Some(_) | None => outcomes.open += 1,
         }
     }
+
     fates
 }
 
-fn signatures(proof: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec<Violation> {
-    let counts = counts(proof.signed.iter().map(|row| row.claim));
-    let acknowledged = fates.iter().filter(|(_, fate)| fate.acknowledged > 0);
+fn signatures(evidence: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec<Violation> {
+    let counts = counts(evidence.signed.iter().map(|row| row.claim));
+    let acknowledged = fates
+        .iter()
+        .filter(|(_, outcomes)| outcomes.acknowledged > 0);
     let missing = acknowledged
         .filter(|(claim, _)| !counts.contains_key(claim))
         .map(|(claim, _)| text(claim));
     let doubled = counts.iter().filter(|(_, count)| **count > 1);
     let doubled =
         doubled.map(|(claim, count)| format!("{} stands there {count} times", text(claim)));
-    let unasked = proof.signed.iter().filter(|row| {
+
+    let unrequested = evidence.signed.iter().filter(|row| {
         fates
             .get(&row.claim)
-            .is_none_or(|fate| fate.acknowledged == 0 && fate.open == 0)
+            .is_none_or(|outcomes| outcomes.acknowledged == 0 && outcomes.open == 0)
     });
-    let elsewhere = proof.signed.iter().filter(|row| {
+    let wrong_node = evidence.signed.iter().filter(|row| {
         row.node != 0
             && fates
                 .get(&row.claim)
-                .is_some_and(|fate| !fate.nodes.contains(&row.node))
+                .is_some_and(|outcomes| !outcomes.nodes.contains(&row.node))
     });
+
     [
         some(
             COMPLETE,
@@ -163,12 +162,12 @@ fn signatures(proof: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec
         some(
             NOTHING_ELSE,
             "a row that nobody asked for, or that was refused",
-            unasked.map(ToString::to_string),
+            unrequested.map(ToString::to_string),
         ),
         some(
             NOTHING_ELSE,
             "a row through a node that was not asked",
-            elsewhere.map(ToString::to_string),
+            wrong_node.map(ToString::to_string),
         ),
     ]
     .into_iter()
@@ -178,14 +177,18 @@ fn signatures(proof: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec
 
 /// A node may forward a refused request to the leader twice, so a refusal may be archived more
 /// often than it was answered, but never less often.
-fn refusals(proof: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec<Violation> {
-    let counts = counts(proof.refused.iter().map(|row| row.claim));
-    let answered = fates.iter().filter(|(_, fate)| fate.refused > 0);
-    let missing = answered
-        .filter(|(claim, fate)| counts.get(claim).is_none_or(|count| *count < fate.refused));
-    let missing =
-        missing.map(|(claim, fate)| format!("{}, refused {} times", text(claim), fate.refused));
-    let signed: BTreeMap<Claim, u64> = proof
+fn refusals(evidence: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec<Violation> {
+    let counts = counts(evidence.refused.iter().map(|row| row.claim));
+    let answered = fates.iter().filter(|(_, outcomes)| outcomes.refused > 0);
+    let missing = answered.filter(|(claim, outcomes)| {
+        counts
+            .get(claim)
+            .is_none_or(|count| *count < outcomes.refused)
+    });
+    let missing = missing
+        .map(|(claim, outcomes)| format!("{}, refused {} times", text(claim), outcomes.refused));
+
+    let signed: BTreeMap<Claim, u64> = evidence
         .signed
         .iter()
         .map(|row| (row.claim, row.log_index))
@@ -197,12 +200,14 @@ fn refusals(proof: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec<V
             .get(&row.claim)
             .is_some_and(|index| *index < row.log_index)
     };
-    let unasked = proof.refused.iter().filter(|row| {
+
+    let unrequested = evidence.refused.iter().filter(|row| {
         fates
             .get(&row.claim)
-            .is_none_or(|fate| fate.refused == 0 && fate.open == 0)
+            .is_none_or(|outcomes| outcomes.refused == 0 && outcomes.open == 0)
             && !is_late(row)
     });
+
     [
         some(
             COMPLETE,
@@ -212,7 +217,7 @@ fn refusals(proof: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec<V
         some(
             NOTHING_ELSE,
             "a refusal that nobody got or lost",
-            unasked.map(ToString::to_string),
+            unrequested.map(ToString::to_string),
         ),
     ]
     .into_iter()
@@ -221,7 +226,7 @@ fn refusals(proof: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec<V
 }
 
 /// Runs the S1 check over the rows.
-fn s1(proof: &ArchiveEvidence) -> Vec<Violation> {
+fn s1(archive: &ArchiveEvidence) -> Vec<Violation> {
     let release = |row: &Row| Release {
         exchange: 0,
         node: row.node,
@@ -235,22 +240,24 @@ fn s1(proof: &ArchiveEvidence) -> Vec<Violation> {
         sent_at: Duration::ZERO,
         at: Duration::ZERO,
     };
+
     let evidence = Evidence {
-        releases: proof.signed.iter().map(release).collect(),
+        releases: archive.signed.iter().map(release).collect(),
         ..Evidence::default()
     };
+
     s1::check(&evidence)
         .into_iter()
-        .map(|found| Violation {
+        .map(|violation| Violation {
             invariant: SAFE,
-            ..found
+            ..violation
         })
         .collect()
 }
 
-fn live(proof: &ArchiveEvidence) -> Vec<Violation> {
+fn live(evidence: &ArchiveEvidence) -> Vec<Violation> {
     let mut maxima: BTreeMap<PublicKey, Marks> = BTreeMap::new();
-    for row in &proof.signed {
+    for row in &evidence.signed {
         let (key, content, root) = row.claim;
         let marks = maxima.entry(key).or_default();
         match content {
@@ -268,13 +275,15 @@ fn live(proof: &ArchiveEvidence) -> Vec<Violation> {
             Content::Unslashable { .. } => {}
         }
     }
+
     let mut differing = Vec::new();
-    for (node, live) in &proof.live {
+    for (node, live) in &evidence.live {
         // A key that has signed nothing is exported without records.
         let live: BTreeMap<_, _> = live
             .iter()
             .filter(|(_, marks)| **marks != Marks::default())
             .collect();
+
         for key in maxima
             .keys()
             .chain(live.keys().copied())
@@ -289,21 +298,24 @@ fn live(proof: &ArchiveEvidence) -> Vec<Violation> {
             }
         }
     }
-    let none = proof
+
+    let no_nodes = evidence
         .live
         .is_empty()
         .then(|| Violation::new(LIVE, "no node was asked", Vec::new()));
-    none.into_iter()
+    no_nodes
+        .into_iter()
         .chain(some(LIVE, "watermarks differ", differing.into_iter()))
         .collect()
 }
 
-fn export(proof: &ArchiveEvidence) -> Vec<Violation> {
+fn export(evidence: &ArchiveEvidence) -> Vec<Violation> {
     let (archived, exported) = (
-        counts(proof.signed.iter().map(|row| row.claim)),
-        counts(proof.exported.iter().copied()),
+        counts(evidence.signed.iter().map(|row| row.claim)),
+        counts(evidence.exported.iter().copied()),
     );
-    let lacking = archived
+
+    let missing = archived
         .keys()
         .filter(|claim| !exported.contains_key(claim))
         .map(text);
@@ -315,8 +327,9 @@ fn export(proof: &ArchiveEvidence) -> Vec<Violation> {
         .iter()
         .filter(|(_, count)| **count > 1)
         .map(|(claim, _)| text(claim));
+
     [
-        some(EXPORT, "the complete export lacks a signature", lacking),
+        some(EXPORT, "the complete export lacks a signature", missing),
         some(
             EXPORT,
             "the complete export has a signature that the archive has not",
@@ -329,8 +342,8 @@ fn export(proof: &ArchiveEvidence) -> Vec<Violation> {
     .collect()
 }
 
-fn outages(proof: &ArchiveEvidence) -> Vec<Violation> {
-    let silent = proof
+fn outages(evidence: &ArchiveEvidence) -> Vec<Violation> {
+    let silent = evidence
         .outages
         .iter()
         .filter(|outage| outage.lasts && outage.signed == 0);

@@ -20,17 +20,17 @@ use tokio::time::timeout;
 /// Validators of a committee: they vote at the same moment.
 pub const COMMITTEE: usize = 8;
 
-/// One duty in so many has a rival with another root.
+/// One in this many duties has a rival with another root.
 const RIVALS: u64 = 5;
 
-/// One duty in so many is abandoned in flight: its reply is lost and it is not retried.
+/// One in this many duties is abandoned in flight: its reply is lost and it is not retried.
 const LEFT: u64 = 40;
 
 /// The longest wait before abandoning a duty: about the time of a decision, so that replies are
 /// lost before and after it.
 const LEFT_AFTER_MS_MAX: u64 = 60;
 
-/// Between two tries of one duty.
+/// The pause between two attempts at a duty.
 const AGAIN: Duration = Duration::from_millis(30);
 
 /// After this a duty is given up with an unknown outcome.
@@ -73,6 +73,7 @@ impl Load {
         let (stop, _) = watch::channel(false);
         let mut committees = JoinSet::new();
         let counts = Arc::<Counts>::default();
+
         for (number, keys) in keys.chunks(COMMITTEE).enumerate() {
             let committee = Committee {
                 recorder: recorder.clone(),
@@ -90,6 +91,7 @@ impl Load {
             };
             committees.spawn(committee.run(pace.pause, stop.subscribe()));
         }
+
         Self {
             counts,
             stop,
@@ -146,13 +148,14 @@ impl Committee {
             join_all(slot.into_iter().map(|duty| self.perform(duty))).await;
             let _elapsed = timeout(pause, stopped.changed()).await;
         }
+
         // Ordered after all abandoned requests, so nothing reaches the archive later.
         let last = self.slot(false);
         join_all(last.into_iter().map(|duty| self.perform(duty))).await;
     }
 
-    /// The duties of the next slot; with `may_leave`, some are abandoned.
-    fn slot(&mut self, may_leave: bool) -> Vec<Duty> {
+    /// The duties of the next slot; with `may_abandon`, some are abandoned.
+    fn slot(&mut self, may_abandon: bool) -> Vec<Duty> {
         self.epoch += 1;
         let vote = Content::Attestation {
             source: self.epoch - 1,
@@ -161,10 +164,12 @@ impl Committee {
         let block = Content::Block {
             slot: self.epoch * self.chain.slots_per_epoch(),
         };
+
         let proposer = self.rng.index(self.keys.len());
         let mut wanted: Vec<(PublicKey, Content)> =
             self.keys.iter().map(|key| (*key, vote)).collect();
         wanted.extend(self.keys.get(proposer).map(|key| (*key, block)));
+
         let mut duties = Vec::new();
         for (key, content) in wanted {
             let rivals = if self.rng.below(RIVALS) == 0 { 2 } else { 1 };
@@ -176,9 +181,9 @@ impl Committee {
                     .message(key, content, self.head)
                     .ok()
                     .map(Arc::new);
-                let leaves = may_leave && self.rng.below(LEFT) == 0;
+                let abandons = may_abandon && self.rng.below(LEFT) == 0;
                 let left_after =
-                    leaves.then(|| Duration::from_millis(1 + self.rng.below(LEFT_AFTER_MS_MAX)));
+                    abandons.then(|| Duration::from_millis(1 + self.rng.below(LEFT_AFTER_MS_MAX)));
                 duties.extend(message.map(|message| Duty {
                     message,
                     first: first + rival,
@@ -186,30 +191,32 @@ impl Committee {
                 }));
             }
         }
+
         duties
     }
 
     async fn perform(&self, duty: Duty) {
-        let asked = self.ask_until_decided(&duty);
+        let request = self.ask_until_decided(&duty);
         match duty.left_after {
             // The request is dropped with its connection; it may already be decided, or be decided
             // later.
-            Some(after) => drop(timeout(after, asked).await),
-            None => asked.await,
+            Some(after) => drop(timeout(after, request).await),
+            None => request.await,
         }
     }
 
     async fn ask_until_decided(&self, duty: &Duty) {
         let Duty { message, first, .. } = duty;
         let clock = *self.recorder.history().clock();
-        let until = clock.now() + DUTY_MAX;
+        let deadline = clock.now() + DUTY_MAX;
         for number in *first.. {
             let Some(node) = number
                 .checked_rem(self.nodes.len())
-                .and_then(|place| self.nodes.get(place))
+                .and_then(|index| self.nodes.get(index))
             else {
                 return;
             };
+
             match self
                 .recorder
                 .ask(*node, message, Agent::Unknown, Phase::Storm)
@@ -226,7 +233,8 @@ impl Committee {
                 // Retry, here or at another node. `None`: a redirect loop, or sending has stopped.
                 Some(Reply::Answer { .. } | Reply::Lost(_)) | None => {}
             }
-            if clock.now() > until {
+
+            if clock.now() > deadline {
                 return;
             }
             tokio::time::sleep(AGAIN).await;

@@ -134,12 +134,13 @@ impl ArchiveOptions {
 
 /// Runs the test. If Postgres or `PgBouncer` is missing, prints why and returns `None`.
 pub async fn run(options: &ArchiveOptions) -> Result<Option<ArchiveReport>, ArchiveError> {
-    let begun = Instant::now();
-    let way = options.way;
-    let started = tokio::task::spawn_blocking(move || Database::start(way)).await;
+    let started_at = Instant::now();
+    let mode = options.way;
+    let started = tokio::task::spawn_blocking(move || Database::start(mode)).await;
     let Some(database) = started.map_err(std::io::Error::other)?? else {
         return Ok(None);
     };
+
     migrate(options, &database).await?;
     let validators = options.committees * COMMITTEE;
     let setup = Setup {
@@ -148,11 +149,12 @@ pub async fn run(options: &ArchiveOptions) -> Result<Option<ArchiveReport>, Arch
         ..Setup::default()
     };
     let mut cluster = Cluster::start_with(&options.binary, &setup).await?;
-    let played = played(options, &database, &cluster, begun).await;
-    let ended = cluster.stop().await;
+
+    let played = played(options, &database, &cluster, started_at).await;
+    let stopped = cluster.stop().await;
     match played {
         Ok(report) if report.is_good() => {
-            ended?;
+            stopped?;
             Ok(Some(report))
         }
         Ok(report) => {
@@ -183,18 +185,19 @@ async fn migrate(options: &ArchiveOptions, database: &Database) -> Result<(), Ar
     let flags = database.migrating();
     let mut arguments = vec!["archive", "migrate"];
     arguments.extend(flags.iter().map(String::as_str));
-    must("consigner archive migrate", cli.plainly(&arguments).await?).map(|_said| ())
+    must("consigner archive migrate", cli.plainly(&arguments).await?).map(|_output| ())
 }
 
-fn must(what: &'static str, ended: CommandOutput) -> Result<CommandOutput, ArchiveError> {
-    if ended.code == Some(0) {
-        return Ok(ended);
+fn must(what: &'static str, output: CommandOutput) -> Result<CommandOutput, ArchiveError> {
+    if output.code == Some(0) {
+        return Ok(output);
     }
+
     let CommandOutput {
         code,
         stdout,
         stderr,
-    } = ended;
+    } = output;
     Err(ArchiveError::Broken {
         what,
         why: format!("exit {code:?}: {stdout}{stderr}"),
@@ -205,19 +208,21 @@ async fn played(
     options: &ArchiveOptions,
     database: &Database,
     cluster: &Cluster,
-    begun: Instant,
+    started_at: Instant,
 ) -> Result<ArchiveReport, ArchiveError> {
     let chain = Chain::mainnet().ok_or(ArchiveError::Network)?;
     let recorder = Arc::new(RequestRecorder::new(
         cluster.manifest(),
         Arc::new(History::new(Clock::start())),
     )?);
+
     let keys = keys(options.committees);
     let pace = Pace {
         seed: options.seed,
         pause: options.pause,
     };
     let load = Load::start(&recorder, &chain, &keys, chain.modern_epoch(), &pace);
+
     let stage = Stage {
         cluster,
         recorder: &recorder,
@@ -227,6 +232,7 @@ async fn played(
     let steps = steps(options.seed, &options.troubles, options.leader_kills);
     let outages = stage.play(&steps, options.decisions).await?;
     let (signed, refused) = load.stop().await;
+
     // The clients are gone, so the archive backlog no longer grows.
     let idle = Load::start(&recorder, &chain, &[], 0, &pace);
     let stage = Stage {
@@ -235,14 +241,15 @@ async fn played(
         database,
         load: &idle,
     };
-    let proof = ArchiveEvidence {
+    let evidence = ArchiveEvidence {
         outages,
         ..settled(options, &stage).await?
     };
+
     let views = stage.until_archived().await?;
     let verify = verified(options, database, cluster).await?;
-    let mut violations = judge(&proof);
-    violations.extend(of_answers(&proof));
+    let mut violations = judge(&evidence);
+    violations.extend(of_answers(&evidence));
     if verify.0 != Some(0) {
         violations.push(Violation {
             invariant: VERIFY,
@@ -250,16 +257,17 @@ async fn played(
             evidence: vec![format!("{views:?}")],
         });
     }
+
     Ok(ArchiveReport {
         command: options.command(),
         way: options.way,
-        seconds: begun.elapsed().as_secs_f64(),
-        requests: proof.exchanges.len(),
+        seconds: started_at.elapsed().as_secs_f64(),
+        requests: evidence.exchanges.len(),
         signed,
         refused,
-        signed_rows: proof.signed.len(),
-        refused_rows: proof.refused.len(),
-        untold_rows: untold(&proof),
+        signed_rows: evidence.signed.len(),
+        refused_rows: evidence.refused.len(),
+        untold_rows: untold(&evidence),
         batches: database
             .batches()
             .await
@@ -268,7 +276,7 @@ async fn played(
                 why,
             })?,
         leader_kills: steps.iter().filter(|step| is_kill(**step)).count(),
-        outages: proof.outages,
+        outages: evidence.outages,
         verify,
         violations,
     })
@@ -277,7 +285,7 @@ async fn played(
 fn is_kill(step: Step) -> bool {
     match step {
         Step::KillLeader => true,
-        Step::DatabaseFault(trouble) => trouble == DatabaseFault::KillWithLeader,
+        Step::DatabaseFault(fault) => fault == DatabaseFault::KillWithLeader,
     }
 }
 
@@ -288,8 +296,8 @@ fn keys(committees: usize) -> Vec<PublicKey> {
 }
 
 /// Checks that the released signatures are genuine and that no two conflict.
-fn of_answers(proof: &ArchiveEvidence) -> Vec<Violation> {
-    let releases = releases(&proof.exchanges);
+fn of_answers(archive: &ArchiveEvidence) -> Vec<Violation> {
+    let releases = releases(&archive.exchanges);
     let evidence = Evidence {
         releases,
         ..Evidence::default()
@@ -306,23 +314,24 @@ async fn verified(
 ) -> Result<(Option<i32>, String), ArchiveError> {
     let flags = database.reading();
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let ended = Cli::new(&options.binary, cluster.dir())
+    let output = Cli::new(&options.binary, cluster.dir())
         .run(&["archive", "verify"], &flags)
         .await?;
-    Ok((ended.code, format!("{}{}", ended.stdout, ended.stderr)))
+    Ok((output.code, format!("{}{}", output.stdout, output.stderr)))
 }
 
-/// Reads rows, watermarks and exports of one state: everything was archived before and after the
-/// read, with nothing new between.
+/// Reads rows, watermarks and exports from one consistent state: everything is archived both before
+/// and after the read, and no rows arrive in between.
 async fn settled(
     options: &ArchiveOptions,
     stage: &Stage<'_>,
 ) -> Result<ArchiveEvidence, ArchiveError> {
     for _ in 0..SETTLED_TRIES {
         stage.until_archived().await?;
-        let found = proof(options, stage).await?;
+        let evidence = proof(options, stage).await?;
         stage.until_archived().await?;
-        let again = stage
+
+        let rows_after = stage
             .database
             .rows()
             .await
@@ -330,8 +339,8 @@ async fn settled(
                 what: "the rows",
                 why,
             })?;
-        if (&found.signed, &found.refused) == (&again.0, &again.1) {
-            return Ok(found);
+        if (&evidence.signed, &evidence.refused) == (&rows_after.0, &rows_after.1) {
+            return Ok(evidence);
         }
     }
     Err(ArchiveError::Broken {
@@ -352,6 +361,7 @@ async fn proof(
     } = stage;
     let broken = |what| move |why| ArchiveError::Broken { what, why };
     let (signed, refused) = database.rows().await.map_err(broken("the rows"))?;
+
     let mut live = BTreeMap::new();
     for address in recorder.nodes() {
         let answer = recorder
@@ -363,12 +373,14 @@ async fn proof(
             marks(&answer.body).map_err(broken("an export"))?,
         );
     }
+
     let cli = Cli::new(&options.binary, cluster.dir());
     let complete = must(
         "history export --complete",
         cli.run(&["history", "export", "--complete"], &[]).await?,
     )?;
     let exported = rows::records(&complete.stdout).map_err(broken("the complete export"))?;
+
     let exchanges = recorder.history().exchanges();
     Ok(ArchiveEvidence {
         exchanges,

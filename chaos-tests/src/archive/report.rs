@@ -55,6 +55,7 @@ impl fmt::Display for ArchiveReport {
             "clients: {} signatures, {} refusals, {} requests",
             self.signed, self.refused, self.requests
         )?;
+
         let rows = self.signed_rows;
         let refused = self.refused_rows;
         let untold = self.untold_rows;
@@ -68,6 +69,7 @@ impl fmt::Display for ArchiveReport {
             "the leader was killed {} times",
             self.leader_kills
         )?;
+
         for Outage {
             what,
             signed,
@@ -81,12 +83,14 @@ impl fmt::Display for ArchiveReport {
             };
             writeln!(formatter, "  {what}: {signed} signatures {length}")?;
         }
+
         writeln!(
             formatter,
             "archive verify: exit {:?}: {}",
             self.verify.0,
             self.verify.1.trim()
         )?;
+
         for violation in &self.violations {
             writeln!(formatter, "VIOLATED {violation}")?;
         }

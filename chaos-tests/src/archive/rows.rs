@@ -71,6 +71,7 @@ fn row(line: &str) -> Option<Row> {
     else {
         return None;
     };
+
     let content = match *duty {
         "block" => Content::Block {
             slot: slot.parse().ok()?,
@@ -84,6 +85,7 @@ fn row(line: &str) -> Option<Row> {
         },
         _ => return None,
     };
+
     Some(Row {
         claim: (
             format!("0x{key}").parse().ok()?,
@@ -99,7 +101,8 @@ fn row(line: &str) -> Option<Row> {
 /// Parses every block and vote of a complete interchange. A record without a root is an error.
 pub fn records(text: &str) -> Result<Vec<Claim>, String> {
     let file: serde_json::Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-    let mut found = Vec::new();
+
+    let mut claims = Vec::new();
     for entry in file["data"]
         .as_array()
         .ok_or("no `data` in the interchange")?
@@ -111,13 +114,14 @@ pub fn records(text: &str) -> Result<Vec<Claim>, String> {
         for (list, is_block) in [("signed_blocks", true), ("signed_attestations", false)] {
             for record in entry[list].as_array().into_iter().flatten() {
                 let claim = record_claim(key, record, is_block);
-                found.push(
+                claims.push(
                     claim.ok_or_else(|| format!("not a complete record of {key}: {record}"))?,
                 );
             }
         }
     }
-    Ok(found)
+
+    Ok(claims)
 }
 
 fn record_claim(key: PublicKey, record: &serde_json::Value, is_block: bool) -> Option<Claim> {
@@ -145,6 +149,7 @@ mod tests {
         let root = "02".repeat(32);
         let text =
             format!("{key},block,7,0,0,{root},3,10,0\n{key},attestation,0,3,4,{root},0,10,1\n\n");
+
         let found = rows(&text).unwrap();
         let claim = |content| (PublicKey([1; 48]), content, Root([2; 32]));
         assert_eq!(found[0].claim, claim(Content::Block { slot: 7 }));
@@ -159,6 +164,7 @@ mod tests {
             (found[0].node, found[1].log_index, found[1].ordinal),
             (3, 10, 1)
         );
+
         assert!(rows("a,b").is_err());
         assert!(rows(&format!("{key},randao,7,0,0,{root},3,10,0")).is_err());
     }
@@ -171,6 +177,7 @@ mod tests {
             r#"{{"data":[{{"pubkey":"{key}","signed_blocks":[{{"slot":"7","signing_root":"{root}"}}],
             "signed_attestations":[{{"source_epoch":"3","target_epoch":"4","signing_root":"{root}"}}]}}]}}"#
         );
+
         let found = records(&text).unwrap();
         let vote = Content::Attestation {
             source: 3,

@@ -39,7 +39,6 @@ pub enum Step {
 
 /// Everything that the script acts on.
 pub struct Stage<'s> {
-    /// The nodes.
     pub cluster: &'s Cluster,
     /// Sends requests to the nodes.
     pub recorder: &'s RequestRecorder,
@@ -51,10 +50,10 @@ pub struct Stage<'s> {
 
 /// The steps of a run, in an order that the seed chooses.
 #[must_use]
-pub fn steps(seed: u64, troubles: &[DatabaseFault], kills: usize) -> Vec<Step> {
-    let mut steps: Vec<Step> = troubles
+pub fn steps(seed: u64, faults: &[DatabaseFault], kills: usize) -> Vec<Step> {
+    let mut steps: Vec<Step> = faults
         .iter()
-        .map(|trouble| Step::DatabaseFault(*trouble))
+        .map(|fault| Step::DatabaseFault(*fault))
         .collect();
     steps.extend(std::iter::repeat_n(Step::KillLeader, kills));
     Rng::new(seed).shuffle(&mut steps);
@@ -67,15 +66,17 @@ impl Stage<'_> {
     pub async fn play(&self, steps: &[Step], decisions: u64) -> Result<Vec<Outage>, ArchiveError> {
         let mut outages = Vec::new();
         let share = decisions / (steps.len() as u64 + 1);
+
         for (step, number) in steps.iter().zip(1_u64..) {
-            let enough = share * number;
-            self.until("the next decisions", async || self.decided() >= enough)
+            let threshold = share * number;
+            self.until("the next decisions", async || self.decided() >= threshold)
                 .await?;
             match step {
                 Step::DatabaseFault(trouble) => outages.push(self.trouble(*trouble).await?),
                 Step::KillLeader => self.kill_leader().await?,
             }
         }
+
         self.until("the last decisions", async || self.decided() >= decisions)
             .await?;
         Ok(outages)
@@ -88,6 +89,7 @@ impl Stage<'_> {
     async fn trouble(&self, trouble: DatabaseFault) -> Result<Outage, ArchiveError> {
         self.act("the trouble", move |postgres| begin(postgres, trouble))
             .await?;
+
         let before = self.load.signed();
         if trouble == DatabaseFault::KillWithLeader {
             self.kill_leader().await?;
@@ -101,10 +103,12 @@ impl Stage<'_> {
             })
             .await?;
         }
+
         let signed = self.load.signed() - before;
         self.act("its end", move |postgres| end(postgres, trouble))
             .await?;
         self.until_the_cursor_moves().await?;
+
         Ok(Outage {
             what: trouble.name(),
             signed,
@@ -134,12 +138,12 @@ impl Stage<'_> {
     }
 
     async fn kill_leader(&self) -> Result<(), ArchiveError> {
-        let until = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + TIMEOUT;
         let victim = loop {
             if let Some(leader) = self.leader().await {
                 break (leader, self.cluster.pid(leader)?);
             }
-            if Instant::now() > until {
+            if Instant::now() > deadline {
                 return Err(ArchiveError::Late {
                     what: "a leader",
                     seen: format!("{:?}", look(self.recorder).await),
@@ -147,6 +151,7 @@ impl Stage<'_> {
             }
             tokio::time::sleep(POLL).await;
         };
+
         self.cluster.signal(victim.1, Signal::KILL)?;
         Ok(until_restarted(self.cluster, self.recorder, &[victim]).await?)
     }
@@ -205,8 +210,8 @@ mod tests {
             one.iter().filter(|step| **step == Step::KillLeader).count(),
             10
         );
-        for trouble in DatabaseFault::ALL {
-            assert!(one.contains(&Step::DatabaseFault(trouble)), "{trouble:?}");
+        for fault in DatabaseFault::ALL {
+            assert!(one.contains(&Step::DatabaseFault(fault)), "{fault:?}");
         }
     }
 }

@@ -46,7 +46,6 @@ pub struct ThroughputOptions {
 pub struct PhaseReport {
     /// Whether its cluster had an archive.
     pub archived: bool,
-    /// Signatures.
     pub signatures: u64,
     /// Per second, while it signed.
     pub per_second: f64,
@@ -63,7 +62,7 @@ pub struct ThroughputReport {
     pub phases: Vec<PhaseReport>,
     /// The change in median signatures per second with an archive, in percent.
     pub per_second_percent: f64,
-    /// CPU per signature likewise.
+    /// The same for CPU per signature.
     pub cpu_percent: f64,
 }
 
@@ -78,36 +77,40 @@ struct Side<'d> {
 pub async fn measure(
     options: &ThroughputOptions,
 ) -> Result<Option<ThroughputReport>, ArchiveError> {
-    let way = options.way;
-    let started = tokio::task::spawn_blocking(move || Database::start(way)).await;
+    let mode = options.way;
+    let started = tokio::task::spawn_blocking(move || Database::start(mode)).await;
     let Some(database) = started.map_err(std::io::Error::other)?? else {
         return Ok(None);
     };
+
     let flags = database.migrating();
     let mut arguments = vec!["archive", "migrate"];
     arguments.extend(flags.iter().map(String::as_str));
     let cli = Cli::new(&options.binary, std::path::Path::new("."));
     must("consigner archive migrate", cli.plainly(&arguments).await?)?;
-    let mut with = side(options, Some(&database)).await?;
-    let mut without = side(options, None).await?;
+
+    let mut with_archive = side(options, Some(&database)).await?;
+    let mut without_archive = side(options, None).await?;
     // Warms both up, unmeasured: caches, connections, the first partitions.
-    for side in [&with, &without] {
+    for side in [&with_archive, &without_archive] {
         phase(options, side).await?;
     }
+
     let mut phases = Vec::new();
     for round in 0..options.rounds {
         // Alternates the order, so that a drift in machine speed favours neither.
         let order = if round % 2 == 0 {
-            [&with, &without]
+            [&with_archive, &without_archive]
         } else {
-            [&without, &with]
+            [&without_archive, &with_archive]
         };
         for side in order {
             phases.push(phase(options, side).await?);
         }
     }
-    with.cluster.stop().await?;
-    without.cluster.stop().await?;
+
+    with_archive.cluster.stop().await?;
+    without_archive.cluster.stop().await?;
     Ok(Some(ThroughputReport::new(phases)))
 }
 
@@ -133,25 +136,29 @@ async fn side<'d>(
 
 async fn phase(options: &ThroughputOptions, side: &Side<'_>) -> Result<PhaseReport, ArchiveError> {
     let before = (nodes_us(side)?, postgres_us(side));
+
     let cli = Cli::new(&options.binary, side.cluster.dir());
     let slots = options.slots.to_string();
     let validators = options.validators.to_string();
-    let more = ["--slots", &slots, "--validators", &validators, "--json"];
-    let ended = must("consigner bench", cli.run(&["bench"], &more).await?)?;
+    let flags = ["--slots", &slots, "--validators", &validators, "--json"];
+    let output = must("consigner bench", cli.run(&["bench"], &flags).await?)?;
     let bench: serde_json::Value =
-        serde_json::from_str(&ended.stdout).map_err(|error| ArchiveError::Broken {
+        serde_json::from_str(&output.stdout).map_err(|error| ArchiveError::Broken {
             what: "the answer of bench",
             why: error.to_string(),
         })?;
+
     if side.database.is_some() {
         archived(side).await?;
     }
+
     let after = (nodes_us(side)?, postgres_us(side));
     let signatures = bench["signatures"].as_u64().filter(|count| *count > 0);
     let signatures = signatures.ok_or(ArchiveError::Broken {
         what: "bench",
         why: "it signed nothing".to_owned(),
     })?;
+
     Ok(PhaseReport {
         archived: side.database.is_some(),
         signatures,
@@ -162,13 +169,13 @@ async fn phase(options: &ThroughputOptions, side: &Side<'_>) -> Result<PhaseRepo
 }
 
 async fn archived(side: &Side<'_>) -> Result<(), ArchiveError> {
-    let until = Instant::now() + ARCHIVED_MAX;
+    let deadline = Instant::now() + ARCHIVED_MAX;
     loop {
         let views = look(&side.recorder).await;
         if views.is_archived(side.recorder.nodes().len()) {
             return Ok(());
         }
-        if Instant::now() > until {
+        if Instant::now() > deadline {
             return Err(ArchiveError::Late {
                 what: "a phase in the archive",
                 seen: format!("{views:?}"),
@@ -202,7 +209,7 @@ fn per(sum_us: u64, signatures: u64) -> f64 {
 
 impl ThroughputReport {
     fn new(phases: Vec<PhaseReport>) -> Self {
-        let of = |archived: bool, figure: fn(&PhaseReport) -> f64| {
+        let median_of = |archived: bool, figure: fn(&PhaseReport) -> f64| {
             median(
                 phases
                     .iter()
@@ -211,10 +218,13 @@ impl ThroughputReport {
                     .collect(),
             )
         };
-        let percent =
-            |figure: fn(&PhaseReport) -> f64| (of(true, figure) / of(false, figure) - 1.0) * 100.0;
+
+        let percent = |figure: fn(&PhaseReport) -> f64| {
+            (median_of(true, figure) / median_of(false, figure) - 1.0) * 100.0
+        };
         let per_second_percent = percent(|phase| phase.per_second);
         let cpu_percent = percent(|phase| phase.cpu_us);
+
         Self {
             phases,
             per_second_percent,
@@ -253,6 +263,7 @@ impl fmt::Display for ThroughputReport {
                 "{archive}  {signatures:>10}  {per_second:>10.0}  {cpu_us:>16.1}  {postgres_cpu_us:>21.1}"
             )?;
         }
+
         write!(
             formatter,
             "with against without (medians): {:+.1} % signatures per second",
@@ -283,6 +294,7 @@ mod tests {
             phase(true, 500.0, 102.0),
             phase(false, 200.0, 100.0),
         ];
+
         let report = ThroughputReport::new(phases);
         assert!(
             (report.per_second_percent - -1.0).abs() < 1e-9,

@@ -9,7 +9,6 @@ use serde::Deserialize;
 /// One node's archive status.
 #[derive(Debug, Clone, Deserialize)]
 pub struct View {
-    /// The node.
     pub node: u64,
     /// Whether it leads.
     pub leader: bool,
@@ -30,7 +29,6 @@ pub struct Mark {
     pub rows: u64,
 }
 
-/// An outbox.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Outbox {
     /// Pending rows.
@@ -39,10 +37,8 @@ pub struct Outbox {
     pub oldest_index: Option<u64>,
 }
 
-/// An exporter.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Exporter {
-    /// Its state.
     pub state: String,
     /// Why it does not export.
     pub reason: Option<String>,

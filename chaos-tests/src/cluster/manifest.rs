@@ -4,7 +4,7 @@ use consigner_net::ClientTls;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 
-/// The file.
+/// The contents of `cluster.json`.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Manifest {
     /// Sorted by id.
@@ -19,9 +19,8 @@ pub struct Manifest {
 /// One node.
 #[derive(Debug, Clone, Deserialize)]
 pub struct NodeEntry {
-    /// Node id.
     pub id: u64,
-    /// Its process, or its last one.
+    /// The id of its current or most recent process.
     pub pid: u32,
     /// `https://127.0.0.1:PORT`.
     pub api_url: String,

@@ -22,7 +22,7 @@ use tempfile::TempDir;
 /// `consigner dev` exits within 15 s of SIGTERM; the rest allows for a starved machine.
 const STOP_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Beside the files of the cluster; a directory of `consigner dev` may hold foreign files.
+/// Stored next to the cluster's files; `consigner dev` tolerates other files in its directory.
 const OVERLAY_FILE: &str = "chaos-overlay.yaml";
 
 /// The default number of nodes.
@@ -31,7 +31,7 @@ const NODES: u16 = 3;
 /// How much of a node's log is kept as a hint beside a violation.
 const LOG_TAIL_BYTES: usize = 1500;
 
-/// Why there is no cluster.
+/// Why a cluster could not be started or controlled.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
     /// An I/O error.
@@ -39,7 +39,6 @@ pub enum ClusterError {
     System {
         /// What was tried.
         what: String,
-        /// The cause.
         source: std::io::Error,
     },
     /// It did not become ready.
@@ -65,7 +64,7 @@ pub struct Setup {
     pub environment: Vec<(String, String)>,
 }
 
-/// A running cluster. Ended when dropped.
+/// A running cluster, killed on drop.
 #[derive(Debug)]
 pub struct Cluster {
     dev: Dev,
@@ -101,6 +100,7 @@ impl Cluster {
         for (name, content) in &setup.private_files {
             write_private(&dir.join(name), content).map_err(system(name))?;
         }
+
         let overlay = dir.join(OVERLAY_FILE);
         std::fs::write(&overlay, setup.overlay.as_deref().unwrap_or_default())
             .map_err(system("the overlay"))?;
@@ -117,6 +117,7 @@ impl Cluster {
             .split(' ')
             .chain(["--config-overlay", &overlay])
             .collect();
+
         let mut dev = Dev::spawn(consigner, &dir, &arguments)
             .map_err(system(&format!("{} cannot be started", binary.display())))?;
 
@@ -193,6 +194,7 @@ impl Cluster {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+
         Ok(self.dev.ended(STOP_DEADLINE))
     }
 }
@@ -201,6 +203,7 @@ fn write_private(file: &Path, content: &str) -> std::io::Result<()> {
     if let Some(dir) = file.parent() {
         std::fs::create_dir_all(dir)?;
     }
+
     let mut file = std::fs::File::options()
         .write(true)
         .create_new(true)

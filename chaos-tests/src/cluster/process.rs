@@ -12,20 +12,10 @@ use std::path::Path;
 pub enum SignalError {
     /// There is no such process of this cluster.
     #[error("process {pid} is no process of the cluster in {dir}")]
-    Foreign {
-        /// The process.
-        pid: u32,
-        /// The cluster.
-        dir: String,
-    },
+    Foreign { pid: u32, dir: String },
     /// The system refused.
     #[error("process {pid} cannot be signalled")]
-    System {
-        /// The process.
-        pid: u32,
-        /// The cause.
-        source: std::io::Error,
-    },
+    System { pid: u32, source: std::io::Error },
 }
 
 /// Sends a signal to a process whose command line names a path in `dir`.
@@ -37,6 +27,7 @@ pub fn signal(pid: u32, dir: &Path, signal: Signal) -> Result<(), SignalError> {
     if !is_of(pid, dir) {
         return Err(foreign());
     }
+
     let id = i32::try_from(pid)
         .ok()
         .and_then(Pid::from_raw)
@@ -50,11 +41,12 @@ pub fn signal(pid: u32, dir: &Path, signal: Signal) -> Result<(), SignalError> {
 /// Whether the process runs and names the directory on its command line.
 #[must_use]
 pub fn is_of(pid: u32, dir: &Path) -> bool {
-    let Ok(line) = std::fs::read(format!("/proc/{pid}/cmdline")) else {
+    let Ok(cmdline) = std::fs::read(format!("/proc/{pid}/cmdline")) else {
         return false;
     };
+
     let dir = dir.as_os_str().as_bytes();
-    line.split(|byte| *byte == 0).any(|argument| {
+    cmdline.split(|byte| *byte == 0).any(|argument| {
         argument
             .strip_prefix(dir)
             .is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/"))

@@ -20,11 +20,11 @@ impl Turn {
     /// Waits for the lock, up to a deadline.
     pub async fn wait() -> std::io::Result<Self> {
         let file = open(&lock_file())?;
-        let until = Instant::now() + TURN_DEADLINE;
+        let deadline = Instant::now() + TURN_DEADLINE;
         loop {
             match file.try_lock() {
                 Ok(()) => return Ok(Self { _held: file }),
-                Err(TryLockError::WouldBlock) if Instant::now() < until => {
+                Err(TryLockError::WouldBlock) if Instant::now() < deadline => {
                     tokio::time::sleep(TURN_POLL).await
                 }
                 Err(error) => return Err(error.into()),

@@ -126,6 +126,7 @@ impl ChainRecord {
                     .map(|position| (slot, committee, position)),
             );
         }
+
         Ok(())
     }
 }

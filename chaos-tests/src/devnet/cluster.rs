@@ -44,7 +44,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Makes the machines, and starts nothing.
+    /// Creates the machines without starting anything.
     pub async fn new(options: &Options, dir: &Path) -> io::Result<Self> {
         let machines = NODES.map(|node| (node, machine_dir(dir, node)));
         for (_, machine) in &machines {
@@ -59,6 +59,7 @@ impl Cluster {
                 .map(|(node, machine)| (*node, machine.as_path())),
         )
         .await?;
+
         Ok(Self {
             dir: dir.to_owned(),
             binary: options.binary.clone(),
@@ -180,23 +181,26 @@ impl Cluster {
     }
 
     /// Signals these nodes at the same moment, and waits for their end.
-    pub async fn end(&mut self, nodes: &[u64], how: Signal) -> Result<(), Error> {
+    pub async fn end(&mut self, nodes: &[u64], signal_kind: Signal) -> Result<(), Error> {
         let ending: Vec<_> = self
             .processes
             .extract_if(.., |node, _| nodes.contains(node))
             .collect();
         for (node, process) in &ending {
-            let signalled = signal(process.id().unwrap_or_default(), &self.dir, how);
+            let signalled = signal(process.id().unwrap_or_default(), &self.dir, signal_kind);
             signalled.map_err(|_| Error::Failed(format!("node {node} has ended by itself")))?;
         }
 
         for (node, mut process) in ending {
-            let too_slow =
-                |_| Error::Failed(format!("node {node} still runs {STOP_MAX:?} after {how:?}"));
+            let too_slow = |_| {
+                Error::Failed(format!(
+                    "node {node} still runs {STOP_MAX:?} after {signal_kind:?}"
+                ))
+            };
             let status = tokio::time::timeout(STOP_MAX, process.wait())
                 .await
                 .map_err(too_slow)??;
-            if how == Signal::TERM && !status.success() {
+            if signal_kind == Signal::TERM && !status.success() {
                 return Err(Error::Failed(format!(
                     "node {node} did not stop cleanly: {status}"
                 )));

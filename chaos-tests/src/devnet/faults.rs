@@ -154,6 +154,7 @@ impl Site {
                 roots.entry(slot).or_default().insert(exchange.message.root);
             }
         }
+
         roots
             .range(first_slot..)
             .filter(|(_, roots)| roots.len() > 1)

@@ -31,8 +31,8 @@ const INCLUDED_PERCENT_MIN: usize = 80;
 /// shows only that the chain accepts the messages.
 const SYNC_INCLUDED_PERCENT_MIN: usize = 10;
 
-/// Of the signatures that cannot be slashed, one in so many is verified. All of a soak would take
-/// minutes.
+/// One in this many unslashable signatures is verified. Verifying all signatures of a soak run
+/// would take minutes.
 const VERIFIED_ONE_IN: usize = 10;
 
 /// Everything that a run has seen.
@@ -200,7 +200,7 @@ impl Observations {
         let mut violations = Vec::from_iter(
             self.failure
                 .iter()
-                .map(|why| Violation::new(RECOVERS, why, Vec::new())),
+                .map(|reason| Violation::new(RECOVERS, reason, Vec::new())),
         );
         violations.extend(self.unserved_requests());
         violations.extend(self.missed_duties());
@@ -319,6 +319,7 @@ impl Observations {
                 violations.push(Violation::new(INCLUDED, what, Vec::new()));
             }
         }
+
         violations
     }
 

@@ -101,6 +101,7 @@ impl Options {
         } else {
             " --no-keyholder"
         };
+
         format!(
             "consigner-chaos devnet --faults {} --minutes {}{balancer}{keyholder}",
             faults.join(","),
@@ -186,6 +187,7 @@ async fn play(options: &Options, site: &mut Site, periods: &mut Vec<Period>) -> 
         .cycle();
     let calendar = site.calendar;
     let later_rounds = later_rounds.take_while(|_| calendar.now() < end);
+
     // A last epoch without a fault shows that the cluster has recovered.
     for fault in first_round.chain(later_rounds).chain([&Fault::None]) {
         progress(&format!("epoch {epoch}: {fault}"));

@@ -160,6 +160,7 @@ impl Report {
             };
             shape(f, class, &points.iter().map(dash).collect::<String>(), name)?;
         }
+
         writeln!(f, "</svg></div>")
     }
 }

@@ -63,6 +63,7 @@ fn sample(slot: Slot, node: u64, pid: u32, data_dir: &Path) -> Option<Sample> {
         .find_map(|line| line.strip_prefix("VmRSS:"))?;
     let memory_kib = resident.split_whitespace().next()?.parse().ok()?;
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.count() as u64;
+
     Some(Sample {
         slot,
         node,

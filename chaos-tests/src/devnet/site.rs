@@ -71,6 +71,7 @@ impl Site {
                 site.beacon.genesis_validators_root().await
             })
             .await?;
+
         let keyholder = if options.uses_keyholder {
             ""
         } else {
@@ -219,10 +220,10 @@ impl Site {
     pub async fn wait_for(
         &self,
         what: &str,
-        mut holds: impl AsyncFnMut() -> bool,
+        mut condition: impl AsyncFnMut() -> bool,
     ) -> Result<(), Error> {
         self.retry(what, async || {
-            holds().await.then_some(()).ok_or("it did not come")
+            condition().await.then_some(()).ok_or("it did not come")
         })
         .await
     }

@@ -50,6 +50,7 @@ impl Tap {
         let listener = HttpListener::bind(options)
             .await
             .map_err(io::Error::other)?;
+
         let client = HttpsClient::plain(IDLE_CONNECTIONS_MAX).map_err(io::Error::other)?;
         let proxy = Arc::new(Proxy {
             client,

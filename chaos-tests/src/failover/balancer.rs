@@ -30,12 +30,13 @@ impl Balancer {
 
 async fn watch(recorder: Arc<RequestRecorder>, targets: Targets) {
     loop {
-        let looks = recorder
+        let checks = recorder
             .nodes()
             .iter()
             .map(|address| is_ready(&recorder, address));
-        let answers = futures::future::join_all(looks).await;
+        let answers = futures::future::join_all(checks).await;
         let ready: Vec<u64> = answers.into_iter().flatten().collect();
+
         // If no node is ready, keeps the old list: during an election requests wait at the nodes.
         if !ready.is_empty() {
             targets.set(&ready);

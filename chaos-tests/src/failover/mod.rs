@@ -93,11 +93,13 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
         ..Setup::default()
     };
     let mut cluster = Cluster::start_with(&options.binary, &setup).await?;
+
     let recorder = Arc::new(RequestRecorder::new(
         cluster.manifest(),
         Arc::new(History::new(Clock::start())),
     )?);
     let watch = Watch::start(recorder.clone());
+
     let nodes: Vec<u64> = recorder
         .nodes()
         .iter()
@@ -106,12 +108,14 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
     let keys: Vec<PublicKey> = (0..options.validators)
         .map(|number| interop_secret(number).public_key())
         .collect();
+
     let targets = Targets::to(&nodes);
     let balancer = Balancer::start(recorder.clone(), targets.clone());
     let duties = Duties::start(&recorder, &chain, &keys, &targets, chain.modern_epoch());
     if !duties.more(WARM_UP, WARM_UP_MAX).await {
         return Err(FailoverError::Cold);
     }
+
     let load_before = load();
     let host_load = HostLoad::observe();
     let bench = round::Bench {
@@ -120,15 +124,18 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
         watch: &watch,
         duties: &duties,
     };
+
     let mut rounds = Vec::new();
     for fault in plan(options) {
         rounds.push(bench.run(fault, options.freeze).await?);
     }
+
     let load_after = load();
     let starved = host_load.worst();
     let (duties, _) = duties.stop().await;
     drop(balancer);
     let seen = watch.stop().await;
+
     let history = recorder.history();
     let given_up = duties
         .iter()
@@ -138,6 +145,7 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
     let evidence = Evidence::new(nodes, history, seen.exports, seen.statuses, Vec::new());
     let violations = [genuine::check(&evidence), s1::check(&evidence)].concat();
     let report = FailoverReport::new(options, rounds, &evidence.exchanges, given_up, violations);
+
     // The measurement is valid however the cluster stops.
     let _stopped = cluster.stop().await;
     Ok(report.under_load(load_before, load_after, starved))

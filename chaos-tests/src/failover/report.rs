@@ -24,9 +24,8 @@ pub enum Fault {
 /// One fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Round {
-    /// The fault.
     pub fault: Fault,
-    /// To which node.
+    /// The affected node.
     pub victim: u64,
     /// When the signal was sent.
     pub at: Duration,
@@ -53,9 +52,8 @@ pub struct Millis {
 /// All rounds of one fault.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct FaultReport {
-    /// The fault.
     pub fault: Fault,
-    /// How often.
+    /// The number of rounds.
     pub rounds: usize,
     /// From the signal until the first signature, at any node, for a request that was sent after
     /// it.
@@ -80,7 +78,6 @@ pub struct FailoverReport {
     pub nodes: u16,
     /// Clients, one for each validator.
     pub validators: u64,
-    /// Signatures.
     pub signatures: usize,
     /// The longest pause between two signatures without a fault, in milliseconds: the baseline.
     pub calm_gap_ms: f64,
@@ -126,10 +123,11 @@ impl FailoverReport {
     ) -> Self {
         let mut signed: Vec<Duration> = exchanges
             .iter()
-            .filter(|one| one.is_ok())
+            .filter(|exchange| exchange.is_ok())
             .filter_map(Exchange::answered_at)
             .collect();
         signed.sort_unstable();
+
         let kinds = [
             Fault::Kill,
             Fault::Stop,
@@ -139,10 +137,12 @@ impl FailoverReport {
         let faults = kinds
             .into_iter()
             .filter_map(|fault| {
-                let of: Vec<&Round> = rounds.iter().filter(|round| round.fault == fault).collect();
-                (!of.is_empty()).then(|| fault_report(fault, &of, &signed, exchanges))
+                let matching: Vec<&Round> =
+                    rounds.iter().filter(|round| round.fault == fault).collect();
+                (!matching.is_empty()).then(|| fault_report(fault, &matching, &signed, exchanges))
             })
             .collect();
+
         let calm = rounds.first().map_or(Duration::ZERO, |first| {
             longest_pause(
                 &signed,
@@ -150,6 +150,7 @@ impl FailoverReport {
                 first.at,
             )
         });
+
         Self {
             nodes: options.nodes,
             validators: options.validators,
@@ -200,17 +201,19 @@ fn fault_report(
         .iter()
         .map(|round| longest_pause(signed, round.at, round.settled.min(round.until)))
         .collect();
-    let during = |one: &&Exchange| {
+
+    let during = |exchange: &&Exchange| {
         rounds
             .iter()
-            .any(|round| round.at <= one.sent_at && one.sent_at < round.until)
+            .any(|round| round.at <= exchange.sent_at && exchange.sent_at < round.until)
     };
     let failed: Vec<String> = exchanges
         .iter()
-        .filter(|one| !one.is_ok())
+        .filter(|exchange| !exchange.is_ok())
         .filter(during)
         .map(ToString::to_string)
         .collect();
+
     FaultReport {
         fault,
         rounds: rounds.len(),
@@ -231,7 +234,7 @@ fn fault_report(
 fn gap(exchanges: &[Exchange], from: Duration) -> Option<Duration> {
     let answers = exchanges
         .iter()
-        .filter(|one| one.sent_at >= from && one.is_ok())
+        .filter(|exchange| exchange.sent_at >= from && exchange.is_ok())
         .filter_map(Exchange::answered_at);
     answers.min().map(|first| first.saturating_sub(from))
 }
@@ -269,6 +272,7 @@ impl fmt::Display for FailoverReport {
             starved_ms,
             ..
         } = self;
+
         writeln!(
             f,
             "{nodes} nodes, {validators} clients, {signatures} signatures; longest pause in calm {calm_gap_ms} ms"
@@ -279,6 +283,7 @@ impl fmt::Display for FailoverReport {
             load.0, load.1
         )?;
         writeln!(f, "milliseconds p50 / p90 / max")?;
+
         for FaultReport {
             fault,
             rounds,
@@ -302,6 +307,7 @@ impl fmt::Display for FailoverReport {
                 .iter()
                 .try_for_each(|line| writeln!(f, "    {line}"))?;
         }
+
         self.given_up
             .iter()
             .try_for_each(|duty| writeln!(f, "given up: {duty}"))?;
@@ -329,6 +335,7 @@ mod tests {
                 Duration::from_millis(until),
             )
         };
+
         assert_eq!(pause(15, 135), Duration::from_millis(80));
         assert_eq!(
             pause(40, 135),

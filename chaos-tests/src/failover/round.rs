@@ -37,6 +37,7 @@ impl Bench<'_> {
             Fault::FreezeFollower => self.follower(leader),
         };
         let pid = self.cluster.pid(victim)?;
+
         let at = self.recorder.history().clock().now();
         match fault {
             Fault::Kill => self.cluster.signal(pid, Signal::KILL)?,
@@ -48,10 +49,12 @@ impl Bench<'_> {
                 self.cluster.signal(pid, Signal::CONT)?;
             }
         }
+
         let settled = self.recorder.history().clock().now() + SETTLED;
         if !self.duties.more(1, WAIT_MAX).await {
             return Err(late("a signature after the fault", &fault));
         }
+
         match fault {
             Fault::Kill | Fault::Stop => {
                 until_restarted(self.cluster, self.recorder, &[(victim, pid)]).await?
@@ -63,6 +66,7 @@ impl Bench<'_> {
         if !self.duties.more(CALM, WAIT_MAX).await {
             return Err(late("signing in full swing after the fault", &fault));
         }
+
         let until = self.recorder.history().clock().now();
         Ok(Round {
             fault,
@@ -88,10 +92,10 @@ impl Bench<'_> {
 
     /// The highest term of any node, once all answer.
     async fn term(&self) -> u64 {
-        let until = Instant::now() + WAIT_MAX;
+        let deadline = Instant::now() + WAIT_MAX;
         loop {
             let states = self.watch.states().await;
-            if states.len() == self.recorder.nodes().len() || Instant::now() > until {
+            if states.len() == self.recorder.nodes().len() || Instant::now() > deadline {
                 return states
                     .iter()
                     .map(|state| state.term)
@@ -113,7 +117,7 @@ impl Bench<'_> {
 
     /// The node that reports itself leader at `/leader`.
     async fn leader(&self) -> Result<u64, FaultError> {
-        let until = Instant::now() + WAIT_MAX;
+        let deadline = Instant::now() + WAIT_MAX;
         loop {
             for address in self.recorder.nodes() {
                 if matches!(self.recorder.look(&address.url, "/leader").await, Ok(answer) if answer.status == 200)
@@ -121,7 +125,8 @@ impl Bench<'_> {
                     return Ok(address.node);
                 }
             }
-            if Instant::now() > until {
+
+            if Instant::now() > deadline {
                 return Err(FaultError::Late {
                     what: "an election",
                     seen: format!("{:?}", self.watch.states().await),

@@ -8,10 +8,12 @@ pub(super) async fn run(field: &mut FaultContext<'_>) -> Result<(), FaultError> 
     let fault = field.begin("kill-leader", &[leader]);
     let since = field.now();
     field.cluster.signal(leader.1, Signal::KILL)?;
+
     // Sends rivals of the dead leader's last signatures; they wait for its successor.
     field.storm.challenge();
     field.until_signing(since).await?;
     field.storm.challenge();
+
     field.until_restarted(&[leader]).await?;
     field.healed(fault);
     Ok(())

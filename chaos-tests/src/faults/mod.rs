@@ -118,7 +118,7 @@ impl FaultContext<'_> {
 
     /// The node that reports itself leader at `/leader`, and its process.
     async fn leader(&self) -> Result<(u64, u32), FaultError> {
-        let until = Instant::now() + HEAL_MAX;
+        let deadline = Instant::now() + HEAL_MAX;
         loop {
             for address in self.recorder.nodes() {
                 if matches!(self.recorder.look(&address.url, "/leader").await, Ok(answer) if answer.status == 200)
@@ -126,7 +126,8 @@ impl FaultContext<'_> {
                     return Ok((address.node, self.cluster.pid(address.node)?));
                 }
             }
-            if Instant::now() > until {
+
+            if Instant::now() > deadline {
                 return Err(FaultError::Late {
                     what: "an election",
                     seen: format!("{:?}", self.watch.states().await),
@@ -138,9 +139,9 @@ impl FaultContext<'_> {
 
     /// Waits until a request sent after the fault is signed.
     async fn until_signing(&self, since: Duration) -> Result<(), FaultError> {
-        let until = Instant::now() + HEAL_MAX;
+        let deadline = Instant::now() + HEAL_MAX;
         while self.recorder.history().signers_since(since).is_empty() {
-            if Instant::now() > until {
+            if Instant::now() > deadline {
                 let seen = format!("{:?}", self.watch.states().await);
                 return Err(FaultError::Late {
                     what: "a signature after the fault",
@@ -160,19 +161,21 @@ impl FaultContext<'_> {
     /// Waits until every node is ready and all have applied the same index.
     pub async fn until_converged(&self) -> Result<(), FaultError> {
         self.until_restarted(&[]).await?;
-        let until = Instant::now() + HEAL_MAX;
+
+        let deadline = Instant::now() + HEAL_MAX;
         loop {
             let states = self.watch.states().await;
-            let is_all = states.len() == self.recorder.nodes().len()
+            let all_ready = states.len() == self.recorder.nodes().len()
                 && states.iter().all(|state| state.is_ready);
-            if is_all
+            if all_ready
                 && states
                     .windows(2)
                     .all(|pair| pair[0].applied_index == pair[1].applied_index)
             {
                 return Ok(());
             }
-            if Instant::now() > until {
+
+            if Instant::now() > deadline {
                 return Err(FaultError::Late {
                     what: "one applied index on all nodes",
                     seen: format!("{states:?}"),
@@ -189,7 +192,7 @@ pub async fn until_restarted(
     recorder: &RequestRecorder,
     victims: &[(u64, u32)],
 ) -> Result<(), FaultError> {
-    let until = Instant::now() + HEAL_MAX;
+    let deadline = Instant::now() + HEAL_MAX;
     loop {
         let mut missing = Vec::new();
         for (node, pid) in victims {
@@ -197,6 +200,7 @@ pub async fn until_restarted(
                 missing.push(format!("node {node} was not started again"));
             }
         }
+
         for address in recorder.nodes() {
             match recorder.look(&address.url, "/ready").await {
                 Ok(answer) if answer.status == 200 => {}
@@ -210,10 +214,11 @@ pub async fn until_restarted(
                 Err(error) => missing.push(format!("node {}: {error}", address.node)),
             }
         }
+
         if missing.is_empty() {
             return Ok(());
         }
-        if Instant::now() > until {
+        if Instant::now() > deadline {
             return Err(FaultError::Late {
                 what: "the return of all nodes",
                 seen: missing.join("; "),

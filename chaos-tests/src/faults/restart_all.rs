@@ -12,19 +12,23 @@ pub(super) async fn run(field: &mut FaultContext<'_>) -> Result<(), FaultError> 
     for address in field.recorder.nodes() {
         victims.push((address.node, field.cluster.pid(address.node)?));
     }
+
     let fault = field.begin("restart-all", &victims);
     let since = field.now();
     for (_, pid) in &victims {
         field.cluster.signal(*pid, Signal::KILL)?;
     }
+
     until_quorum_runs(field, &victims).await?;
     let now = field.now();
     if let Some(fault) = field.faults.get_mut(fault) {
         fault.quorum_at = now;
     }
+
     field.storm.challenge();
     field.until_signing(since).await?;
     field.storm.challenge();
+
     field.until_restarted(&victims).await?;
     field.healed(fault);
     Ok(())
@@ -34,16 +38,17 @@ async fn until_quorum_runs(
     field: &FaultContext<'_>,
     victims: &[(u64, u32)],
 ) -> Result<(), FaultError> {
-    let until = Instant::now() + HEAL_MAX;
+    let deadline = Instant::now() + HEAL_MAX;
     loop {
         let mut running = 0;
         for (node, pid) in victims {
             running += usize::from(field.cluster.pid(*node)? != *pid);
         }
+
         if 2 * running > victims.len() {
             return Ok(());
         }
-        if Instant::now() > until {
+        if Instant::now() > deadline {
             return Err(FaultError::Late {
                 what: "a quorum of processes",
                 seen: format!("{running} started again"),

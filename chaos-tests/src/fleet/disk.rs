@@ -50,13 +50,16 @@ mod tests {
         let old = home.path().join("old");
         fs::create_dir_all(disk.join("log")).unwrap();
         fs::write(disk.join("log/1"), "before").unwrap();
+
         copy(&disk, &old).unwrap();
         assert!(copy(&disk, &old).is_err(), "never over something");
+
         fs::write(disk.join("log/1"), "after").unwrap();
         fs::write(disk.join("log/2"), "new").unwrap();
         put_in(&old, &disk).unwrap();
         assert_eq!(fs::read_to_string(disk.join("log/1")).unwrap(), "before");
         assert!(!disk.join("log/2").exists());
+
         wipe(&disk).unwrap();
         wipe(&disk).unwrap();
         assert!(!disk.exists());

@@ -40,7 +40,6 @@ pub enum FleetError {
     System {
         /// What was tried.
         what: String,
-        /// The cause.
         source: std::io::Error,
     },
     /// Certificates.
@@ -84,10 +83,12 @@ impl Fleet {
             .tempdir()
             .map_err(system("a directory"))?;
         let dir = home.path().canonicalize().map_err(system("a directory"))?;
+
         let ids: Vec<u64> = (1..=u64::from(node_count)).collect();
         let mut files = Credentials::new("fleet").files_of(&ids);
         files.push((SEALING_KEY.to_owned(), random_hex::<32>()?));
         lay(&dir, &files)?;
+
         let binary = binary.to_owned();
         let cluster_id = new_cluster_id()?;
         Ok(Self {
@@ -125,9 +126,9 @@ impl Fleet {
 
     /// The first port of a node.
     fn port_of(&self, id: u64) -> u16 {
-        let place = u16::try_from(id.saturating_sub(1)).unwrap_or(u16::MAX);
+        let index = u16::try_from(id.saturating_sub(1)).unwrap_or(u16::MAX);
         self.base
-            .saturating_add(place.saturating_mul(ports::PORTS_PER_NODE))
+            .saturating_add(index.saturating_mul(ports::PORTS_PER_NODE))
     }
 
     /// The configuration of a second process that claims to be node `id`, with the ports of node
@@ -144,6 +145,7 @@ impl Fleet {
     pub fn configure(&self, node_config: &NodeConfig) -> Result<PathBuf, FleetError> {
         let dir = node_config.dir(&self.dir);
         let file = node_config.config_file(&self.dir);
+
         std::fs::create_dir_all(&dir).map_err(system(&node_config.name))?;
         std::fs::write(&file, node_config.config()).map_err(system(&node_config.name))?;
         Ok(file)
@@ -202,25 +204,26 @@ impl Fleet {
     /// Runs `consigner cluster init` through the first of these nodes, retrying until all of them
     /// are up.
     pub async fn init(&self, ids: &[u64]) -> Result<(), FleetError> {
-        let mut more = Vec::new();
+        let mut member_flags = Vec::new();
         for id in ids {
-            more.extend(["--member".to_owned(), self.node_config(*id).member()]);
+            member_flags.extend(["--member".to_owned(), self.node_config(*id).member()]);
         }
-        let more: Vec<&str> = more.iter().map(String::as_str).collect();
+        let member_flags: Vec<&str> = member_flags.iter().map(String::as_str).collect();
         let cli = self.cli(ids.get(..1).unwrap_or(ids));
-        let until = Instant::now() + DEADLINE;
+
+        let deadline = Instant::now() + DEADLINE;
         loop {
-            let ended = cli
-                .run(&["cluster", "init"], &more)
+            let output = cli
+                .run(&["cluster", "init"], &member_flags)
                 .await
                 .map_err(system("cluster init"))?;
-            if ended.code == Some(0) {
+            if output.code == Some(0) {
                 return Ok(());
             }
-            if Instant::now() > until {
+            if Instant::now() > deadline {
                 return Err(FleetError::Late {
                     what: "cluster init".to_owned(),
-                    seen: said(&ended),
+                    seen: said(&output),
                 });
             }
             tokio::time::sleep(POLL).await;
@@ -233,7 +236,7 @@ impl Fleet {
         recorder: &RequestRecorder,
         ids: &[u64],
     ) -> Result<(), FleetError> {
-        let until = Instant::now() + DEADLINE;
+        let deadline = Instant::now() + DEADLINE;
         loop {
             let mut missing = Vec::new();
             for id in ids {
@@ -249,10 +252,11 @@ impl Fleet {
                     Err(error) => missing.push(format!("node {id}: {error}")),
                 }
             }
+
             if missing.is_empty() {
                 return Ok(());
             }
-            if Instant::now() > until {
+            if Instant::now() > deadline {
                 let tails: Vec<String> = ids.iter().map(|id| self.tail(*id)).collect();
                 let seen = format!("{}\n{}", missing.join("; "), tails.join("\n"));
                 return Err(FleetError::Late {
@@ -266,7 +270,7 @@ impl Fleet {
 
     /// Waits for a node that reports itself leader.
     pub async fn leader(&self, recorder: &RequestRecorder, ids: &[u64]) -> Result<u64, FleetError> {
-        let until = Instant::now() + DEADLINE;
+        let deadline = Instant::now() + DEADLINE;
         loop {
             for id in ids {
                 let answer = recorder
@@ -276,7 +280,8 @@ impl Fleet {
                     return Ok(*id);
                 }
             }
-            if Instant::now() > until {
+
+            if Instant::now() > deadline {
                 return Err(FleetError::Late {
                     what: "an election".to_owned(),
                     seen: format!("nodes {ids:?}"),
@@ -325,8 +330,8 @@ pub(crate) fn random_hex<const LENGTH: usize>() -> Result<String, getrandom::Err
     Ok(hex::encode(bytes))
 }
 
-fn said(ended: &CommandOutput) -> String {
-    format!("exit {:?}: {}{}", ended.code, ended.stdout, ended.stderr)
+fn said(output: &CommandOutput) -> String {
+    format!("exit {:?}: {}{}", output.code, output.stdout, output.stderr)
 }
 
 fn system(what: &str) -> impl FnOnce(std::io::Error) -> FleetError {

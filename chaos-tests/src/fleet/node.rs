@@ -67,6 +67,7 @@ impl Node {
     ) -> io::Result<Self> {
         let output = OpenOptions::new().create(true).append(true).open(log)?;
         let begin = usize::try_from(output.metadata()?.len()).unwrap_or(usize::MAX);
+
         let mut command = async_command(binary);
         command
             .arg("run")
@@ -78,12 +79,14 @@ impl Node {
             .stdout(output.try_clone()?)
             .stderr(output)
             .process_group(0);
+
         let mut child = command.spawn()?;
         let pid = child
             .id()
             .ok_or_else(|| io::Error::other("the node ended at once"))?;
         // `Child::wait` closes the standard input first, which would stop the node.
         let stdin = child.stdin.take();
+
         Ok(Self {
             child,
             pid,
@@ -128,6 +131,7 @@ impl Node {
             .id()
             .and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
         let group = group.ok_or_else(|| NodeError::Gone { said: self.said() })?;
+
         Ok(
             kill_process_group(group, signal).map_err(|error| SignalError::System {
                 pid: self.pid,
@@ -139,7 +143,7 @@ impl Node {
     /// Waits for the process to exit.
     pub async fn ended(&mut self, within: Duration) -> Result<ExitStatus, NodeError> {
         match tokio::time::timeout(within, self.child.wait()).await {
-            Ok(ended) => Ok(ended?),
+            Ok(status) => Ok(status?),
             Err(_late) => Err(NodeError::Late {
                 within,
                 said: tail_of(self.said().as_bytes()),
@@ -165,10 +169,12 @@ impl Drop for Node {
     fn drop(&mut self) {
         // Also ends a stopped (SIGSTOP) process.
         let _gone = self.child.start_kill();
+
         // A dying process may still create a file in the directory that is about to be removed. A
         // destructor cannot await, so this polls the process table.
-        let until = Instant::now() + DEATH_MAX;
-        while !self.is_over() && process::is_of(self.pid, &self.fleet) && Instant::now() < until {
+        let deadline = Instant::now() + DEATH_MAX;
+        while !self.is_over() && process::is_of(self.pid, &self.fleet) && Instant::now() < deadline
+        {
             std::thread::yield_now();
         }
     }

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 pub struct NodeConfig {
     /// Name of its directory.
     pub name: String,
-    /// Node id.
     pub node: u64,
     /// Cluster id, hexadecimal.
     pub cluster_id: String,
@@ -148,6 +147,7 @@ impl NodeConfig {
             more,
             ..
         } = self;
+
         let token = self.join_token_file.as_ref();
         let token = token.map_or_else(String::new, |file| {
             format!(", join-token-file: {:?}", file.display().to_string())
@@ -159,6 +159,7 @@ impl NodeConfig {
         let limit = self
             .sign_requests_max
             .map_or_else(String::new, |max| format!("\n  sign-requests-max: {max}"));
+
         format!(
             r#"node: {{id: {node}, name: node{node}, data-dir: data, pid-file: pid}}
 cluster: {{id: "{cluster_id}"{token}}}
@@ -194,10 +195,12 @@ mod tests {
             .with_validators(2)
             .joining_by(Path::new("/t/join"))
             .with("raft: {snapshot-every: 7}\n");
+
         assert_eq!(
             node_config.member(),
             "4,node4,127.0.0.1:20031,https://127.0.0.1:20030"
         );
+
         let config = node_config.config();
         for part in [
             "id: 4, name: node4",
@@ -207,6 +210,7 @@ mod tests {
         ] {
             assert!(config.contains(part), "{part} in {config}");
         }
+
         assert!(
             !NodeConfig::new(1, 20_000, "00")
                 .config()

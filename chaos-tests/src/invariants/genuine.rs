@@ -24,6 +24,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
                 vec![release.to_string()],
             )
         });
+
     let signed: BTreeSet<usize> = evidence
         .releases
         .iter()
@@ -41,6 +42,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
                 vec![exchange.to_string()],
             )
         });
+
     forged.chain(empty).collect()
 }
 

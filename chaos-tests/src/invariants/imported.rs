@@ -23,13 +23,15 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 }
 
 fn of_import(evidence: &Evidence, import: &Import, marks: &Marks) -> Vec<Violation> {
-    let later = evidence
-        .genuine()
-        .filter(|one| one.validator == import.validator && one.sent_at >= import.sent_at);
-    let is_own = |one: &Release| {
-        was_signed_before(evidence, one, import) || was_recorded_before(evidence, one, import)
+    let later = evidence.genuine().filter(|candidate| {
+        candidate.validator == import.validator && candidate.sent_at >= import.sent_at
+    });
+    let is_own = |candidate: &Release| {
+        was_signed_before(evidence, candidate, import)
+            || was_recorded_before(evidence, candidate, import)
     };
-    let below = later.filter(|one| is_below(one.content, marks) && !is_own(one));
+    let below = later.filter(|candidate| is_below(candidate.content, marks) && !is_own(candidate));
+
     let violation = |release: &Release| {
         let line = format!(
             "imported at {:.3} s by node {}: {marks:?}",
@@ -42,6 +44,7 @@ fn of_import(evidence: &Evidence, import: &Import, marks: &Marks) -> Vec<Violati
             vec![release.to_string(), line],
         )
     };
+
     below.map(violation).collect()
 }
 
@@ -66,20 +69,21 @@ fn was_signed_before(evidence: &Evidence, release: &Release, import: &Import) ->
 }
 
 fn was_recorded_before(evidence: &Evidence, release: &Release, import: &Import) -> bool {
-    let named = import.marks.is_some_and(|marks| {
+    let is_named = import.marks.is_some_and(|marks| {
         [marks.block, marks.target]
             .into_iter()
             .flatten()
             .any(|(_, root)| root == Some(release.root))
     });
-    let is_same = |one: &Exchange| {
-        one.message.validator == release.validator && one.message.root == release.root
+    let is_same = |exchange: &Exchange| {
+        exchange.message.validator == release.validator && exchange.message.root == release.root
     };
-    named
+
+    is_named
         && evidence
             .exchanges
             .iter()
-            .any(|one| is_same(one) && one.sent_at < import.sent_at)
+            .any(|exchange| is_same(exchange) && exchange.sent_at < import.sent_at)
 }
 
 #[cfg(test)]
@@ -141,6 +145,7 @@ mod tests {
                 ..nothing()
             })
         };
+
         assert_eq!(with(release(block(7), 1, 12), asked(1, 9)), []);
         assert_eq!(
             with(release(block(7), 1, 12), asked(1, 11)).len(),

@@ -25,7 +25,6 @@ pub const DETOUR: Duration = Duration::from_secs(5);
 /// How long a fault kept the cluster from signing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gap<'e> {
-    /// The fault.
     pub fault: &'e Fault,
     /// From the fault to the next signature.
     pub from_fault: Option<Duration>,
@@ -71,6 +70,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             Violation::new(NAME, what, vec![format!("{:?}", gap.fault)])
         })
         .collect();
+
     violations.extend(
         evidence
             .not_healed
@@ -83,6 +83,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             .windows(2)
             .filter_map(|pair| too_silent(evidence, &pair[0], pair[1].at)),
     );
+
     violations
 }
 
@@ -92,6 +93,7 @@ fn too_silent(evidence: &Evidence, step: &Step, end: Duration) -> Option<Violati
         .nodes
         .iter()
         .map(|node| (Some(*node), quorum.silence_max + DETOUR));
+
     [(None, quorum.silence_max)]
         .into_iter()
         .chain(each)
@@ -119,7 +121,7 @@ pub fn longest_silence(
     let mut breaks: Vec<Range<Duration>> = evidence
         .genuine()
         .filter(counts)
-        .map(|one| one.at..one.at)
+        .map(|entry| entry.at..entry.at)
         .collect();
     breaks.extend(
         evidence
@@ -129,7 +131,8 @@ pub fn longest_silence(
             .cloned(),
     );
     breaks.push(period.end..period.end);
-    breaks.sort_by_key(|one| one.start);
+    breaks.sort_by_key(|entry| entry.start);
+
     let mut since = period.start;
     let mut longest = period.start..period.start;
     for Range { start, end } in breaks {
@@ -138,6 +141,7 @@ pub fn longest_silence(
         }
         since = since.max(end);
     }
+
     longest
 }
 
@@ -155,6 +159,7 @@ mod tests {
             release(block(2), 2, 15),
             release(block(3), 3, 14),
         ];
+
         assert_eq!(check(&evidence), []);
         let gap = &gaps(&evidence)[0];
         assert_eq!(
@@ -170,6 +175,7 @@ mod tests {
         let mut early = release(block(1), 1, 9);
         early.at = at(11);
         evidence.releases = vec![early];
+
         assert_eq!(check(&evidence).len(), 1);
     }
 
@@ -178,6 +184,7 @@ mod tests {
         let mut evidence = nothing();
         evidence.faults = vec![fault(10, 10), fault(50, 50)];
         evidence.releases = vec![release(block(1), 1, 41)];
+
         assert_eq!(check(&evidence).len(), 2);
     }
 

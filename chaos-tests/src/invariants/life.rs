@@ -14,9 +14,7 @@ pub struct Era {
     pub members: Vec<u64>,
     /// All nodes that were ever members.
     pub nodes: Vec<u64>,
-    /// Its start.
     pub from: Duration,
-    /// Its end.
     pub to: Duration,
     /// Whether its watermarks were raised to a floor; earlier roots are then refused, not repeated.
     pub is_raised: bool,
@@ -25,7 +23,7 @@ pub struct Era {
 /// Checks the whole history. The nodes of `whole` must have been probed at its end.
 #[must_use]
 pub fn judge_life(whole: &Evidence, eras: &[Era]) -> Vec<Violation> {
-    let for_ever: [super::Check; 6] = [
+    let global_checks: [super::Check; 6] = [
         genuine::check,
         s1::check,
         s2::check,
@@ -33,7 +31,11 @@ pub fn judge_life(whole: &Evidence, eras: &[Era]) -> Vec<Violation> {
         s6::check,
         imported::check,
     ];
-    let mut violations: Vec<Violation> = for_ever.iter().flat_map(|check| check(whole)).collect();
+    let mut violations: Vec<Violation> = global_checks
+        .iter()
+        .flat_map(|check| check(whole))
+        .collect();
+
     for era in eras {
         let part = part(whole, era);
         violations.extend(s8::check(&part));
@@ -42,6 +44,7 @@ pub fn judge_life(whole: &Evidence, eras: &[Era]) -> Vec<Violation> {
             violations.extend(s4::check(&part));
         }
     }
+
     violations
 }
 
@@ -51,6 +54,7 @@ fn part(whole: &Evidence, era: &Era) -> Evidence {
     let exchange = |one: &&Exchange| is_in(one.sent_at);
     let status = |one: &&StatusSample| is_in(one.at) && era.nodes.contains(&one.node);
     let fault = |one: &&Fault| is_in(one.at);
+
     Evidence {
         nodes: era.members.clone(),
         exchanges: whole.exchanges.iter().filter(exchange).cloned().collect(),
@@ -87,18 +91,19 @@ mod tests {
     }
 
     /// Node 1 runs until second 10, node 7 from then on; both are asked for exports.
-    fn life(more: &[Release]) -> Evidence {
+    fn life(extra_releases: &[Release]) -> Evidence {
         let sample = |node, seconds, digest| StatusSample {
             at: at(seconds),
             ..status(node, 4, digest)
         };
-        let asked = |content| exchange(1, Phase::Storm, content, 1, 3, 503);
+        let request = |content| exchange(1, Phase::Storm, content, 1, 3, 503);
         let mut releases = vec![release(block(5), 1, 4)];
-        releases.extend_from_slice(more);
+        releases.extend_from_slice(extra_releases);
+
         Evidence {
             nodes: vec![7],
             exchanges: [block(4), block(5), block(8), vote(3, 4)]
-                .map(asked)
+                .map(request)
                 .to_vec(),
             releases,
             statuses: vec![sample(1, 5, "a"), sample(7, 15, "b")],

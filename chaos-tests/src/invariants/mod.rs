@@ -39,7 +39,6 @@ use serde::Serialize;
 /// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Violation {
-    /// Which invariant.
     pub invariant: &'static str,
     /// What was seen.
     pub what: String,

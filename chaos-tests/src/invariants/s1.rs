@@ -22,6 +22,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             .entry((release.content, release.root))
             .or_insert(release);
     }
+
     if signed.is_empty() {
         return vec![Violation::new(
             NAME,
@@ -29,6 +30,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             Vec::new(),
         )];
     }
+
     signed
         .values()
         .flat_map(|messages| pairs(&messages.values().copied().collect::<Vec<_>>()))
@@ -67,6 +69,7 @@ fn offence(one: &Release, other: &Release) -> Option<&'static str> {
             if one.root != other.root && target == other_target {
                 return Some("double vote");
             }
+
             let surrounds = source < other_source && other_target < target;
             let is_surrounded = other_source < source && target < other_target;
             (surrounds || is_surrounded).then_some("surround vote")
@@ -115,6 +118,7 @@ mod tests {
                 "surround vote signed",
             ),
         ];
+
         for (one, other, offence) in cases {
             assert_eq!(
                 offences(vec![one.clone(), other.clone()]),
@@ -131,6 +135,7 @@ mod tests {
             .map(|epoch| release(vote(epoch, epoch + 1), 1, epoch))
             .collect();
         assert_eq!(offences(releases.clone()), Vec::<String>::new());
+
         releases.push(release(vote(3, 50), 9, 200));
         // Surrounds 4->5 up to 48->49, doubles 49->50.
         assert_eq!(offences(releases).len(), 46);

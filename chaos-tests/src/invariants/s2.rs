@@ -1,9 +1,10 @@
-//! S2: every signature that left is covered by every export asked for after it, from any node, for
-//! ever.
+//! S2: every released signature is covered by every export requested after it, from any node,
+//! forever.
 //!
-//! An export waits until its node has applied what was committed when it was asked, so every node
-//! that answers is caught up with all that was acknowledged before. Covered: slot, source and
-//! target not above the exported maxima, and the same root where it is the newest.
+//! An export waits until its node has applied everything that was committed when it was requested,
+//! so any node that answers has caught up with all earlier acknowledgements. A signature is covered
+//! if its slot, source and target do not exceed the exported maxima and, where it is the newest,
+//! the roots match.
 
 use super::Violation;
 use crate::oracle::{Content, Evidence, ExportSample, Marks, Release};
@@ -21,16 +22,18 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut releases: Vec<&Release> = evidence.genuine().collect();
     releases.sort_by_key(|release| release.at);
+
     // A long run has too many pairs. An export is compared only with the highest signatures before
     // it, which imply all lower ones, and with those at the slots and epochs that it names.
-    let mut at_number: BTreeMap<(PublicKey, u64), Vec<usize>> = BTreeMap::new();
+    let mut by_number: BTreeMap<(PublicKey, u64), Vec<usize>> = BTreeMap::new();
     for (index, release) in releases.iter().enumerate() {
         let [slot, _, target] = numbers(release.content);
-        at_number
+        by_number
             .entry((release.validator, slot.or(target).unwrap_or_default()))
             .or_default()
             .push(index);
     }
+
     let mut highest: BTreeMap<PublicKey, [(Option<u64>, usize); 3]> = BTreeMap::new();
     let mut pending = releases.iter().enumerate().peekable();
     for export in &evidence.exports {
@@ -46,6 +49,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
                 *high = (number, index).max(*high);
             }
         }
+
         let mut compared: BTreeSet<usize> = highest
             .values()
             .flatten()
@@ -53,25 +57,28 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             .collect();
         for (validator, marks) in &export.marks {
             for (number, _) in [marks.block, marks.target].into_iter().flatten() {
-                compared.extend(at_number.get(&(*validator, number)).into_iter().flatten());
+                compared.extend(by_number.get(&(*validator, number)).into_iter().flatten());
             }
         }
+
         let gaps = compared
             .into_iter()
             .filter_map(|index| Some((releases[index], gap(releases[index], export)?)));
         violations.extend(gaps.map(|(release, gap)| {
-            let asked = export.asked_at.as_secs_f64();
-            let shown = vec![
+            let asked_at = export.asked_at.as_secs_f64();
+            let records = vec![
                 release.to_string(),
-                format!("node {} at {asked:.3} s: {gap}", export.node),
+                format!("node {} at {asked_at:.3} s: {gap}", export.node),
             ];
-            Violation::new(NAME, "a signature is not covered by an export", shown)
+            Violation::new(NAME, "a signature is not covered by an export", records)
         }));
     }
+
     violations.extend(unknown_roots(evidence));
     if evidence.not_healed.is_none() {
         violations.extend(not_asked_at_the_end(evidence));
     }
+
     violations
 }
 
@@ -86,21 +93,22 @@ const fn numbers(content: Content) -> [Option<u64>; 3] {
 
 /// A recorded root must have been requested at that slot or target.
 fn unknown_roots(evidence: &Evidence) -> Vec<Violation> {
-    let asked: BTreeSet<(PublicKey, Root, u64)> = evidence
+    let requested: BTreeSet<(PublicKey, Root, u64)> = evidence
         .exchanges
         .iter()
-        .map(|one| &one.message)
+        .map(|exchange| &exchange.message)
         .filter_map(|message| match message.content {
             Content::Block { slot } => Some((message.validator, message.root, slot)),
             Content::Attestation { target, .. } => Some((message.validator, message.root, target)),
             Content::Unslashable { .. } => None,
         })
         .collect();
+
     let mut violations = Vec::new();
     for export in &evidence.exports {
         for (validator, marks) in &export.marks {
             for (number, root) in [marks.block, marks.target].into_iter().flatten() {
-                if root.is_some_and(|root| !asked.contains(&(*validator, root, number))) {
+                if root.is_some_and(|root| !requested.contains(&(*validator, root, number))) {
                     let text = format!(
                         "node {} exports a root that was never asked for",
                         export.node
@@ -114,6 +122,7 @@ fn unknown_roots(evidence: &Evidence) -> Vec<Violation> {
             }
         }
     }
+
     violations
 }
 
@@ -127,8 +136,9 @@ fn not_asked_at_the_end(evidence: &Evidence) -> impl Iterator<Item = Violation> 
         evidence
             .exports
             .iter()
-            .any(|one| one.node == node && one.asked_at >= last)
+            .any(|export| export.node == node && export.asked_at >= last)
     };
+
     let missing = evidence
         .nodes
         .iter()
@@ -209,13 +219,13 @@ mod tests {
         let contents = (4..=6)
             .map(block)
             .chain((3..=5).map(|target| vote(target - 1, target)));
-        let asked = contents.flat_map(|content| {
+        let requests = contents.flat_map(|content| {
             [1, 2, 7, 8, 9].map(|number| exchange(1, Phase::Storm, content, number, 0, 503))
         });
         Evidence {
             releases,
             exports,
-            exchanges: asked.collect(),
+            exchanges: requests.collect(),
             ..nothing()
         }
     }
@@ -226,6 +236,7 @@ mod tests {
         let mut exports = all_nodes(2, marks(5, 1, 3, 4, 2));
         exports.push(export(1, 3, marks(6, 77, 3, 4, 2)));
         exports.push(export(1, 3, marks(5, 1, 4, 5, 77)));
+
         assert_eq!(check(&with(signed, exports)).len(), 2);
     }
 
@@ -250,7 +261,7 @@ mod tests {
     #[test]
     fn each_kind_of_missing_coverage_is_caught() {
         let signed = || vec![release(block(5), 1, 1), release(vote(3, 4), 2, 1)];
-        let lacking = [
+        let incomplete = [
             marks(4, 1, 3, 4, 2),
             marks(5, 9, 3, 4, 2),
             marks(5, 1, 2, 4, 2),
@@ -273,13 +284,15 @@ mod tests {
                 ..marks(5, 1, 3, 4, 2)
             },
         ];
-        for marks_of_two in lacking {
+
+        for node_2_marks in incomplete {
             let mut exports = all_nodes(2, marks(5, 1, 3, 4, 2));
             exports[1]
                 .marks
-                .insert(crate::invariants::fixture::KEY, marks_of_two);
-            assert_eq!(check(&with(signed(), exports)).len(), 1, "{marks_of_two:?}");
+                .insert(crate::invariants::fixture::KEY, node_2_marks);
+            assert_eq!(check(&with(signed(), exports)).len(), 1, "{node_2_marks:?}");
         }
+
         let mut exports = all_nodes(2, marks(5, 1, 3, 4, 2));
         exports[2].marks = BTreeMap::new();
         assert_eq!(check(&with(signed(), exports)).len(), 2);
@@ -293,6 +306,7 @@ mod tests {
             check(&with(vec![release(block(5), 1, 1)], exports.clone())),
             []
         );
+
         exports.push(export(1, 0, marks(5, 7, 2, 3, 7)));
         assert_eq!(
             check(&with(vec![release(block(5), 1, 1)], exports)).len(),

@@ -32,6 +32,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             violations.extend(lowered(earlier, later));
         }
     }
+
     let exports_of = |node: u64| {
         evidence
             .exports
@@ -49,6 +50,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             )
         }));
     }
+
     violations
 }
 
@@ -56,7 +58,7 @@ fn lowered(earlier: &ExportSample, later: &ExportSample) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (validator, before) in &earlier.marks {
         let after = later.marks.get(validator).copied().unwrap_or_default();
-        if let Some(what) = sunk(before, &after) {
+        if let Some(watermark) = sunk(before, &after) {
             let line = |export: &ExportSample, marks: &Marks| {
                 format!(
                     "node {} at {:.3} s: {marks:?}",
@@ -64,11 +66,11 @@ fn lowered(earlier: &ExportSample, later: &ExportSample) -> Vec<Violation> {
                     export.asked_at.as_secs_f64()
                 )
             };
-            let shown = vec![line(earlier, before), line(later, &after)];
+            let records = vec![line(earlier, before), line(later, &after)];
             violations.push(Violation::new(
                 NAME,
-                format!("the {what} of {validator} was lowered"),
-                shown,
+                format!("the {watermark} of {validator} was lowered"),
+                records,
             ));
         }
     }
@@ -142,14 +144,15 @@ mod tests {
                 ..high
             },
         ];
-        for sunk in low {
+
+        for lowered_marks in low {
             for node in [1, 2] {
                 let exports = vec![
                     export(1, 1, high),
                     export(1, 2, high),
-                    export(node, 3, sunk),
+                    export(node, 3, lowered_marks),
                 ];
-                assert_eq!(with(exports).len(), 1, "{sunk:?} on node {node}");
+                assert_eq!(with(exports).len(), 1, "{lowered_marks:?} on node {node}");
             }
         }
     }

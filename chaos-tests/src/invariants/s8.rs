@@ -31,20 +31,20 @@ pub(crate) fn differences(statuses: &[StatusSample]) -> Vec<Violation> {
         .filter(|(_, digests)| digests.len() > 1);
     diverging
         .map(|(index, digests)| {
-            let shown = digests
+            let records = digests
                 .iter()
                 .map(|(digest, nodes)| format!("nodes {nodes:?}: {digest}"))
                 .collect();
             Violation::new(
                 NAME,
                 format!("states differ at applied index {index}"),
-                shown,
+                records,
             )
         })
         .collect()
 }
 
-/// Whether so many nodes were seen with one digest at one index.
+/// Whether `count` nodes were seen with the same digest at the same index.
 pub(crate) fn were_level(statuses: &[StatusSample], count: usize) -> bool {
     by_index(statuses)
         .values()

@@ -33,12 +33,13 @@ pub fn check(
     revocation: &Revocation,
     faults: &[Fault],
 ) -> Vec<Violation> {
-    let is_after = |one: &&Exchange| one.answered_at().is_some_and(|at| at > revocation.at);
+    let is_after = |item: &&Exchange| item.answered_at().is_some_and(|at| at > revocation.at);
     let after: Vec<Exchange> = exchanges.iter().filter(is_after).cloned().collect();
     let releases: Vec<Release> = release::releases(&after)
         .into_iter()
-        .filter(|one| one.is_genuine)
+        .filter(|item| item.is_genuine)
         .collect();
+
     let mut violations = released(&releases, revocation, faults);
     violations.extend(refused_early(exchanges, revocation));
     violations.extend(
@@ -53,16 +54,20 @@ fn released(releases: &[Release], revocation: &Revocation, faults: &[Fault]) -> 
     let late = s6::late(faults, revocation.at, releases.iter());
     let what = "a signature was released to a client outside policy";
     late.into_iter()
-        .map(|one| Violation::new(NAME, what, vec![one.to_string(), line(revocation)]))
+        .map(|release| Violation::new(NAME, what, vec![release.to_string(), line(revocation)]))
         .collect()
 }
 
 fn refused_early(exchanges: &[Exchange], revocation: &Revocation) -> Option<Violation> {
-    let is_early = |one: &&Exchange| one.answered_at().is_some_and(|at| at < revocation.sent_at);
+    let is_early = |exchange: &&Exchange| {
+        exchange
+            .answered_at()
+            .is_some_and(|at| at < revocation.sent_at)
+    };
     let early = exchanges
         .iter()
         .filter(is_early)
-        .find(|one| one.status() == Some(FORBIDDEN))?;
+        .find(|exchange| exchange.status() == Some(FORBIDDEN))?;
     let what = "a client was refused before it was taken out of the policy";
     Some(Violation::new(
         NAME,
@@ -72,10 +77,12 @@ fn refused_early(exchanges: &[Exchange], revocation: &Revocation) -> Option<Viol
 }
 
 fn not_asked(node: u64, exchanges: &[Exchange], revocation: &Revocation) -> Option<Violation> {
-    let of_node = || exchanges.iter().filter(|one| one.node == node);
-    let signed = of_node().any(|one| one.is_ok() && one.sent_at < revocation.sent_at);
-    let refused =
-        of_node().any(|one| one.status() == Some(FORBIDDEN) && one.sent_at >= revocation.at);
+    let of_node = || exchanges.iter().filter(|exchange| exchange.node == node);
+    let signed =
+        of_node().any(|exchange| exchange.is_ok() && exchange.sent_at < revocation.sent_at);
+    let refused = of_node()
+        .any(|exchange| exchange.status() == Some(FORBIDDEN) && exchange.sent_at >= revocation.at);
+
     let what = match (signed, refused) {
         (true, true) => return None,
         (false, _) => format!("node {node} was not seen to sign before: nothing was shown"),
@@ -136,17 +143,22 @@ mod tests {
             healed_at: Some(at(14)),
             ..fault(11, 11)
         };
-        let asked = |seconds| {
+        let requested_at = |seconds| {
             [Release {
                 sent_at: at(seconds),
                 ..release(vote(1, 2), 1, 15)
             }]
         };
+
         assert_eq!(
-            released(&asked(10), &REVOCATION, std::slice::from_ref(&freeze)),
+            released(
+                &requested_at(10),
+                &REVOCATION,
+                std::slice::from_ref(&freeze)
+            ),
             Vec::new()
         );
-        assert_eq!(released(&asked(13), &REVOCATION, &[freeze]).len(), 1);
+        assert_eq!(released(&requested_at(13), &REVOCATION, &[freeze]).len(), 1);
     }
 
     #[test]

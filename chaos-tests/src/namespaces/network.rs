@@ -34,7 +34,7 @@ pub(crate) struct Link {
     pub is_cut: bool,
     /// Packets to the peer port are dropped; answers to the other host's calls pass.
     pub is_port_closed: bool,
-    /// The link is up for so long, then down for as long.
+    /// The link alternates between up and down, each for this long.
     pub flap: Option<Duration>,
     pub loss_percent: u64,
     /// Each packet takes between 90 and 110 % of it.
@@ -67,12 +67,14 @@ impl Network {
         for (host, dir) in machines {
             devices.insert(host, device(host, Some(dir)).await?);
         }
+
         let (sender, packets) = sync_channel(QUEUE_MAX);
         for device in devices.values() {
             let device = device.clone();
             let sender = sender.clone();
             std::thread::spawn(move || read(&device, &sender));
         }
+
         let links = Arc::<Mutex<Links>>::default();
         let shared = links.clone();
         std::thread::spawn(move || route(&packets, &devices, &shared, Rng::new(seed)));
@@ -90,6 +92,7 @@ impl Network {
 async fn device(host: u64, dir: Option<&Path>) -> io::Result<Arc<Tun>> {
     let name = format!("host{host}");
     let device = Tun::new_named(Interface::new(&name)?)?;
+
     if let Some(dir) = dir {
         let namespace = dir.join("net");
         std::fs::write(&namespace, "")?;
@@ -102,6 +105,7 @@ async fn device(host: u64, dir: Option<&Path>) -> io::Result<Arc<Tun>> {
             .arg(namespace))
         .await?;
     }
+
     let script = format!(
         "ip link set lo up; ip address add {}/24 dev {name}; ip link set {name} up",
         address(host)
@@ -110,6 +114,7 @@ async fn device(host: u64, dir: Option<&Path>) -> io::Result<Arc<Tun>> {
         .map_or_else(|| async_command("env"), inside)
         .args(["sh", "-ec", &script]))
     .await?;
+
     Ok(Arc::new(device))
 }
 
@@ -155,29 +160,32 @@ fn route(
     links: &Mutex<Links>,
     mut rng: Rng,
 ) {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut queue: BTreeMap<(Duration, u64), Packet> = BTreeMap::new();
     let mut last_due: BTreeMap<(u64, u64), Duration> = BTreeMap::new();
+
     for number in 0.. {
         while let Some(first) = queue
             .first_entry()
-            .filter(|first| first.key().0 <= begun.elapsed())
+            .filter(|first| first.key().0 <= started_at.elapsed())
         {
             let packet = first.remove();
             let _lost = devices
                 .get(&packet.to)
                 .map(|device| device.send(&packet.bytes));
         }
+
         let wait = queue.keys().next().map_or(Duration::MAX, |(due, _)| {
-            due.saturating_sub(begun.elapsed())
+            due.saturating_sub(started_at.elapsed())
         });
         let packet = match packets.recv_timeout(wait) {
             Ok(packet) => packet,
             Err(RecvTimeoutError::Timeout) => continue,
             Err(RecvTimeoutError::Disconnected) => return,
         };
+
         let ends = (packet.from, packet.to);
-        let now = begun.elapsed();
+        let now = started_at.elapsed();
         let link = links
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -220,13 +228,13 @@ mod tests {
 
     #[test]
     fn each_disturbance_takes_its_share_of_the_packets() {
-        let whole = Link::default();
+        let intact = Link::default();
         for (link, port, passing) in [
-            (whole, PEER_PORTS.start, 1000..=1000),
+            (intact, PEER_PORTS.start, 1000..=1000),
             (
                 Link {
                     is_cut: true,
-                    ..whole
+                    ..intact
                 },
                 40_000,
                 0..=0,
@@ -234,7 +242,7 @@ mod tests {
             (
                 Link {
                     is_port_closed: true,
-                    ..whole
+                    ..intact
                 },
                 PEER_PORTS.start,
                 0..=0,
@@ -242,7 +250,7 @@ mod tests {
             (
                 Link {
                     is_port_closed: true,
-                    ..whole
+                    ..intact
                 },
                 40_000,
                 1000..=1000,
@@ -250,7 +258,7 @@ mod tests {
             (
                 Link {
                     flap: Some(Duration::from_millis(100)),
-                    ..whole
+                    ..intact
                 },
                 40_000,
                 500..=500,
@@ -258,7 +266,7 @@ mod tests {
             (
                 Link {
                     loss_percent: 5,
-                    ..whole
+                    ..intact
                 },
                 40_000,
                 930..=970,

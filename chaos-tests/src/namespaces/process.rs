@@ -15,6 +15,7 @@ pub(crate) async fn run(command: &mut Command) -> io::Result<String> {
         .kill_on_drop(true)
         .output()
         .await?;
+
     if !output.status.success() {
         let command = command.as_std();
         let words = Vec::from_iter(
@@ -30,6 +31,7 @@ pub(crate) async fn run(command: &mut Command) -> io::Result<String> {
             stderr.trim()
         )));
     }
+
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 

@@ -12,13 +12,11 @@ use std::time::Duration;
 /// An injected fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    /// Its name.
     pub name: String,
-    /// To which nodes.
+    /// The affected nodes.
     pub nodes: Vec<u64>,
-    /// To which processes.
+    /// The affected processes.
     pub pids: Vec<u32>,
-    /// When.
     pub at: Duration,
     /// When a quorum was back; equal to `at` if it was never lost.
     pub quorum_at: Duration,
@@ -29,7 +27,6 @@ pub struct Fault {
 /// A change to the cluster or its surroundings. It lasts until the next step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    /// When.
     pub at: Duration,
     /// What was done.
     pub what: String,
@@ -40,7 +37,6 @@ pub struct Step {
 /// Healthy nodes that reach a quorum, and must therefore sign.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
-    /// The nodes.
     pub nodes: Vec<u64>,
     /// The longest time allowed without a signature from any of them.
     pub silence_max: Duration,
@@ -74,9 +70,9 @@ pub struct Evidence {
     pub nodes: Vec<u64>,
     /// Every request and answer, in the order of sending.
     pub exchanges: Vec<Exchange>,
-    /// Every signature in these answers.
+    /// Every signature in these responses.
     pub releases: Vec<Release>,
-    /// Every export, in the order of asking.
+    /// Every export, in the order in which they were requested.
     pub exports: Vec<ExportSample>,
     /// Every reported node state.
     pub statuses: Vec<StatusSample>,
@@ -111,6 +107,7 @@ impl Evidence {
         let releases = releases(&exchanges);
         let imports = history.imports();
         let deletions = history.deletions();
+
         Self {
             nodes,
             exchanges,

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Beyond this nothing more is sent: some 1 GB, and more than any scenario asks for.
+/// Nothing more is sent beyond this many exchanges: about 1 GB, and more than any scenario needs.
 pub const EXCHANGES_MAX: usize = 500_000;
 
 /// Why a request was sent.
@@ -39,9 +39,8 @@ pub struct Exchange {
     pub node: u64,
     /// The phase of the run.
     pub phase: Phase,
-    /// The request.
     pub message: Arc<Message>,
-    /// Whether another node had sent the request here.
+    /// Whether another node redirected the request here.
     pub is_redirected: bool,
     /// When sending began.
     pub sent_at: Duration,
@@ -54,14 +53,11 @@ pub struct Exchange {
 pub enum Reply {
     /// An HTTP answer.
     Answer {
-        /// Its status.
         status: u16,
-        /// Its `Location`.
         location: Option<String>,
-        /// Its body, every byte.
         body: Bytes,
     },
-    /// No answer: no connection, a broken one, the deadline. The request may have been processed.
+    /// No response: the connection failed, broke or timed out. The request may have been processed.
     Lost(String),
 }
 
@@ -106,7 +102,6 @@ impl History {
         }
     }
 
-    /// The clock.
     #[must_use]
     pub const fn clock(&self) -> &Clock {
         &self.clock
@@ -127,6 +122,7 @@ impl History {
         if exchanges.len() >= EXCHANGES_MAX {
             return None;
         }
+
         let message = message.clone();
         let sent_at = self.clock.now();
         exchanges.push(Exchange {
@@ -146,6 +142,7 @@ impl History {
         if matches!(reply, Reply::Answer { status: 200, .. }) {
             self.successes.fetch_add(1, Ordering::Relaxed);
         }
+
         let mut exchanges = self
             .exchanges
             .lock()
@@ -169,12 +166,13 @@ impl History {
             .exchanges
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
+
         let recent = exchanges
             .iter()
             .rev()
             .take_while(|exchange| exchange.sent_at >= since);
-        let asked = recent.filter(|one| one.node == node && one.message.validator == *validator);
-        asked
+        let matching = recent.filter(|one| one.node == node && one.message.validator == *validator);
+        matching
             .filter(|one| one.status().is_some())
             .cloned()
             .collect()
@@ -187,6 +185,7 @@ impl History {
             .exchanges
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
+
         let recent = exchanges
             .iter()
             .rev()
@@ -260,8 +259,8 @@ impl std::fmt::Display for Exchange {
         )?;
         match &self.reply {
             None => write!(formatter, "; no answer"),
-            Some((at, Reply::Lost(why))) => {
-                write!(formatter, "; {:.3} s lost: {why}", at.as_secs_f64())
+            Some((at, Reply::Lost(reason))) => {
+                write!(formatter, "; {:.3} s lost: {reason}", at.as_secs_f64())
             }
             Some((at, Reply::Answer { status, body, .. })) => {
                 write!(

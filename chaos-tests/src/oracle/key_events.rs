@@ -15,7 +15,6 @@ use std::time::Duration;
 pub struct Import {
     /// The node that was asked.
     pub node: u64,
-    /// The key.
     pub validator: PublicKey,
     /// The history that came with it.
     pub marks: Option<Marks>,
@@ -31,7 +30,6 @@ pub struct Import {
 pub struct Deletion {
     /// The node that was asked.
     pub node: u64,
-    /// The key.
     pub validator: PublicKey,
     /// When sending began.
     pub sent_at: Duration,
@@ -64,6 +62,7 @@ impl Deletion {
                     .answered_at
                     .is_none_or(|answered| answered > self.sent_at)
         };
+
         imports
             .iter()
             .filter(may_follow)
@@ -113,12 +112,14 @@ mod tests {
             deletion.ends_at(&[import(1, 2, Some(3)), import(2, 20, Some(21))]),
             None
         );
-        let back = [
+
+        let reimports = [
             import(1, 2, Some(3)),
             import(1, 30, Some(31)),
             import(1, 20, Some(21)),
         ];
-        assert_eq!(deletion.ends_at(&back), Some(at(20)));
+        assert_eq!(deletion.ends_at(&reimports), Some(at(20)));
+
         assert_eq!(
             deletion.ends_at(&[import(1, 9, Some(12))]),
             Some(at(9)),

@@ -10,21 +10,15 @@ use std::fmt;
 /// The part of a message that matters for slashing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Content {
-    /// A block.
     Block {
-        /// Its slot.
         slot: Slot,
     },
-    /// A vote.
     Attestation {
-        /// Source epoch.
         source: Epoch,
-        /// Target epoch.
         target: Epoch,
     },
     /// Anything else: any number of these may be signed, as long as the key is there.
     Unslashable {
-        /// Its type.
         kind: SigningType,
     },
 }
@@ -32,7 +26,6 @@ pub enum Content {
 /// One request to sign.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message {
-    /// The validator.
     pub validator: PublicKey,
     /// The slot or epochs.
     pub content: Content,
@@ -82,6 +75,7 @@ impl Message {
                 })
             }
         };
+
         if found != Some(meant) {
             let found = found.map_or_else(
                 || request.signing_type.name().to_owned(),
@@ -89,6 +83,7 @@ impl Message {
             );
             return Err(MessageError::Other { meant, found });
         }
+
         Ok(Self {
             validator,
             content: meant,

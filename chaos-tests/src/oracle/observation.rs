@@ -20,7 +20,6 @@ pub struct Marks {
 /// One export of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExportSample {
-    /// The node.
     pub node: u64,
     /// When it was asked.
     pub asked_at: Duration,
@@ -33,7 +32,6 @@ pub struct ExportSample {
 /// The state of one node, as reported by itself or another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StatusSample {
-    /// The node.
     pub node: u64,
     /// When the answer was complete.
     pub at: Duration,
@@ -79,9 +77,10 @@ struct Attestation {
 /// Parses the watermarks of every validator in an interchange file.
 pub fn marks(text: &[u8]) -> Result<BTreeMap<PublicKey, Marks>, String> {
     let file: File = serde_json::from_slice(text).map_err(|error| error.to_string())?;
-    let mut all: BTreeMap<PublicKey, Marks> = BTreeMap::new();
+
+    let mut by_validator: BTreeMap<PublicKey, Marks> = BTreeMap::new();
     for entry in file.data {
-        let marks = all.entry(entry.pubkey).or_default();
+        let marks = by_validator.entry(entry.pubkey).or_default();
         for block in entry.signed_blocks {
             raise(&mut marks.block, number(&block.slot)?, block.signing_root);
         }
@@ -94,7 +93,8 @@ pub fn marks(text: &[u8]) -> Result<BTreeMap<PublicKey, Marks>, String> {
             );
         }
     }
-    Ok(all)
+
+    Ok(by_validator)
 }
 
 fn raise(mark: &mut Option<(u64, Option<Root>)>, number: u64, root: Option<Root>) {
@@ -154,6 +154,7 @@ pub fn statuses(text: &[u8], at: Duration) -> Result<Vec<StatusSample>, String> 
             is_ready,
         })
     };
+
     Ok(status.nodes.into_iter().filter_map(sample).collect())
 }
 
@@ -175,6 +176,7 @@ mod tests {
             source: Some(2),
             target: Some((4, Some(root))),
         };
+
         assert_eq!(
             marks(text.as_bytes()).unwrap(),
             BTreeMap::from([(key, expected)])
@@ -186,6 +188,7 @@ mod tests {
     fn a_status_names_the_members_that_answered() {
         let text = br#"{"node":1,"nodes":[{"id":1,"status":{"applied_index":4,"digest":"0xab","role":"leader",
             "term":2,"ready":true,"version":"0.1.0"}},{"id":2,"error":"no answer"}]}"#;
+
         let found = statuses(text, Duration::ZERO).unwrap();
         assert_eq!(found.len(), 1);
         assert_eq!(

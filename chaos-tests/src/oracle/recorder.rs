@@ -16,7 +16,7 @@ use http::{HeaderValue, Method};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Idle connections kept per node: as many as requests that a storm has under way on it.
+/// Idle connections kept per node: as many as a storm has requests in flight to it.
 const IDLE_PER_NODE: usize = 256;
 
 /// Half of the handshakes that a node allows one address at once.
@@ -50,7 +50,6 @@ pub enum Agent {
 /// A node as a client sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
-    /// Node id.
     pub node: u64,
     /// `https://host:port`.
     pub url: String,
@@ -92,6 +91,7 @@ impl RequestRecorder {
             |tls, idle| client_config(tls, ALPN_API).map(|config| HttpsClient::new(config, idle));
         let signer = client(signer, IDLE_PER_NODE)?;
         let admin = client(operator, IDLE_OPERATOR)?;
+
         Ok(Self {
             signer,
             admin,
@@ -114,7 +114,6 @@ impl RequestRecorder {
         Ok(self)
     }
 
-    /// The nodes.
     #[must_use]
     pub fn nodes(&self) -> &[Address] {
         &self.nodes
@@ -134,19 +133,21 @@ impl RequestRecorder {
         agent: Agent,
         phase: Phase,
     ) -> Option<Reply> {
-        let mut at = self.nodes.iter().find(|address| address.node == node)?;
+        let mut target = self.nodes.iter().find(|address| address.node == node)?;
         for hop in 0..HOPS_MAX {
-            let exchange = self.history.sending(at.node, phase, message, hop > 0)?;
-            let reply = match self.post(&at.url, message, agent).await {
+            let exchange = self.history.sending(target.node, phase, message, hop > 0)?;
+            let reply = match self.post(&target.url, message, agent).await {
                 Ok(response) => answer(response),
                 Err(error) => Reply::Lost(one_line(&error)),
             };
             self.history.replied(exchange, reply.clone());
+
             match self.next_hop(&reply) {
-                Some(next) => at = next,
+                Some(next) => target = next,
                 None => return Some(reply),
             }
         }
+
         None
     }
 
@@ -201,14 +202,16 @@ impl RequestRecorder {
         deadline: Duration,
     ) -> Result<Response, ClientError> {
         let address = self.nodes.iter().find(|address| address.node == node);
-        let no_such = || ClientError::Url {
+        let unknown_node = || ClientError::Url {
             url: path.to_owned(),
             reason: format!("there is no node {node}"),
         };
-        let url = format!("{}{path}", address.ok_or_else(no_such)?.url);
+        let url = format!("{}{path}", address.ok_or_else(unknown_node)?.url);
+
         let json = HeaderValue::from_static("application/json");
         let mut headers = vec![(ACCEPT, json.clone()), (CONTENT_TYPE, json)];
         headers.extend(self.bearer.clone().map(|token| (AUTHORIZATION, token)));
+
         self.admin
             .request(method, &url, &headers, body, deadline)
             .await
@@ -225,6 +228,7 @@ impl RequestRecorder {
         if agent == Agent::Following {
             headers.push((USER_AGENT, FOLLOWING_AGENT));
         }
+
         let url = format!("{url}/api/v1/eth2/sign/{}", message.validator);
         self.signer
             .request(
@@ -247,6 +251,7 @@ impl RequestRecorder {
         else {
             return None;
         };
+
         self.nodes
             .iter()
             .find(|address| location.starts_with(&format!("{}/", address.url)))

@@ -17,11 +17,9 @@ const DIGITS: usize = 2 * Signature::LENGTH;
 /// A signature that left a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
-    /// Which exchange.
+    /// Index of the exchange.
     pub exchange: usize,
-    /// Which node.
     pub node: u64,
-    /// The validator.
     pub validator: PublicKey,
     /// The content of the request.
     pub content: Content,
@@ -70,20 +68,22 @@ type Claim = (PublicKey, Root, Signature);
 /// computed here.
 #[must_use]
 pub fn releases(exchanges: &[Exchange]) -> Vec<Release> {
-    let mut found: Vec<Release> = exchanges
+    let mut releases: Vec<Release> = exchanges
         .iter()
         .enumerate()
-        .flat_map(|(index, one)| of_exchange(index, one))
+        .flat_map(|(index, exchange)| of_exchange(index, exchange))
         .collect();
-    let mut verdicts: BTreeMap<Claim, bool> = found
+
+    let mut validity: BTreeMap<Claim, bool> = releases
         .iter()
         .map(|release| (release.claim(), false))
         .collect();
-    verify(&mut verdicts);
-    for release in &mut found {
-        release.is_genuine = verdicts.get(&release.claim()).copied().unwrap_or(false);
+    verify(&mut validity);
+
+    for release in &mut releases {
+        release.is_genuine = validity.get(&release.claim()).copied().unwrap_or(false);
     }
-    found
+    releases
 }
 
 impl Release {
@@ -96,6 +96,7 @@ fn of_exchange(index: usize, exchange: &Exchange) -> Vec<Release> {
     let (Some(body), Some(at)) = (exchange.body(), exchange.answered_at()) else {
         return Vec::new();
     };
+
     let release = |signature| Release {
         exchange: index,
         node: exchange.node,
@@ -119,16 +120,16 @@ fn signatures_in(body: &[u8]) -> Vec<Signature> {
         .collect()
 }
 
-/// 1.3 ms each, on all processors.
-fn verify(verdicts: &mut BTreeMap<Claim, bool>) {
+/// Verifies the claims on all processors. Each takes about 1.3 ms.
+fn verify(validity: &mut BTreeMap<Claim, bool>) {
     let workers = thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let mut claims: Vec<(&Claim, &mut bool)> = verdicts.iter_mut().collect();
-    let share = claims.len().div_ceil(workers).max(1);
+    let mut claims: Vec<(&Claim, &mut bool)> = validity.iter_mut().collect();
+    let chunk_size = claims.len().div_ceil(workers).max(1);
     thread::scope(|scope| {
-        for part in claims.chunks_mut(share) {
+        for chunk in claims.chunks_mut(chunk_size) {
             scope.spawn(move || {
-                for ((key, root, signature), verdict) in part {
-                    **verdict = bls::verify(key, root, signature);
+                for ((key, root, signature), is_valid) in chunk {
+                    **is_valid = bls::verify(key, root, signature);
                 }
             });
         }

@@ -27,9 +27,7 @@ const PROBLEMS_MAX: usize = 20;
 /// The samples.
 #[derive(Debug, Default, Clone)]
 pub struct Seen {
-    /// Exports.
     pub exports: Vec<ExportSample>,
-    /// States.
     pub statuses: Vec<StatusSample>,
     /// Leader changes, if they were watched.
     pub elections: Vec<Election>,
@@ -75,8 +73,9 @@ impl Watch {
             stop,
             tasks: Mutex::new(JoinSet::new()),
         };
+
         for address in &watch.nodes {
-            let look = look_on(
+            let sampler = look_on(
                 watch.recorder.clone(),
                 address.clone(),
                 pause,
@@ -87,8 +86,9 @@ impl Watch {
                 .tasks
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
-                .spawn(look);
+                .spawn(sampler);
         }
+
         watch
     }
 
@@ -96,7 +96,7 @@ impl Watch {
     #[must_use]
     pub fn with_elections(self) -> Self {
         for address in &self.nodes {
-            let look = elections(
+            let sampler = elections(
                 self.recorder.clone(),
                 address.clone(),
                 self.seen.clone(),
@@ -105,7 +105,7 @@ impl Watch {
             self.tasks
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
-                .spawn(look);
+                .spawn(sampler);
         }
         self
     }
@@ -120,15 +120,16 @@ impl Watch {
 
     /// Queries each node's cluster status, and returns the state that each reports for itself.
     pub async fn states(&self) -> Vec<StatusSample> {
-        let mut own = Vec::new();
+        let mut own_states = Vec::new();
         for address in &self.nodes {
-            let told = status(&self.recorder, address, &self.seen).await;
-            own.extend(
-                told.into_iter()
+            let samples = status(&self.recorder, address, &self.seen).await;
+            own_states.extend(
+                samples
+                    .into_iter()
                     .filter(|sample| sample.node == address.node),
             );
         }
-        own
+        own_states
     }
 
     /// Samples once more and returns the newest export.
@@ -179,13 +180,13 @@ async fn elections(
     seen: Arc<Mutex<Seen>>,
     mut stopped: watch::Receiver<bool>,
 ) {
-    let mut led = false;
+    let mut was_leader = false;
     while !*stopped.borrow() {
-        let leads = recorder
+        let is_leader = recorder
             .look(&address.url, "/leader")
             .await
             .is_ok_and(|answer| answer.status == 200);
-        if leads && !led {
+        if is_leader && !was_leader {
             let election = Election {
                 at: recorder.history().clock().now().as_secs_f64(),
                 node: address.node,
@@ -195,7 +196,8 @@ async fn elections(
                 .elections
                 .push(election);
         }
-        led = leads;
+
+        was_leader = is_leader;
         let _elapsed = timeout(LEADER_PAUSE, stopped.changed()).await;
     }
 }
@@ -212,6 +214,7 @@ async fn export(recorder: &RequestRecorder, address: &Address, seen: &Mutex<Seen
     if response.status != 200 {
         return;
     }
+
     let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
     match marks(&response.body) {
         Ok(marks) if seen.exports.len() < SAMPLES_MAX => {
@@ -223,7 +226,7 @@ async fn export(recorder: &RequestRecorder, address: &Address, seen: &Mutex<Seen
             });
         }
         Ok(_) => {}
-        Err(why) => seen.problem(format!("export of node {}: {why}", address.node)),
+        Err(error) => seen.problem(format!("export of node {}: {error}", address.node)),
     }
 }
 
@@ -241,17 +244,18 @@ async fn status(
     if response.status != 200 {
         return Vec::new();
     }
-    let told = statuses(&response.body, recorder.history().clock().now());
+
+    let samples = statuses(&response.body, recorder.history().clock().now());
     let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
-    match told {
-        Ok(told) => {
+    match samples {
+        Ok(samples) => {
             if seen.statuses.len() < SAMPLES_MAX {
-                seen.statuses.extend(told.iter().cloned());
+                seen.statuses.extend(samples.iter().cloned());
             }
-            told
+            samples
         }
-        Err(why) => {
-            seen.problem(format!("status of node {}: {why}", address.node));
+        Err(error) => {
+            seen.problem(format!("status of node {}: {error}", address.node));
             Vec::new()
         }
     }

@@ -20,7 +20,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 /// second.
 const HONEST: u64 = 12;
 
-/// Validators for which conflicting messages are asked.
+/// Validators for which conflicting messages are requested.
 const ATTACKED: u64 = 4;
 
 const EPOCH: Duration = Duration::from_secs(1);
@@ -78,10 +78,11 @@ pub(super) async fn exits(
     let Some(exit) = chain().and_then(|chain| chain.message(key, content, 0).ok()) else {
         return 0;
     };
+
     let path = format!("/api/v1/eth2/sign/{key}");
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut signed = 0;
-    while signed < count && begun.elapsed() < within {
+    while signed < count && started_at.elapsed() < within {
         match recorder
             .operate(node, http::Method::POST, &path, exit.body.clone(), within)
             .await
@@ -90,6 +91,7 @@ pub(super) async fn exits(
             _ => break,
         }
     }
+
     signed
 }
 
@@ -142,6 +144,7 @@ impl Clients {
             .collect();
         let mut turns = interval(EPOCH / HONEST as u32);
         turns.set_missed_tick_behavior(MissedTickBehavior::Skip);
+
         for (turn, key) in (0..).zip(keys.iter().cycle()) {
             turns.tick().await;
             if let Some(node) = self.targets.at(turn) {
@@ -163,13 +166,16 @@ impl Clients {
         let key = interop_secret(number).public_key();
         let mut rounds = interval(EPOCH / 10 * (7 + number - HONEST) as u32);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         let mut signed = epoch();
-        let mut may_go_on = true;
+        let mut may_advance = true;
+
         for round in 0.. {
             rounds.tick().await;
-            let due = if may_go_on { epoch() } else { signed };
+            let due = if may_advance { epoch() } else { signed };
             let source = self.justification.source_for(due);
-            let asked = self.targets.all().into_iter().map(|node| {
+
+            let requests = self.targets.all().into_iter().map(|node| {
                 let content = match number % 4 {
                     0 | 2 => Content::Block { slot: due },
                     1 => Content::Attestation {
@@ -188,14 +194,15 @@ impl Clients {
                     tokio::spawn(self.clone().ask(node, key, content, round * 256 + node)),
                 )
             });
-            let statuses: Vec<u16> = join_all(asked)
+
+            let statuses: Vec<u16> = join_all(requests)
                 .await
                 .into_iter()
                 .flatten()
                 .flatten()
                 .flatten()
                 .collect();
-            may_go_on = !may_go_on && statuses.contains(&412);
+            may_advance = !may_advance && statuses.contains(&412);
             if statuses.contains(&200) {
                 signed = due;
             }

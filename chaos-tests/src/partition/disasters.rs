@@ -10,7 +10,7 @@ use crate::namespaces::process::run;
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// Lets in the clients and the operator of a run.
+/// Admits the clients and the operator of a run.
 const POLICY: &str = r#"version: 1
 roles:
   validator: {keys: all, operations: [duties]}
@@ -23,19 +23,21 @@ clients:
 const FROM_BACKUP: &str = "--backup ../backup --passphrase-file ../backup.pass";
 
 impl Site {
-    /// The first node forgets what it helped to sign. Often it then meets only nodes that were away
-    /// meanwhile.
+    /// Rolls back or wipes the first node, so that it loses records that it helped to commit. Often
+    /// it then meets only nodes that were down in the meantime.
     pub async fn go_back(&mut self, kind: Kind, order: &[u64]) -> Result<(), Error> {
         if self.disks_to_spare() == 0 {
             return Err(Error::NoRoom("the cluster cannot spare another disk"));
         }
+
         let is_whole = self.links.is_empty() && order.len() == self.members().len();
         let (staying, _) = self.send_away(order).await?;
         let away = self
             .members_that(|machine| !machine.runs() && !machine.is_ruined && !machine.is_impaired);
         let victim = staying[0];
-        let knowing = &staying[1..];
+        let witnesses = &staying[1..];
         let with_memory = kind == Kind::Revert;
+
         if kind != Kind::Wipe {
             self.victim(victim).is_frozen = true;
             self.step(format!("snapshot of {victim}"));
@@ -44,50 +46,58 @@ impl Site {
             self.recorder.reconnect(&self.machine(victim).url());
             self.step(format!("{victim} goes on"));
         }
+
         self.hold().await;
         if self.rng.one_in(2) || with_memory {
             self.fill_log().await;
         }
+
         // If the nodes that have the records are lost for good, the others raise a floor and the
         // victim stays a member.
-        let may_lose = kind == Kind::PutBack && is_whole && knowing.len() <= self.disks_to_spare();
-        let is_for_good = self.rng.one_in(4) && may_lose;
+        let may_lose =
+            kind == Kind::PutBack && is_whole && witnesses.len() <= self.disks_to_spare();
+        let is_permanent = self.rng.one_in(4) && may_lose;
         match self.rng.below(3) {
-            _ if is_for_good => self.lose(knowing).await?,
-            0 => self.end(knowing, Signal::KILL).await?,
-            1 => self.freeze(knowing),
+            _ if is_permanent => self.lose(witnesses).await?,
+            0 => self.end(witnesses, Signal::KILL).await?,
+            1 => self.freeze(witnesses),
             _ => {}
         }
+
         self.end(&[victim], Signal::KILL).await?;
         if kind == Kind::Wipe {
             self.victim(victim).erase().await?;
         } else {
             self.victim(victim).put_back(with_memory).await?;
         }
-        self.victim(victim).is_ruined = !is_for_good;
-        if is_for_good {
+        self.victim(victim).is_ruined = !is_permanent;
+        if is_permanent {
             // No disk is left with the newest entries, so their indexes are used again.
             self.rebuilds.push(self.now()..self.now());
         }
+
         if !with_memory {
             self.start(&[victim]).await?;
         }
         self.step(format!("{kind}: {victim} is back, and has forgotten"));
+
         if self.rng.one_in(2) {
             self.hold().await;
         }
         self.bring_back(&away).await?;
-        let absent: Vec<u64> = knowing
+
+        let absent: Vec<u64> = witnesses
             .iter()
             .copied()
             .filter(|number| !self.machine(*number).is_healthy())
             .collect();
-        if !is_for_good && !absent.is_empty() {
+        if !is_permanent && !absent.is_empty() {
             // Long enough for the others to give up on them, and elect one of their own.
             self.hold().await;
             self.hold().await;
             self.bring_back(&absent).await?;
         }
+
         Ok(())
     }
 
@@ -115,6 +125,7 @@ impl Site {
             self.step(format!("cluster init on {stray}, beside the cluster"));
             self.hold().await;
         }
+
         Ok(())
     }
 
@@ -127,6 +138,7 @@ impl Site {
 
     pub async fn restore(&mut self, survivor: u64) -> Result<(), Error> {
         let new = self.spare().ok_or(Error::NoRoom("no machine is free"))?;
+
         let mut sources = format!("--survivor ../node{survivor}/disk/data");
         if self.rng.one_in(2) && self.back_up().await {
             sources = format!("{sources} {FROM_BACKUP}");
@@ -135,12 +147,14 @@ impl Site {
             self.bind_policy_to_members().await?;
             sources += " --policy ../policy.yaml";
         }
+
         self.end(&[survivor], Signal::KILL).await?;
         self.hold().await;
         self.lose_cluster().await?;
         self.cluster_id = fleet::new_cluster_id().map_err(FleetError::from)?;
         self.interrupt_restore(new, &sources).await?;
         self.install(new, &self.cluster_id.clone()).await?;
+
         // An operator notices a slow clock only if the restore is refused.
         self.machine(new).switch(Switch::ClockOffset, -3600)?;
         self.step(format!(
@@ -150,6 +164,7 @@ impl Site {
             self.victim(new).heal()?;
             self.restore_on(new, &sources).await?;
         }
+
         self.start(&[new]).await?;
         self.targets.set(&[new]);
         self.hold().await;
@@ -158,6 +173,7 @@ impl Site {
                 "a restored cluster says that it is ready before `cluster resume`".to_owned(),
             );
         }
+
         self.resume(new).await?;
         self.voters = vec![[new].into()];
         self.floor_until = self.now() + MARGIN;
@@ -167,7 +183,7 @@ impl Site {
         Ok(())
     }
 
-    /// Kills a restore in the middle. What it has written must not pass for an empty directory.
+    /// Kills a restore midway. The partial result must not be mistaken for an empty directory.
     async fn interrupt_restore(&mut self, number: u64, sources: &str) -> Result<(), Error> {
         self.install(number, &self.cluster_id.clone()).await?;
         let fsync = 1 + self.rng.below(12);
@@ -176,13 +192,15 @@ impl Site {
         self.step(format!(
             "cluster restore on {number} is killed at fsync {fsync}; then cluster init"
         ));
+
         let _killed = self.restore_on(number, sources).await;
         self.victim(number).heal()?;
-        let mut left = std::fs::read_dir(self.machine(number).data())
+        let mut leftovers = std::fs::read_dir(self.machine(number).data())
             .into_iter()
             .flatten()
             .flatten();
-        let has_begun = left.any(|entry| entry.path().is_dir());
+        let has_begun = leftovers.any(|entry| entry.path().is_dir());
+
         self.start(&[number]).await?;
         if has_begun && self.machine(number).runs() && self.init(&[number]).await.is_ok() {
             self.problems.push(format!(
@@ -197,6 +215,7 @@ impl Site {
         let hosts: Vec<String> = self.members().into_iter().map(network::address).collect();
         let file = self.dir.join("policy.yaml");
         std::fs::write(&file, format!("{POLICY}hosts: {hosts:?}\n"))?;
+
         if self
             .command(
                 &self.endpoints(),
@@ -208,6 +227,7 @@ impl Site {
         {
             self.step("the policy admits only the members' host names");
         }
+
         Ok(std::fs::write(&file, POLICY)?)
     }
 
@@ -216,6 +236,7 @@ impl Site {
         let [file, passphrase] =
             ["backup", "backup.pass"].map(|name| self.dir.join(name).display().to_string());
         let _first = std::fs::remove_file(&file);
+
         self.command(
             &self.endpoints(),
             "cluster backup",
@@ -245,15 +266,17 @@ impl Site {
         let running: Vec<u64> = self
             .machines
             .iter()
-            .filter(|one| one.runs())
-            .map(|one| one.number)
+            .filter(|machine| machine.runs())
+            .map(|machine| machine.number)
             .collect();
+
         self.end(&running, Signal::KILL).await?;
         self.machines.iter_mut().try_for_each(Machine::heal)?;
         self.voters.clear();
         self.links.clear();
         self.uninformed.clear();
         self.step("the cluster is lost");
+
         // Answers that were on their way belong to the old cluster.
         self.hold().await;
         self.rebuilds.push(self.now()..Duration::MAX);

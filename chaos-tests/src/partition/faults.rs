@@ -25,13 +25,15 @@ impl Site {
         let Some(&first) = order.first() else {
             return Err(Error::NoRoom("no healthy node is left"));
         };
+
         // Mostly a minority, now and then a majority.
         let count = if self.rng.one_in(5) {
             order.len() / 2 + 1
         } else {
             1 + self.rng.index(order.len() / 2)
         };
-        let some = &order[..count];
+        let victims = &order[..count];
+
         match kind {
             Kind::Split
             | Kind::Ring
@@ -61,20 +63,20 @@ impl Site {
                 let delay = Duration::from_millis(20 + self.rng.below(121));
                 let is_all = !self.rng.one_in(3);
                 self.disturb(
-                    |from, to| is_all || some.contains(&from) != some.contains(&to),
+                    |from, to| is_all || victims.contains(&from) != victims.contains(&to),
                     |link| link.delay = delay,
                 );
-                let whom = if is_all {
+                let scope = if is_all {
                     "between all".to_owned()
                 } else {
-                    format!("to {some:?}")
+                    format!("to {victims:?}")
                 };
-                self.step(format!("round trips of {:?} {whom}", delay * 2));
+                self.step(format!("round trips of {:?} {scope}", delay * 2));
             }
             Kind::IdleFlood => self.idle_flood(first).await?,
-            Kind::Kill => self.end(some, Signal::KILL).await?,
-            Kind::Stop => self.end(some, Signal::TERM).await?,
-            Kind::Freeze => self.freeze(some),
+            Kind::Kill => self.end(victims, Signal::KILL).await?,
+            Kind::Stop => self.end(victims, Signal::TERM).await?,
+            Kind::Freeze => self.freeze(victims),
             Kind::Lag => {
                 self.end(&[first], Signal::TERM).await?;
                 self.fill_log().await;
@@ -91,11 +93,11 @@ impl Site {
             }
             Kind::FullDisk => {
                 let left = [0, 8, 24][self.rng.index(3)];
-                self.impair(some, &format!("{left} MiB of disk left"), |machine| {
+                self.impair(victims, &format!("{left} MiB of disk left"), |machine| {
                     machine.fill_disk(left << 20)
                 })?;
             }
-            Kind::Fsync => self.impair(some, "fsync fails", |machine| {
+            Kind::Fsync => self.impair(victims, "fsync fails", |machine| {
                 machine.switch(Switch::FsyncFails, 1)
             })?,
             Kind::Outage => self.outage(&order).await?,
@@ -112,6 +114,7 @@ impl Site {
             Kind::InitAgain => self.init_again().await?,
             Kind::Restore => self.restore(first).await?,
         }
+
         self.hold().await;
         Ok(())
     }
@@ -123,6 +126,7 @@ impl Site {
         self.rng.shuffle(&mut order);
         order
             .retain(|number| self.members().contains(number) && self.machine(*number).is_healthy());
+
         let leader = self.leader().await;
         let is_leader_first = !self.rng.one_in(3) || kind == Kind::LoneLeader;
         order.sort_by_key(|number| (Some(*number) == leader) != is_leader_first);
@@ -144,6 +148,7 @@ impl Site {
         let middle = order.len() / 2;
         let border = 1 + self.rng.index(middle);
         let is_shattered = self.rng.one_in(5);
+
         #[expect(clippy::wildcard_enum_match_arm, reason = "only topologies come here")]
         let is_kept = |low: usize, high: usize| match kind {
             Kind::Ring => high - low == 1 || high - low == last,
@@ -153,6 +158,7 @@ impl Site {
             Kind::LoneLeader => high == 1 || low > 0 && high <= middle + 1,
             _ => !is_shattered && (high < border || low >= border),
         };
+
         let mut cuts = Vec::new();
         for (low, one) in order.iter().enumerate() {
             for (_, other) in order
@@ -167,6 +173,7 @@ impl Site {
                 cuts.push(format!("{one}-{other}"));
             }
         }
+
         self.step(format!("{kind}: cut {}", cuts.join(" ")));
     }
 
@@ -203,24 +210,26 @@ impl Site {
                 .is_ok_and(|answer| answer.status == 200)
                 .then_some(client)
         };
+
         self.step(format!("{CONNECTIONS_MAX} idle connections to {number}"));
-        let mut held = Vec::new();
-        while held.len() < CONNECTIONS_MAX
+        let mut connections = Vec::new();
+        while connections.len() < CONNECTIONS_MAX
             && let Some(connection) = connect(flooder.clone()).await
         {
-            held.push(connection);
+            connections.push(connection);
         }
+
         if connect(newcomer).await.is_none() {
             self.problems.push(format!(
                 "{} idle connections of one client keep another out of node {number}",
-                held.len()
+                connections.len()
             ));
         }
         Ok(())
     }
 
     pub fn freeze(&mut self, numbers: &[u64]) {
-        // To a process that thaws, its clocks have jumped.
+        // When a frozen process resumes, it sees its clocks jump.
         self.jumped.extend(numbers);
         if !numbers.is_empty() {
             numbers
@@ -234,15 +243,16 @@ impl Site {
         &mut self,
         numbers: &[u64],
         what: &str,
-        how: impl Fn(&Machine) -> std::io::Result<()>,
+        apply: impl Fn(&Machine) -> std::io::Result<()>,
     ) -> Result<(), Error> {
         numbers
             .iter()
             .for_each(|number| self.victim(*number).is_impaired = true);
         self.step(format!("{what} on {numbers:?}"));
+
         Ok(numbers
             .iter()
-            .try_for_each(|number| how(self.machine(*number)))?)
+            .try_for_each(|number| apply(self.machine(*number)))?)
     }
 
     /// Commits enough entries that the current ones are purged, as far as the links allow in a few
@@ -296,6 +306,7 @@ impl Site {
         } else {
             numbers.len().min(self.members().len() / 2 + 1)
         };
+
         self.end(&numbers[staying..], Signal::TERM).await?;
         self.settle().await;
         Ok(numbers.split_at(staying))
@@ -316,10 +327,12 @@ impl Site {
         {
             return Err(Error::NoRoom("the operator cannot vouch for these disks"));
         }
+
         self.end(&self.members_that(Machine::runs), Signal::KILL)
             .await?;
         self.bring_back(&order[..1]).await?;
         self.hold().await;
+
         self.step(format!("cluster accept-restart on {}", order[0]));
         self.accept_restart(order[0]).await?;
         self.bring_back(&order[1..]).await
@@ -337,15 +350,17 @@ impl Site {
                 "another change is open, or no machine is left for this one",
             ));
         }
+
         let may_fail = !self.links.is_empty() || !self.members().is_subset(&self.serving());
         match self.change(old, new).await {
             Ok(()) => self.settle().await,
-            Err(Error::Command(why)) if may_fail => {
-                self.step(why);
+            Err(Error::Command(reason)) if may_fail => {
+                self.step(reason);
                 return Ok(false);
             }
             Err(error) => return Err(error),
         }
+
         Ok(true)
     }
 
@@ -359,6 +374,7 @@ impl Site {
                 .collect();
             self.lose(&lost).await?;
         }
+
         self.bring_back(away).await
     }
 
@@ -374,6 +390,7 @@ impl Site {
         let mut leaving: Vec<u64> = self.members_that(|machine| !machine.is_healthy());
         leaving.extend(order);
         leaving.sort_by_key(|number| self.serving().contains(number));
+
         for number in leaving {
             if !self
                 .try_change(Some(number), self.members().len() == 1)
@@ -393,19 +410,21 @@ impl Site {
                 .is_none_or(|link| link.is_up() && !link.is_port_closed)
         };
         let serving = &self.serving() & &self.members();
-        let is_in_touch = |one: &u64| {
+        let has_contact = |node: &u64| {
             serving
                 .iter()
-                .any(|to| to != one && is_open((*one, *to)) && is_open((*to, *one)))
+                .any(|to| to != node && is_open((*node, *to)) && is_open((*to, *node)))
         };
+
         let moving: Vec<u64> = order
             .iter()
             .copied()
-            .filter(|one| serving.contains(one) && is_in_touch(one))
+            .filter(|node| serving.contains(node) && has_contact(node))
             .collect();
         if moving.is_empty() {
             return Err(Error::NoRoom("no node could tell the others where it goes"));
         }
+
         for number in moving {
             self.end(&[number], Signal::TERM).await?;
             self.victim(number).peer_port += 1;
@@ -414,6 +433,7 @@ impl Site {
                 "{number} moves to {}",
                 self.machine(number).peer_addr()
             ));
+
             self.settle().await;
             if !self.serving().contains(&number) {
                 break;

@@ -68,13 +68,15 @@ impl Site {
                 .history()
                 .exchanges()
                 .into_iter()
-                .filter(|one| one.is_ok());
-            signed.any(|one| {
-                one.sent_at > since && matches!(one.message.content, Content::Attestation { .. })
+                .filter(|exchange| exchange.is_ok());
+            signed.any(|exchange| {
+                exchange.sent_at > since
+                    && matches!(exchange.message.content, Content::Attestation { .. })
             })
         };
         self.until("no validator attests on the stalled chain", attests)
             .await?;
+
         self.chain_stalls.push((since..self.now(), justified));
         self.justification.recover();
         self.step("the chain justifies again");

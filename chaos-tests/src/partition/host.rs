@@ -36,6 +36,7 @@ pub(super) async fn has_criu() -> bool {
         .split([' ', '.'])
         .nth(1)
         .and_then(|major| major.parse().ok());
+
     major >= Some(4_u32)
         && run(isolated("sh").args(["-c", "ip link set lo up && criu check"]))
             .await

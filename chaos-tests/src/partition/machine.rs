@@ -19,7 +19,7 @@ const END_MAX: Duration = Duration::from_secs(30);
 /// Few enough to be exhausted in a second or two.
 pub(super) const CONNECTIONS_MAX: usize = 512;
 
-/// A number in the file that `preload.c` reads.
+/// The index of a value in the file that `preload.c` reads.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Switch {
     Loaded,
@@ -58,8 +58,10 @@ impl Machine {
             .args(["-t", "tmpfs", "-o", "size=256m,mode=700", "disk"])
             .arg(dir.join("disk")))
         .await?;
+
         let switches = File::create_new(dir.join("switches"))?;
         switches.set_len(4096)?;
+
         Ok(Self {
             number,
             dir,
@@ -143,6 +145,7 @@ impl Machine {
             cluster_id,
             ..
         } = self;
+
         let ip = network::address(*number);
         let url = self.url();
         let peer = self.peer_addr();
@@ -156,6 +159,7 @@ impl Machine {
         } else {
             ""
         };
+
         let config = format!(
             r#"node: {{id: {node}, name: node{number}, data-dir: disk/data}}
 cluster: {{id: "{cluster_id}"{token}}}
@@ -176,6 +180,7 @@ raft: {{snapshot-every: 200}}
 "#,
             chain = super::clients::chain_settings()
         );
+
         let file = self.dir.join("config.yaml");
         fs::write(&file, config)?;
         Ok(file)
@@ -203,6 +208,7 @@ raft: {{snapshot-every: 200}}
         self.freeze(false);
         let child = self.child.take();
         let number = self.number;
+
         async move {
             let Some(mut child) = child else {
                 return Ok(());
@@ -239,9 +245,10 @@ raft: {{snapshot-every: 200}}
 
     /// Fills the disk until `left` bytes are free.
     pub fn fill_disk(&self, left: u64) -> io::Result<()> {
-        let room = statvfs(self.dir.join("disk"))?;
+        let stats = statvfs(self.dir.join("disk"))?;
         let junk = File::create(self.dir.join("disk/junk"))?;
-        let mut bytes = (room.f_bavail * room.f_frsize).saturating_sub(left);
+        let mut bytes = (stats.f_bavail * stats.f_frsize).saturating_sub(left);
+
         // The node writes meanwhile.
         while bytes > 0 && fallocate(&junk, FallocateFlags::empty(), 0, bytes).is_err() {
             bytes = bytes.saturating_sub(1 << 16);
@@ -286,6 +293,7 @@ raft: {{snapshot-every: 200}}
         let saved = self.dir.join("saved");
         disk::wipe(&saved)?;
         fs::create_dir(&saved)?;
+
         if with_memory {
             let flags = [
                 "--leave-stopped",
@@ -299,6 +307,7 @@ raft: {{snapshot-every: 200}}
                 .args(["--tree", &self.pid.to_string()]))
             .await?;
         }
+
         self.freeze(true);
         // Copies in another process, so that the clients are not blocked.
         run(Command::new("cp")
@@ -320,12 +329,14 @@ raft: {{snapshot-every: 200}}
         if !with_memory {
             return Ok(());
         }
+
         // CRIU refuses a file that has grown.
         fs::rename(
             self.dir.join("log"),
             self.dir.join(format!("log-before-revert-of-{}", self.node)),
         )?;
         fs::rename(self.dir.join("saved/log"), self.dir.join("log"))?;
+
         let log = self.dir.join("saved/criu.log");
         let restored = self.dir.join("saved/pid");
         self.child = Some(spawn(
@@ -334,6 +345,7 @@ raft: {{snapshot-every: 200}}
                 .arg(&restored),
             &log,
         )?);
+
         while !restored.exists() {
             if self.has_died() && !restored.exists() {
                 return Err(io::Error::other(format!(

@@ -38,7 +38,7 @@ use std::time::Duration;
 /// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
 
-/// Between two exports of a node.
+/// The pause between two exports of a node.
 const WATCH_PAUSE: Duration = Duration::from_millis(1500);
 
 /// The longest run whose requests the history holds.
@@ -108,6 +108,7 @@ impl Options {
         } else {
             ""
         };
+
         format!("consigner-chaos partition --seed {seed} --nodes {nodes} --{what}{keyholder}")
     }
 
@@ -118,19 +119,21 @@ impl Options {
                 "--nodes must be 3 or 5; the faults `add` and `remove` make other sizes".to_owned(),
             ));
         }
+
         let obstacle = self
             .faults
             .iter()
             .flat_map(|episode| &episode.0)
             .find_map(|kind| kind.obstacle(self.nodes));
-        obstacle.map_or(Ok(()), |why| Err(Error::Refused(why.to_owned())))
+        obstacle.map_or(Ok(()), |reason| Err(Error::Refused(reason.to_owned())))
     }
 }
 
 /// Plays a run inside the namespaces that [`namespaces::enter`] made.
 pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     namespaces::check_inside().map_err(Error::Refused)?;
-    // Each request to a frozen node keeps a connection.
+
+    // Each request to a frozen node holds a connection open.
     let files = getrlimit(Resource::Nofile);
     setrlimit(
         Resource::Nofile,
@@ -140,6 +143,7 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
         },
     )
     .map_err(std::io::Error::from)?;
+
     let chain = Arc::new(
         clients::chain().ok_or_else(|| Error::Refused("the chain is not valid".to_owned()))?,
     );
@@ -152,16 +156,20 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
         justification: site.justification.clone(),
     }
     .start();
+
     site.form().await?;
     site.repair().await?;
+
     let host_load = HostLoad::observe();
     let watch = Watch::over(recorder.clone(), WATCH_PAUSE, |node| {
         (1..site.stray()).contains(&node)
     })
     .with_elections();
+
     let mut faults = Vec::new();
     let mut skipped = Vec::new();
     let mut outcome = play(options, &mut site, &mut faults, &mut skipped).await;
+
     drop(clients);
     site.steps.push(Step {
         at: site.now(),
@@ -171,6 +179,7 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     if outcome.is_ok() {
         outcome = final_probe(&mut site, &watch, &chain).await;
     }
+
     let not_healed = outcome.as_ref().err().map(ToString::to_string);
     let stalls = host_load.stalls(recorder.history().clock());
     let seen = watch.stop().await;
@@ -188,8 +197,10 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
         elections: seen.elections,
         ..whole
     };
+
     gaps::correct_sources(&mut evidence.exports, &site.chain_stalls);
     let violations = judge_clusters(&mut evidence, &site.rebuilds);
+
     // A run that broke off through no fault of the cluster has a report only if it found a breach
     // of safety.
     let has_findings = violations
@@ -198,6 +209,7 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     if !has_findings && !matches!(outcome, Err(Error::Stuck(_) | Error::Command(_))) {
         outcome?;
     }
+
     let (seconds, problems) = (
         recorder.history().clock().now().as_secs_f64(),
         [site.problems, seen.problems].concat(),
@@ -210,6 +222,7 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
         skipped,
         kept: None,
     };
+
     let mut report = Report::new(facts, &evidence, violations);
     if !report.is_good() {
         scenario::write_history(dir, &evidence)?;
@@ -230,6 +243,7 @@ async fn play(
     let drawn =
         plan::draw(options.seed, options.nodes).take_while(|_| is_drawn && clock.now() < end);
     let mut seeds = Rng::new(!options.seed);
+
     site.hold().await;
     for episode in options.faults.iter().cloned().chain(drawn) {
         let at = site.now();
@@ -237,7 +251,7 @@ async fn play(
         site.victims.clear();
         let outcome = async {
             for kind in episode.0 {
-                // However the faults before went, this one draws the same numbers.
+                // Reseeding gives this fault the same random numbers however the earlier ones went.
                 site.rng = Rng::new(seeds.next());
                 let can_play = kind != Kind::Revert || has_criu;
                 match if can_play {
@@ -245,11 +259,11 @@ async fn play(
                 } else {
                     Err(Error::NoRoom(host::NO_CRIU))
                 } {
-                    Err(Error::NoRoom(why)) if is_drawn => {
-                        skipped.push(format!("{kind} at {:.0?}: {why}", site.now()))
+                    Err(Error::NoRoom(reason)) if is_drawn => {
+                        skipped.push(format!("{kind} at {:.0?}: {reason}", site.now()))
                     }
-                    Err(Error::NoRoom(why)) => {
-                        return Err(Error::Refused(format!("{kind} after {played}: {why}")));
+                    Err(Error::NoRoom(reason)) => {
+                        return Err(Error::Refused(format!("{kind} after {played}: {reason}")));
                     }
                     outcome => {
                         played.0.push(kind);
@@ -257,10 +271,12 @@ async fn play(
                     }
                 }
             }
+
             site.heal().await?;
             site.repair().await
         }
         .await;
+
         let name = played.to_string();
         let nodes = Vec::from_iter(site.victims.clone());
         let now = site.now();
@@ -275,6 +291,7 @@ async fn play(
         outcome?;
         site.settle().await;
     }
+
     // Every validator signs once more, above any floor.
     site.hold().await;
     site.hold().await;
@@ -288,6 +305,7 @@ async fn final_probe(site: &mut Site, watch: &Watch, chain: &Chain) -> Result<()
         site.recorder.history().is_answered()
     })
     .await?;
+
     if let Some(export) = watch.newest_export().await {
         probe::run(
             &site.recorder,
@@ -298,6 +316,7 @@ async fn final_probe(site: &mut Site, watch: &Watch, chain: &Chain) -> Result<()
         .await
         .map_err(std::io::Error::other)?;
     }
+
     let before = watch.seen().statuses.len();
     let are_level = async |site: &Site| {
         watch.look_once().await;
@@ -320,6 +339,7 @@ fn judge_clusters(evidence: &mut Evidence, rebuilds: &[Range<Duration>]) -> Vec<
             *number = number.saturating_sub(root.is_none().into());
         }
     }
+
     for rebuild in rebuilds {
         // A cluster that is being formed has no histories yet.
         evidence
@@ -332,6 +352,7 @@ fn judge_clusters(evidence: &mut Evidence, rebuilds: &[Range<Duration>]) -> Vec<
         evidence.statuses.retain(|status| status.at > rebuild.end);
         violations.extend(s8::differences(&before));
     }
+
     violations.extend(judge(evidence));
     violations
 }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// After this the operator presses ctrl-c.
+/// After this long the operator presses Ctrl-C.
 const COMMAND_MAX: Duration = Duration::from_secs(20);
 
 /// The pause before a failed command is retried.
@@ -23,24 +23,25 @@ impl Site {
     /// Runs a command through these nodes.
     pub async fn command(
         &self,
-        through: &[u64],
+        endpoint_nodes: &[u64],
         line: &str,
-        more: &[&str],
+        extra_args: &[&str],
     ) -> Result<String, Error> {
-        let endpoints: Vec<String> = through
+        let endpoints: Vec<String> = endpoint_nodes
             .iter()
             .map(|number| self.machine(*number).url())
             .collect();
         let cli = Cli::at(&self.binary, &endpoints, &fleet::tls(&self.dir, "admin"));
         let words: Vec<&str> = line.split(' ').collect();
-        let failed = |why: &str| Error::Command(format!("`{line}` failed: {}", why.trim()));
-        let ended = timeout(COMMAND_MAX, cli.run(&words, more))
+
+        let failed = |reason: &str| Error::Command(format!("`{line}` failed: {}", reason.trim()));
+        let output = timeout(COMMAND_MAX, cli.run(&words, extra_args))
             .await
             .map_err(|_| failed("no answer"))??;
-        if ended.code == Some(0) {
-            Ok(ended.stdout)
+        if output.code == Some(0) {
+            Ok(output.stdout)
         } else {
-            Err(failed(&(ended.stderr + &ended.stdout)))
+            Err(failed(&(output.stderr + &output.stdout)))
         }
     }
 
@@ -62,17 +63,18 @@ impl Site {
         Ok(machine.install(node, cluster_id).await?)
     }
 
-    /// `cluster init` of nodes that run.
+    /// Runs `cluster init` for these running nodes.
     pub async fn init(&self, numbers: &[u64]) -> Result<String, Error> {
-        let member = |one: &Machine| {
+        let member = |machine: &Machine| {
             format!(
                 " --member {},node{},{},{}",
-                one.node,
-                one.number,
-                one.peer_addr(),
-                one.url()
+                machine.node,
+                machine.number,
+                machine.peer_addr(),
+                machine.url()
             )
         };
+
         let members: String = numbers
             .iter()
             .map(|number| member(self.machine(*number)))
@@ -89,6 +91,7 @@ impl Site {
         }
         self.start(&numbers).await?;
         self.init(&numbers).await?;
+
         for number in &numbers {
             let has_keys = async |site: &Self| {
                 let keys = site
@@ -99,6 +102,7 @@ impl Site {
             };
             self.until("the keys are not imported", has_keys).await?;
         }
+
         self.voters = vec![numbers.iter().copied().collect()];
         self.floor_until = self.now() + MARGIN;
         self.step(format!("cluster init of {numbers:?}"));
@@ -113,6 +117,7 @@ impl Site {
     /// repair checks which is in force.
     pub async fn change(&mut self, old: Option<u64>, new: Option<u64>) -> Result<(), Error> {
         let through = self.endpoints();
+
         if let Some(new) = new {
             self.install(new, &self.cluster_id.clone()).await?;
             let id = self.machine(new).node;
@@ -125,6 +130,7 @@ impl Site {
             .await?;
             self.start(&[new]).await?;
         }
+
         let leaving = old.map(|old| self.victim(old).node);
         let joining = new.map(|new| {
             format!(
@@ -141,6 +147,7 @@ impl Site {
             (Some(old), None) => format!("cluster remove --id {old}"),
             (None, None) => return Ok(()),
         };
+
         let now = self.now();
         let away = &self.members() - &self.serving();
         self.uninformed.extend(
@@ -148,12 +155,14 @@ impl Site {
                 .filter(|_| new.is_some())
                 .map(|number| (number, now)),
         );
+
         let after: Nodes = self
             .members()
             .into_iter()
             .filter(|number| Some(*number) != old)
             .chain(new)
             .collect();
+
         self.voters.push(after.clone());
         self.step(&line);
         if let Err(error) = self.command(&through, &line, &[]).await {
@@ -162,6 +171,7 @@ impl Site {
                 .pop_if(|_| error.to_string().contains("409 Conflict"));
             return Err(error);
         }
+
         if let Some(old) = old {
             self.victim(old).erase().await?;
         }
@@ -183,13 +193,15 @@ impl Site {
     /// their disks.
     pub async fn heal(&mut self) -> Result<(), Error> {
         for number in self.members_that(|machine| machine.is_impaired) {
-            // A node that has met a disk error may be on its way out.
+            // A node that has hit a disk error may be about to exit.
             self.victim(number).heal()?;
             self.victim(number).await_death(RETRY).await;
         }
+
         self.machines.iter_mut().try_for_each(Machine::heal)?;
         self.start(&self.members_that(|machine| !machine.runs() && !machine.is_ruined))
             .await?;
+
         self.links.clear();
         self.step("heal");
         self.settle().await;
@@ -201,6 +213,7 @@ impl Site {
         let ruined = self.members_that(|machine| machine.is_ruined && machine.runs());
         self.end(&ruined, rustix::process::Signal::KILL).await?;
         self.settle().await;
+
         let mut deadline = self.now() + STUCK;
         loop {
             match self.repair_one().await {
@@ -211,26 +224,28 @@ impl Site {
                 }
                 // An election or a pending change may be in the way, so retry; but a node has no
                 // excuse for not catching up.
-                Err(Error::Command(why))
-                    if self.now() < deadline && !why.contains("did not catch up") =>
+                Err(Error::Command(reason))
+                    if self.now() < deadline && !reason.contains("did not catch up") =>
                 {
                     if self
                         .steps
                         .last()
-                        .is_none_or(|step| !step.what.starts_with(&why))
+                        .is_none_or(|step| !step.what.starts_with(&reason))
                     {
-                        self.step(why);
+                        self.step(reason);
                     }
                     sleep(RETRY).await;
                 }
                 Err(error) => return Err(error),
             }
         }
+
         for number in 1..=self.stray() {
             if !self.members().contains(&number) && self.machine(number).runs() {
                 self.victim(number).erase().await?;
             }
         }
+
         self.targets.set(&self.members_that(Machine::runs));
         self.until_signing(&self.members()).await?;
         self.start_sidecar().await?;
@@ -252,8 +267,10 @@ impl Site {
             }
             return Err(Error::Command("nobody leads".to_owned()));
         };
+
         let (voters, learners) = self.membership(leader).await?;
         self.voters = vec![voters.clone()];
+
         let ruined = self.members_that(|machine| machine.is_ruined).pop();
         let (old, new) = match (learners.first(), (voters.len() as u64).cmp(&self.size)) {
             (Some(learner), _) => (Some(*learner), None),
@@ -274,15 +291,17 @@ impl Site {
             .ok()
             .and_then(|answer| serde_json::from_slice(&answer.body).ok())
             .unwrap_or_default();
-        let own = status["nodes"]
+
+        let leader_entry = status["nodes"]
             .as_array()
             .into_iter()
             .flatten()
-            .find(|one| one["id"] == self.machine(leader).node);
-        let own =
-            own.ok_or_else(|| Error::Command(format!("the leader gives no status: {status}")))?;
+            .find(|node| node["id"] == self.machine(leader).node);
+        let leader_entry = leader_entry
+            .ok_or_else(|| Error::Command(format!("the leader gives no status: {status}")))?;
+
         let machines = |role: &str| {
-            own["status"][role]
+            leader_entry["status"][role]
                 .as_array()
                 .into_iter()
                 .flatten()
@@ -303,12 +322,14 @@ impl Site {
         {
             return Ok(());
         }
+
         self.stop_sidecar().await?;
         let urls: Vec<String> = [self.stray()]
             .iter()
             .chain(&members)
             .map(|number| self.machine(*number).url())
             .collect();
+
         let mut connect = async_command(&self.binary);
         connect.current_dir(self.dir.join("certs")).args([
             "connect",
@@ -323,6 +344,7 @@ impl Site {
             "--key",
             "client-key.pem",
         ]);
+
         self.sidecar = Some((spawn(&mut connect, &self.dir.join("sidecar.log"))?, members));
         self.until("the sidecar does not serve", async |site| {
             site.get(SIDECAR, "/upcheck").await == Some(200)

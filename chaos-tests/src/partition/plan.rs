@@ -143,6 +143,7 @@ pub(super) fn draw(seed: u64, nodes: u64) -> impl Iterator<Item = Episode> {
             );
             rng.shuffle(&mut deck);
         }
+
         let mut kinds: Vec<Kind> = deck.split_off(deck.len().saturating_sub(1 + rng.index(3)));
         // Disasters come last, on top of the other faults.
         kinds.sort_by_key(|kind| (*kind).max(Kind::SecondCluster));
@@ -162,9 +163,11 @@ mod tests {
                 .take(Kind::value_variants().len())
         };
         assert!(first(7).eq(first(7)) && first(7).ne(first(8)));
+
         let mut kinds: Vec<Kind> = first(7).collect();
         kinds.sort_unstable();
         assert_eq!(kinds, Kind::value_variants());
+
         assert!(
             draw(7, 3)
                 .take(100)

@@ -53,6 +53,7 @@ pub(super) struct Conditions {
 impl Conditions {
     pub fn quorum(&self) -> Option<Quorum> {
         let nodes = self.connected(&self.healthy)?;
+
         let delay = self
             .links
             .values()
@@ -63,10 +64,12 @@ impl Conditions {
         if self.links.values().any(|link| link.loss_percent > 0) {
             silence_max += LOSS;
         }
+
         let needs_starting = self.connected(&(&self.healthy - &self.starting)).is_none();
         if needs_starting || self.has_sick_node {
             silence_max += RESTART;
         }
+
         let has_witness = !nodes.is_disjoint(&(&self.witnesses - &self.starting));
         if needs_starting
             && !has_witness
@@ -84,6 +87,7 @@ impl Conditions {
         {
             silence_max += BRANCH + MARGIN;
         }
+
         // A node that is joining or leaving need not sign.
         let stays = |node: &u64| self.voters.iter().all(|voters| voters.contains(node));
         Some(Quorum {
@@ -94,34 +98,36 @@ impl Conditions {
 
     /// Those of these voters that reach a quorum of them, directly or through one other.
     fn connected(&self, nodes: &Nodes) -> Option<Nodes> {
-        let mut all = Nodes::new();
+        let mut connected = Nodes::new();
         for voters in &self.voters {
-            let there = voters & nodes;
-            let around = |hub: &u64| {
-                there
+            let present = voters & nodes;
+            let neighbours_of = |hub: &u64| {
+                present
                     .iter()
                     .copied()
                     .filter(|node| self.can_talk(*hub, *node))
                     .collect::<Nodes>()
             };
-            let served: Nodes = there
+            let served: Nodes = present
                 .iter()
-                .map(around)
+                .map(neighbours_of)
                 .filter(|near| near.len() > voters.len() / 2)
                 .flatten()
                 .collect();
             if served.is_empty() {
                 return None;
             }
-            all.extend(served);
+            connected.extend(served);
         }
-        Some(all).filter(|all| !all.is_empty())
+
+        Some(connected).filter(|connected| !connected.is_empty())
     }
 
     fn can_talk(&self, one: u64, other: u64) -> bool {
-        let ways = [(one, other), (other, one)]
+        let directions = [(one, other), (other, one)]
             .map(|ends| self.links.get(&ends).copied().unwrap_or_default());
-        ways.iter().all(|link| link.is_up()) && ways.iter().any(|link| !link.is_port_closed)
+        directions.iter().all(|link| link.is_up())
+            && directions.iter().any(|link| !link.is_port_closed)
     }
 }
 
@@ -156,6 +162,7 @@ mod tests {
                 ..Link::default()
             },
         );
+
         assert_eq!(serving(cut, &[(1, 2)]), Some(vec![1, 2, 3]));
         assert_eq!(serving(cut, &[(1, 2), (3, 1)]), Some(vec![2, 3]));
         assert_eq!(serving(cut, &[(1, 2), (2, 3), (3, 1)]), None);
@@ -202,6 +209,7 @@ mod tests {
             .silence_max
                 - SILENCE_MAX
         };
+
         assert_eq!(allowed([1].into(), [].into()), Duration::ZERO);
         assert_eq!(allowed([1].into(), [2].into()), BRANCH + MARGIN);
     }
@@ -218,6 +226,7 @@ mod tests {
             starting: [2].into(),
             ..three()
         };
+
         assert_eq!(
             allowed(Conditions {
                 starting: [2].into(),

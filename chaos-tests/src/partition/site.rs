@@ -76,6 +76,7 @@ impl Site {
     pub async fn new(options: &Options, dir: &Path) -> Result<Self, Error> {
         let numbers = 1..=options.nodes + SPARES + 1;
         write_files(dir, numbers.clone())?;
+
         let compile = [
             "-shared",
             "-fPIC",
@@ -88,13 +89,17 @@ impl Site {
         let compiled = run(Command::new("cc").args(compile).current_dir(dir)).await;
         compiled
             .map_err(|error| Error::Skipped(format!("the C compiler does not work: {error}")))?;
+
         let mut machines = Vec::new();
         for number in numbers {
             machines.push(Machine::new(number, dir, options).await?);
         }
+
         let network = Network::new(
             options.seed,
-            machines.iter().map(|one| (one.number, one.dir.as_path())),
+            machines
+                .iter()
+                .map(|machine| (machine.number, machine.dir.as_path())),
         )
         .await?;
         if !machines[0].obeys_switches().await? {
@@ -102,17 +107,19 @@ impl Site {
                 "wrong clocks and failing fsync need a dynamically linked consigner".to_owned(),
             ));
         }
+
         let mut addresses: Vec<_> = machines
             .iter()
-            .map(|one| Address {
-                node: one.number,
-                url: one.url(),
+            .map(|machine| Address {
+                node: machine.number,
+                url: machine.url(),
             })
             .collect();
         addresses.push(Address {
             node: SIDECAR,
             url: "http://127.0.0.1:9900".to_owned(),
         });
+
         let history = Arc::new(History::new(Clock::start()));
         let recorder = RequestRecorder::to(
             addresses,
@@ -120,6 +127,7 @@ impl Site {
             &fleet::tls(dir, "admin"),
             history,
         );
+
         Ok(Self {
             dir: dir.to_owned(),
             binary: options.binary.clone(),
@@ -181,20 +189,20 @@ impl Site {
             .last()
             .and_then(|step| step.quorum.as_ref())
             .into_iter()
-            .flat_map(|one| one.nodes.clone())
+            .flat_map(|quorum| quorum.nodes.clone())
             .collect()
     }
 
-    /// The status of a `GET`, if it is answered soon.
+    /// The status of a `GET`, if it is answered within two seconds.
     pub async fn get(&self, number: u64, path: &str) -> Option<u16> {
-        let asked = self.recorder.operate(
+        let request = self.recorder.operate(
             number,
             http::Method::GET,
             path,
             bytes::Bytes::new(),
             Duration::from_secs(2),
         );
-        asked.await.ok().map(|answer| answer.status.as_u16())
+        request.await.ok().map(|answer| answer.status.as_u16())
     }
 
     pub async fn leader(&self) -> Option<u64> {
@@ -212,6 +220,7 @@ impl Site {
             self.starting.insert(*number, self.now());
             self.victim(*number).start()?;
         }
+
         for number in numbers {
             let is_up = async |site: &Self| {
                 !site.machine(*number).runs() || site.get(*number, "/upcheck").await.is_some()
@@ -227,6 +236,7 @@ impl Site {
         if numbers.is_empty() {
             return Ok(());
         }
+
         let ending: Vec<_> = numbers
             .iter()
             .map(|number| self.victim(*number).end(signal))
@@ -249,9 +259,11 @@ impl Site {
     pub fn step(&mut self, what: impl Into<String>) {
         self.network.set(&self.links);
         self.observe();
+
         let healthy = self.members_that(|machine| {
             machine.is_healthy() && !self.uninformed.contains_key(&machine.number)
         });
+
         // The log of a cluster that was just formed or restored has no gap.
         let is_new = self.floor_until > self.now();
         let first_without_quorum = self
@@ -260,6 +272,7 @@ impl Site {
             .rev()
             .take_while(|step| step.quorum.is_none() && !is_new)
             .last();
+
         let conditions = Conditions {
             jumped: self.jumped.clone(),
             outage: first_without_quorum.map_or(Duration::ZERO, |step| self.now() - step.at),
@@ -272,10 +285,12 @@ impl Site {
                 .members_that(|one| one.runs() && one.is_impaired)
                 .is_empty(),
         };
+
         let mut quorum = conditions.quorum();
         if let Some(quorum) = &mut quorum {
             quorum.silence_max += self.floor_until.saturating_sub(self.now());
         }
+
         let mut targets = self.members_that(Machine::runs);
         if let Some((_, known)) = &self.sidecar {
             targets.push(SIDECAR);
@@ -287,6 +302,7 @@ impl Site {
             }
         }
         self.targets.set(&targets);
+
         let waits = quorum
             .as_ref()
             .is_some_and(|quorum| quorum.silence_max > FLOOR);
@@ -296,6 +312,7 @@ impl Site {
             } else {
                 ""
             };
+
         let step = Step {
             at: self.now(),
             what,
@@ -311,6 +328,7 @@ impl Site {
         for waiting in [&mut self.starting, &mut self.uninformed] {
             waiting.retain(|node, since| !history.signers_since(*since).contains(node));
         }
+
         for machine in &mut self.machines {
             let is_voter = !self.voters.is_empty()
                 && self
@@ -319,12 +337,12 @@ impl Site {
                     .all(|voters| voters.contains(&machine.number));
             let must_live = is_voter && machine.is_healthy();
             if machine.has_died() && must_live {
-                let (at, said) = (
+                let (at, log_tail) = (
                     history.clock().now().as_secs_f64(),
                     fleet::tail(&machine.dir.join("log")),
                 );
                 self.problems.push(format!(
-                    "{at:.1} s: node {} was healthy, and ended\n{said}",
+                    "{at:.1} s: node {} was healthy, and ended\n{log_tail}",
                     machine.number
                 ));
             }
@@ -343,6 +361,7 @@ impl Site {
         let Some(quorum) = self.steps.last().and_then(|step| step.quorum.as_ref()) else {
             return;
         };
+
         let overdue = since + quorum.silence_max + l1::DETOUR + Duration::from_secs(1);
         while self.now() < overdue
             && !self
@@ -357,10 +376,10 @@ impl Site {
     pub async fn until(
         &mut self,
         complaint: &str,
-        holds: impl AsyncFn(&Self) -> bool,
+        condition: impl AsyncFn(&Self) -> bool,
     ) -> Result<(), Error> {
         let deadline = self.now() + STUCK;
-        while !holds(self).await {
+        while !condition(self).await {
             if self.now() > deadline {
                 return Err(Error::Stuck(format!("{complaint} after {STUCK:?}")));
             }
@@ -372,9 +391,9 @@ impl Site {
 
     pub async fn until_signing(&mut self, nodes: &Nodes) -> Result<(), Error> {
         let since = self.now();
-        let sign =
+        let all_sign =
             async |site: &Self| nodes.is_subset(&site.recorder.history().signers_since(since));
-        self.until(&format!("not all of the nodes {nodes:?} sign"), sign)
+        self.until(&format!("not all of the nodes {nodes:?} sign"), all_sign)
             .await
     }
 }
@@ -382,6 +401,7 @@ impl Site {
 fn write_files(dir: &Path, numbers: impl Iterator<Item = u64>) -> Result<(), fleet::FleetError> {
     let credentials = Credentials::new("partition");
     let mut files = credentials.files_of(&[]);
+
     for number in numbers {
         let subject = Subject::node(&format!("node{number}")).dns(&network::address(number));
         files.extend(pair(
@@ -393,6 +413,7 @@ fn write_files(dir: &Path, numbers: impl Iterator<Item = u64>) -> Result<(), fle
             credentials.peers.issue(&subject),
         ));
     }
+
     files.extend(clients::files());
     files.push((SEALING_KEY.to_owned(), fleet::random_hex::<32>()?));
     files.push(("backup.pass".to_owned(), fleet::random_hex::<16>()?));

@@ -26,7 +26,6 @@ pub struct Caller {
 /// A request.
 #[derive(Debug, Clone)]
 pub struct Call {
-    /// Method.
     pub method: Method,
     /// Path and query.
     pub path: String,
@@ -36,7 +35,7 @@ pub struct Call {
     pub host: Option<String>,
     /// A source address other than `127.0.0.1`.
     pub from: Option<Ipv4Addr>,
-    /// Through a balancer that names this client.
+    /// The client address to put in a balancer's PROXY header.
     pub on_behalf_of: Option<Ipv4Addr>,
     /// `Authorization`.
     pub authorization: Option<String>,
@@ -48,12 +47,7 @@ pub struct Call {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CallOutcome {
     /// An answer.
-    Answer {
-        /// Its status.
-        status: u16,
-        /// Its body.
-        body: Bytes,
-    },
+    Answer { status: u16, body: Bytes },
     /// The connection ended without an answer.
     Nothing(String),
 }
@@ -90,6 +84,7 @@ impl Caller {
                 Err(error) => return CallOutcome::Nothing(error.to_string()),
             },
         };
+
         let address = relay.as_ref().map_or(listener, Relay::address);
         let url = format!("{scheme}://{address}{}", call.path);
         let client = self.keeping(0);
@@ -103,6 +98,7 @@ impl Caller {
                 CALL_DEADLINE,
             )
             .await;
+
         match response {
             Ok(response) => CallOutcome::Answer {
                 status: response.status.as_u16(),
@@ -140,6 +136,7 @@ impl Call {
         let on_behalf_of = None;
         let authorization = None;
         let agent = None;
+
         Self {
             method,
             path: path.to_owned(),
@@ -159,11 +156,13 @@ impl Call {
         curl: &Tool,
         listener: SocketAddr,
         ca: &Path,
-        own: Option<&ClientTls>,
+        identity: Option<&ClientTls>,
     ) -> CallOutcome {
         let url = format!("https://{listener}{}", self.path);
         let ca = ca.to_string_lossy();
-        let own = own.map(|files| [files.cert.to_string_lossy(), files.key.to_string_lossy()]);
+        let identity =
+            identity.map(|files| [files.cert.to_string_lossy(), files.key.to_string_lossy()]);
+
         let mut arguments = vec![
             "-sS",
             "--max-time",
@@ -182,7 +181,7 @@ impl Call {
             "@-",
         ]);
         arguments.extend(["-H", "Accept: application/json"]);
-        if let Some([cert, key]) = &own {
+        if let Some([cert, key]) = &identity {
             arguments.extend(["--cert", cert, "--key", key]);
         }
         let authorization = self
@@ -193,23 +192,25 @@ impl Call {
             arguments.extend(["-H", header]);
         }
         arguments.push(&url);
-        let said = match curl
+
+        let output = match curl
             .run(&arguments, &String::from_utf8_lossy(&self.body))
             .await
         {
-            Ok(said) => said,
+            Ok(output) => output,
             Err(error) => return CallOutcome::Nothing(error.to_string()),
         };
-        let answer = said
+
+        let answer = output
             .text
             .rsplit_once('\n')
             .and_then(|(body, status)| Some((body, status.parse().ok()?)));
-        match (said.code, answer) {
+        match (output.code, answer) {
             (Some(0), Some((body, status))) => CallOutcome::Answer {
                 status,
                 body: body.to_owned().into(),
             },
-            _ => CallOutcome::Nothing(said.text),
+            _ => CallOutcome::Nothing(output.text),
         }
     }
 
@@ -227,6 +228,7 @@ impl Call {
     fn headers(&self, listener: SocketAddr) -> Vec<(HeaderName, HeaderValue)> {
         let json = HeaderValue::from_static("application/json");
         let host = self.host.clone().unwrap_or_else(|| listener.to_string());
+
         let mut headers = vec![(ACCEPT, json.clone()), (CONTENT_TYPE, json)];
         // An invalid header value is not sent; the test's table then fails on the answer.
         headers.extend(HeaderValue::try_from(host).ok().map(|host| (HOST, host)));
@@ -258,7 +260,7 @@ impl CallOutcome {
     pub fn text(&self) -> String {
         match self {
             Self::Answer { body, .. } => String::from_utf8_lossy(body).into_owned(),
-            Self::Nothing(why) => why.clone(),
+            Self::Nothing(reason) => reason.clone(),
         }
     }
 
@@ -273,7 +275,7 @@ impl std::fmt::Display for CallOutcome {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Answer { status, .. } => write!(formatter, "{status} {}", self.text()),
-            Self::Nothing(why) => write!(formatter, "no answer: {why}"),
+            Self::Nothing(reason) => write!(formatter, "no answer: {reason}"),
         }
     }
 }

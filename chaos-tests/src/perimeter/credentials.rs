@@ -33,7 +33,7 @@ pub const API_TLS: &str = "{cert: api.pem, key: api-key.pem, client-ca: ../certs
 /// Value of `peer.tls`.
 pub const PEER_TLS: &str = "{cert: peer.pem, key: peer-key.pem, ca: ../certs/peers-ca.pem}";
 
-/// Nodes of a cluster under test, unless said otherwise.
+/// The default nodes of a cluster under test.
 const NODES: [u64; 3] = [1, 2, 3];
 
 /// Why a credential file could not be made.
@@ -41,12 +41,7 @@ const NODES: [u64; 3] = [1, 2, 3];
 pub enum CredentialsError {
     /// A file could not be written.
     #[error("{}", .path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
 }
 
 /// One generation of authorities.
@@ -182,14 +177,16 @@ fn replace(path: &Path, content: &str) -> io::Result<()> {
     if let Some(dir) = path.parent() {
         std::fs::create_dir_all(dir)?;
     }
-    let new = path.with_extension("new");
+
+    let temporary = path.with_extension("new");
     let mut file = std::fs::File::options()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(0o600)
-        .open(&new)?;
+        .open(&temporary)?;
     file.write_all(content.as_bytes())?;
     drop(file);
-    std::fs::rename(&new, path)
+
+    std::fs::rename(&temporary, path)
 }

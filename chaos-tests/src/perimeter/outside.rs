@@ -22,7 +22,7 @@ pub struct Tool {
 /// The result of running it.
 #[derive(Debug, Clone)]
 pub struct ToolOutput {
-    /// Exit code; `None`: a signal.
+    /// The exit code, or `None` if a signal ended the process.
     pub code: Option<i32>,
     /// Standard output and then standard error.
     pub text: String,
@@ -49,11 +49,13 @@ impl Tool {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
+
         let mut process = command.spawn()?;
         if let Some(mut stdin) = process.stdin.take() {
             // A program that has already failed reads nothing.
             let _not_read = stdin.write_all(input.as_bytes()).await;
         }
+
         let output = timeout(DEADLINE, process.wait_with_output()).await??;
         let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
         text.push_str(&String::from_utf8_lossy(&output.stderr));

@@ -81,16 +81,16 @@ impl Drop for Relay {
 }
 
 async fn accept(listener: TcpListener, route: Route, open: Arc<AtomicUsize>) {
-    let mut carried = JoinSet::new();
+    let mut connections = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
         let open = open.clone();
-        carried.spawn(async move {
+        connections.spawn(async move {
             open.fetch_add(1, Ordering::AcqRel);
             // However it ends, both sides see the end of it.
             let _ended = carry(client, route).await;
             open.fetch_sub(1, Ordering::AcqRel);
         });
-        while carried.try_join_next().is_some() {}
+        while connections.try_join_next().is_some() {}
     }
 }
 
@@ -100,8 +100,9 @@ async fn carry(mut client: TcpStream, route: Route) -> io::Result<()> {
     let mut node = socket.connect(route.to).await?;
     client.set_nodelay(true)?;
     node.set_nodelay(true)?;
-    if let Some(named) = route.on_behalf_of {
-        node.write_all(&header(SocketAddrV4::new(named, 40_000), route.to))
+
+    if let Some(client_address) = route.on_behalf_of {
+        node.write_all(&header(SocketAddrV4::new(client_address, 40_000), route.to))
             .await?;
     }
     copy_bidirectional(&mut client, &mut node).await.map(|_| ())
@@ -113,6 +114,7 @@ fn header(from: SocketAddrV4, to: SocketAddr) -> Vec<u8> {
     } else {
         Ipv4Addr::LOCALHOST
     };
+
     let mut header = SIGNATURE.to_vec();
     header.extend([PROXY, TCP4]);
     header.extend(TCP4_BYTES.to_be_bytes());
@@ -138,18 +140,21 @@ mod tests {
             from,
             on_behalf_of: Some(named),
         };
+
         let relay = Relay::start(route).await.unwrap();
         let mut near = TcpStream::connect(relay.address()).await.unwrap();
         near.write_all(b"x").await.unwrap();
-        let (mut seen, address) = far.accept().await.unwrap();
+
+        let (mut accepted, address) = far.accept().await.unwrap();
         assert_eq!(address.ip(), IpAddr::V4(from));
         let mut bytes = [0; 29];
-        seen.read_exact(&mut bytes).await.unwrap();
+        accepted.read_exact(&mut bytes).await.unwrap();
         assert_eq!(bytes[..12], SIGNATURE);
         assert_eq!(bytes[16..20], named.octets());
         assert_eq!(bytes[28], b'x');
         assert_eq!(relay.open(), 1);
-        drop(seen);
+
+        drop(accepted);
         let mut end = Vec::new();
         near.read_to_end(&mut end).await.unwrap();
         drop(near);

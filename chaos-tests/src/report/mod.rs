@@ -36,15 +36,15 @@ pub struct Report {
     pub shed: u64,
     /// Answers by status; `lost` without one.
     pub answers: BTreeMap<String, u64>,
-    /// Why requests were not answered with a verdict, by reason.
+    /// Why requests got neither a signature nor a refusal, counted by reason.
     pub failures: BTreeMap<String, u64>,
-    /// Requests that got no verdict although nothing was broken at that moment.
+    /// Requests that failed although no fault was active at that moment.
     pub failed_in_calm: usize,
     /// Signatures received, repeats included.
     pub signatures: usize,
     /// Messages that were signed.
     pub messages_signed: usize,
-    /// Slots and targets for which several messages were asked.
+    /// Slots and targets for which conflicting messages were requested.
     pub contested: usize,
     /// Exports that were compared.
     pub exports: usize,
@@ -89,9 +89,8 @@ pub struct Latency {
 /// One fault.
 #[derive(Debug, Clone, Serialize)]
 pub struct FaultLine {
-    /// Its name.
     pub name: String,
-    /// To which nodes.
+    /// The affected nodes.
     pub nodes: Vec<u64>,
     /// Seconds into the run.
     pub at: f64,
@@ -129,13 +128,15 @@ impl Report {
             *count += 1;
             *count <= KEPT_MAX
         });
+
         let signed: BTreeSet<(PublicKey, Root)> = evidence
             .genuine()
-            .map(|one| (one.validator, one.root))
+            .map(|item| (item.validator, item.root))
             .collect();
         let (kept, hints) = facts.kept.unzip();
         let mut unexpected = facts.problems;
         unexpected.extend(unexpected_answers(evidence));
+
         Self {
             command: facts.command,
             seconds: facts.seconds,
@@ -146,7 +147,7 @@ impl Report {
             failed_in_calm: evidence
                 .exchanges
                 .iter()
-                .filter(|one| is_failed(one) && in_calm(one, evidence))
+                .filter(|item| is_failed(item) && in_calm(item, evidence))
                 .count(),
             signatures: evidence.genuine().count(),
             messages_signed: signed.len(),
@@ -214,11 +215,12 @@ fn failures(exchanges: &[Exchange]) -> BTreeMap<String, u64> {
     for exchange in exchanges.iter().filter(|exchange| is_failed(exchange)) {
         let reason = match &exchange.reply {
             None => "no answer when the run ended".to_owned(),
-            Some((_, Reply::Lost(why))) => {
+            Some((_, Reply::Lost(error))) => {
                 format!(
                     "lost: {}",
-                    why.split_once(": ")
-                        .map_or(why.as_str(), |(_url, reason)| reason)
+                    error
+                        .split_once(": ")
+                        .map_or(error.as_str(), |(_url, reason)| reason)
                 )
             }
             Some((_, Reply::Answer { status, body, .. })) => {
@@ -274,6 +276,7 @@ fn unexpected_answers(evidence: &Evidence) -> Vec<String> {
         // A run that breaks off does not wait for answers.
         None => evidence.not_healed.is_none(),
     };
+
     evidence
         .exchanges
         .iter()
@@ -290,11 +293,14 @@ fn is_known(exchange: &Exchange, evidence: &Evidence) -> bool {
     let came_later =
         |import: &Import| import.validator == key && exchange.sent_at < import.known_from();
     let may_be_gone = |deletion: &Deletion| {
-        let back = deletion
+        let reimported_at = deletion
             .is_followed_by(&evidence.imports)
             .map_or(Duration::MAX, Import::known_from);
-        deletion.validator == key && deletion.sent_at <= answered_at && exchange.sent_at < back
+        deletion.validator == key
+            && deletion.sent_at <= answered_at
+            && exchange.sent_at < reimported_at
     };
+
     let first = evidence
         .imports
         .iter()
@@ -316,6 +322,7 @@ fn contested(exchanges: &[Exchange]) -> usize {
             .or_default()
             .insert(exchange.message.root);
     }
+
     roots.values().filter(|roots| roots.len() > 1).count()
 }
 
@@ -333,15 +340,16 @@ fn latency<'e>(exchanges: impl IntoIterator<Item = &'e Exchange>) -> Latency {
         })
         .collect();
     times.sort_unstable();
-    let at = |percent: usize| {
+
+    let percentile = |percent: usize| {
         times
             .get(times.len() * percent / 100)
             .copied()
             .unwrap_or_default()
     };
     Latency {
-        p50: at(50),
-        p99: at(99),
+        p50: percentile(50),
+        p99: percentile(99),
         max: times.last().copied().unwrap_or_default(),
     }
 }
@@ -389,6 +397,7 @@ impl fmt::Display for Report {
             "{:.1} s; {requests} requests ({shed} not sent), answers {answers:?}",
             self.seconds
         )?;
+
         let mut failures = Vec::from_iter(&self.failures);
         failures.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
         for (reason, count) in failures.into_iter().take(REASONS_MAX) {
@@ -399,6 +408,7 @@ impl fmt::Display for Report {
             "  {} of these while nothing was broken",
             self.failed_in_calm
         )?;
+
         writeln!(
             f,
             "{signatures} signatures of {messages_signed} messages, {contested} contested slots and targets"
@@ -411,13 +421,15 @@ impl fmt::Display for Report {
         if self.deletions > 0 {
             writeln!(f, "{} deletions acknowledged", self.deletions)?;
         }
+
         let Latency { p50, p99, max } = latency_ms;
         writeln!(
             f,
             "signed in p50 {p50} ms, p99 {p99} ms, max {max} ms; longest silence {} ms",
             self.longest_silence_ms
         )?;
-        // A run with a journal has printed that as it went.
+
+        // A run with a journal has already printed its faults as they happened.
         let faults = self
             .faults
             .iter()
@@ -442,6 +454,7 @@ impl fmt::Display for Report {
                 "{at:7.2} s {name} {nodes:?}: next signature {gap} (quorum {quorum}), all ready {healed}"
             )?;
         }
+
         if let Some(summary) = self.timeline.summary() {
             writeln!(f, "{summary}")?;
         }
@@ -451,6 +464,7 @@ impl fmt::Display for Report {
         for line in &self.unexpected {
             writeln!(f, "unexpected: {line}")?;
         }
+
         for (name, _) in crate::invariants::CHECKS {
             writeln!(f, "{name}: {}", self.verdict(name))?;
             let mut shown = self
@@ -460,6 +474,7 @@ impl fmt::Display for Report {
                 .take(SHOWN_MAX);
             shown.try_for_each(|violation| writeln!(f, "  {violation}"))?;
         }
+
         if let Some(kept) = &self.kept {
             writeln!(
                 f,

@@ -72,6 +72,7 @@ fn page(f: &mut Formatter<'_>, report: &Report) -> fmt::Result {
         timeline,
         ..
     } = report;
+
     head(f, "Consigner chaos run", report.is_good(), &report.command)?;
     writeln!(
         f,
@@ -81,10 +82,12 @@ fn page(f: &mut Formatter<'_>, report: &Report) -> fmt::Result {
         latency_ms.p99,
         escape(&timeline.summary().unwrap_or_default()),
     )?;
+
     promises(f, report)?;
     writeln!(f, "<h2>Signatures and latency</h2>")?;
     legend(f, LEGEND)?;
     writeln!(f, "<div class=plot>")?;
+
     let total = timeline.seconds.len().max(1);
     let length = total.div_ceil(total.div_ceil(STRIP_SECONDS));
     (0..total).step_by(length).try_for_each(|first| {
@@ -95,6 +98,7 @@ fn page(f: &mut Formatter<'_>, report: &Report) -> fmt::Result {
         .fmt(f)
     })?;
     writeln!(f, "</div>")?;
+
     journal(f, &timeline.steps)
 }
 
@@ -114,6 +118,7 @@ fn promises(f: &mut Formatter<'_>, report: &Report) -> fmt::Result {
         writeln!(f, "<tr><td>{name}<td>{promise}<td class={class}>{verdict}")?;
     }
     writeln!(f, "</table>")?;
+
     for (name, _) in PROMISES {
         let mut shown = report
             .violations
@@ -124,6 +129,7 @@ fn promises(f: &mut Formatter<'_>, report: &Report) -> fmt::Result {
             writeln!(f, "<pre>{}</pre>", escape(&violation.to_string()))
         })?;
     }
+
     report
         .unexpected
         .iter()
@@ -138,11 +144,13 @@ fn journal(f: &mut Formatter<'_>, steps: &[StepLine]) -> fmt::Result {
     if steps.is_empty() {
         return Ok(());
     }
+
     writeln!(f, "<details>\n<summary>All {} steps</summary>", steps.len())?;
     writeln!(
         f,
         "<table>\n<tr><th>At<th>Step<th>Longest silence<th>Allowed"
     )?;
+
     for step in steps {
         let class = if is_too_silent(step) {
             " class=bad"
@@ -151,7 +159,7 @@ fn journal(f: &mut Formatter<'_>, steps: &[StepLine]) -> fmt::Result {
         };
         let allowed = step
             .silence_max
-            .map_or_else(|| "no quorum".to_owned(), |most| format!("{most:.1} s"));
+            .map_or_else(|| "no quorum".to_owned(), |limit| format!("{limit:.1} s"));
         writeln!(
             f,
             "<tr{class}><td>{:.1} s<td>{}<td>{:.1} s<td>{allowed}",
@@ -160,11 +168,12 @@ fn journal(f: &mut Formatter<'_>, steps: &[StepLine]) -> fmt::Result {
             step.silence
         )?;
     }
+
     writeln!(f, "</table>\n</details>")
 }
 
 fn is_too_silent(step: &StepLine) -> bool {
-    step.silence_max.is_some_and(|most| step.silence > most)
+    step.silence_max.is_some_and(|limit| step.silence > limit)
 }
 
 /// A part of the plot.
@@ -180,8 +189,10 @@ impl Display for Strip<'_> {
             f,
             "<svg viewBox=\"0 0 1100 252\" role=img aria-label=\"Signatures and latency, {start} to {end} s\">"
         )?;
+
         self.faults(f)?;
         self.series(f)?;
+
         let mut free_from = 0.0;
         for election in self
             .report
@@ -210,6 +221,7 @@ impl Display for Strip<'_> {
                 free_from = x + 8.0;
             }
         }
+
         for second in self.seconds.clone().filter(|second| second % 10 == 0) {
             label(
                 f,
@@ -219,6 +231,7 @@ impl Display for Strip<'_> {
                 &format!("{second} s"),
             )?;
         }
+
         writeln!(f, "</svg>")
     }
 }
@@ -251,6 +264,7 @@ impl Strip<'_> {
                 writeln!(f, "</svg>")?;
             }
         }
+
         for step in self
             .report
             .timeline
@@ -275,24 +289,26 @@ impl Strip<'_> {
     }
 
     fn series(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let all = &self.report.timeline.seconds;
-        let most = all
+        let seconds = &self.report.timeline.seconds;
+        let axis_max = seconds
             .iter()
             .map(|second| second.signatures)
             .max()
             .unwrap_or(0)
             .max(1)
             .next_multiple_of(10);
+
         let height =
             |panel: Range<f64>, share: f64| panel.end - share.min(1.0) * (panel.end - panel.start);
-        let count = |signatures: usize| height(SIGNATURES, signatures as f64 / most as f64);
+        let count = |signatures: usize| height(SIGNATURES, signatures as f64 / axis_max as f64);
         let time = |ms: u128| {
             height(
                 LATENCY,
                 (ms.max(1) as f64).log10() / (DECADES.len() - 1) as f64,
             )
         };
-        let counts = [0, most / 2, most].map(|mark| (count(mark), format!("{mark}/s")));
+
+        let counts = [0, axis_max / 2, axis_max].map(|mark| (count(mark), format!("{mark}/s")));
         let times = (0..)
             .zip(DECADES)
             .map(|(decade, name)| (time(10_u128.pow(decade)), name.to_owned()));
@@ -300,19 +316,22 @@ impl Strip<'_> {
             shape(f, "rule", &rectangle(ACROSS, y..y + 0.7), &name)?;
             label(f, "muted", (ACROSS.start - 6.0, y + 4.0), "end", &name)?;
         }
+
         let bars = |down: &dyn Fn(&Second) -> Range<f64>| -> String {
-            let shown = all
+            let shown = seconds
                 .iter()
                 .enumerate()
-                .filter(|(at, one)| self.seconds.contains(at) && one.signatures > 0);
+                .filter(|(at, entry)| self.seconds.contains(at) && entry.signatures > 0);
             shown
-                .map(|(at, one)| rectangle(self.x(at as f64)..self.x(at as f64 + 0.85), down(one)))
+                .map(|(at, entry)| {
+                    rectangle(self.x(at as f64)..self.x(at as f64 + 0.85), down(entry))
+                })
                 .collect()
         };
         let paths = [
-            bars(&|one| count(one.signatures)..SIGNATURES.end),
-            bars(&|one| time(one.latency_ms.p50) - 2.5..time(one.latency_ms.p50)),
-            bars(&|one| time(one.latency_ms.max)..time(one.latency_ms.p50)),
+            bars(&|entry| count(entry.signatures)..SIGNATURES.end),
+            bars(&|entry| time(entry.latency_ms.p50) - 2.5..time(entry.latency_ms.p50)),
+            bars(&|entry| time(entry.latency_ms.max)..time(entry.latency_ms.p50)),
         ];
         LEGEND
             .iter()
@@ -347,6 +366,7 @@ mod tests {
             elections: vec![Election { at: 150.0, node: 2 }],
             ..nothing()
         };
+
         let problems = vec![text()];
         let skipped = vec![text()];
         let facts = RunFacts {
@@ -357,12 +377,14 @@ mod tests {
             problems,
             kept: None,
         };
+
         let page = Report::new(
             facts,
             &evidence,
             vec![Violation::new(s1::NAME, text(), vec![text()])],
         )
         .page();
+
         assert!(!page.contains("<script"));
         for (part, times) in [
             (">failed<", 1),

@@ -58,6 +58,7 @@ impl Timeline {
             signed.resize(signed.len().max(second + 1), Vec::new());
             signed[second].extend(Some(exchange).filter(|exchange| exchange.is_ok()));
         }
+
         let line = |step: &Step, next: &Step| {
             let silence = l1::longest_silence(evidence, step.at..next.at, None);
             StepLine {
@@ -71,12 +72,13 @@ impl Timeline {
                     .map(|quorum| quorum.silence_max.as_secs_f64()),
             }
         };
+
         Self {
             seconds: signed
                 .into_iter()
-                .map(|all| Second {
-                    signatures: all.len(),
-                    latency_ms: latency(all),
+                .map(|exchanges| Second {
+                    signatures: exchanges.len(),
+                    latency_ms: latency(exchanges),
                 })
                 .collect(),
             elections: evidence.elections.clone(),
@@ -94,6 +96,7 @@ impl Timeline {
         let judged = || self.steps.iter().filter(|step| step.silence_max.is_some());
         let worst = judged().max_by(|one, other| one.silence.total_cmp(&other.silence))?;
         let connected: f64 = judged().map(|step| step.until - step.at).sum();
+
         Some(format!(
             "A quorum was connected for {connected:.0} of {} s. Its longest silence was {:.1} s, of {:.1} s allowed, after \
              \"{}\" at {:.0} s. Stalls of the host: {}.",

@@ -27,8 +27,8 @@ use std::time::{Duration, Instant};
 /// Acknowledged requests between two faults, so that the cluster is back under full load.
 const CALM_SUCCESSES: u64 = 400;
 
-/// The same where a rush brings most of the requests: the storm is light and shows that others go
-/// on signing.
+/// The same for deletion scenarios, where a rush sends most requests. The storm is light there, and
+/// only shows that other keys keep signing.
 const CALM_BESIDE_A_RUSH: u64 = 60;
 
 /// A slow machine goes on to the next fault after this time.
@@ -192,7 +192,7 @@ impl Options {
 
 /// Runs a scenario to its end.
 pub async fn run(options: &Options) -> Result<Report, RunError> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let overlay = options.scenario.overlay();
     let setup = Setup {
         validators: options.validators,
@@ -200,6 +200,7 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
         ..Setup::default()
     };
     let mut cluster = Cluster::start_with(&options.binary, &setup).await?;
+
     let recorder = Arc::new(RequestRecorder::new(
         cluster.manifest(),
         Arc::new(History::new(Clock::start())),
@@ -209,6 +210,7 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
         .iter()
         .map(|address| address.node)
         .collect();
+
     let chain = Chain::mainnet().ok_or(RunError::Network)?;
     let generator = Generator::new(
         options.seed,
@@ -216,14 +218,16 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
         nodes.clone(),
         options.validators,
     )?;
+
     let watch = Watch::start(recorder.clone()).with_elections();
-    let broken = break_and_heal(options, &cluster, &recorder, &watch, generator).await;
-    if broken.not_healed.is_none()
+    let outcome = break_and_heal(options, &cluster, &recorder, &watch, generator).await;
+    if outcome.not_healed.is_none()
         && let Some(export) = watch.newest_export().await
     {
         probe::run(&recorder, &nodes, &chain, &export).await?;
         watch.look_once().await;
     }
+
     let seen = watch.stop().await;
     let mut problems = seen.problems;
     let mut evidence = Evidence::new(
@@ -231,22 +235,25 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
         recorder.history(),
         seen.exports,
         seen.statuses,
-        broken.faults,
+        outcome.faults,
     );
-    evidence.not_healed = broken.not_healed;
+    evidence.not_healed = outcome.not_healed;
     evidence.elections = seen.elections;
+
     let violations = judge(&evidence);
     let kept = (!violations.is_empty()).then(|| keep(&mut cluster, &evidence));
+
     match cluster.stop().await {
         Ok(status) if status.success() => {}
         Ok(status) => problems.push(format!("consigner dev ended with {status} on SIGTERM")),
         Err(error) => problems.push(format!("{error} within the promised time")),
     }
+
     let command = options.command();
-    let seconds = begun.elapsed().as_secs_f64();
+    let seconds = started_at.elapsed().as_secs_f64();
     let facts = RunFacts {
         command,
-        shed: broken.sent.shed,
+        shed: outcome.sent.shed,
         seconds,
         problems,
         skipped: Vec::new(),
@@ -299,7 +306,8 @@ async fn break_and_heal(
             rounds_per_second,
         },
     );
-    let mut field = FaultContext {
+
+    let mut context = FaultContext {
         seed,
         cluster,
         recorder: recorder.clone(),
@@ -307,9 +315,10 @@ async fn break_and_heal(
         storm: storm.challenger(),
         faults: Vec::new(),
     };
+
     let faults = options.scenario.faults(seed);
     let outcome = async {
-        let enough = if options.scenario.is_deletion() {
+        let successes = if options.scenario.is_deletion() {
             CALM_BESIDE_A_RUSH
         } else {
             CALM_SUCCESSES
@@ -317,36 +326,39 @@ async fn break_and_heal(
         calm(
             recorder,
             if faults.is_empty() {
-                3 * enough
+                3 * successes
             } else {
-                enough
+                successes
             },
         )
         .await;
+
         for fault in faults {
-            fault.run(&mut field).await?;
-            calm(recorder, enough).await;
+            fault.run(&mut context).await?;
+            calm(recorder, successes).await;
         }
         Ok::<(), FaultError>(())
     }
     .await;
+
     let sent = storm.stop().await;
     let outcome = match outcome {
-        Ok(()) => field.until_converged().await,
+        Ok(()) => context.until_converged().await,
         Err(error) => Err(error),
     };
+
     Broken {
         sent,
-        faults: field.faults,
+        faults: context.faults,
         not_healed: outcome.err().map(|error| error.to_string()),
     }
 }
 
 /// Waits until this many more requests are acknowledged.
 async fn calm(recorder: &RequestRecorder, successes: u64) {
-    let enough = recorder.history().successes() + successes;
-    let until = Instant::now() + CALM_MAX;
-    while recorder.history().successes() < enough && Instant::now() < until {
+    let threshold = recorder.history().successes() + successes;
+    let deadline = Instant::now() + CALM_MAX;
+    while recorder.history().successes() < threshold && Instant::now() < deadline {
         tokio::time::sleep(POLL).await;
     }
 }

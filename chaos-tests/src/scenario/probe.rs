@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two tries: an election is over after about a second.
+/// The pause between two attempts; an election takes about a second.
 const AGAIN: Duration = Duration::from_millis(500);
 
 /// Tries per node before a temporary failure counts as final.
 const TRIES: usize = 100;
 
-/// No storm numbers its messages so high, so a rival made here is new.
+/// No storm numbers its messages this high, so a rival made here is new.
 const RIVAL_HEAD: u64 = u64::MAX;
 
 /// Asks these nodes to repeat and to refuse, for every validator of the export.
@@ -40,11 +40,13 @@ pub async fn run(
             let Some(newest) = asked.get(&(*validator, root)) else {
                 continue;
             };
+
             let rival = Arc::new(chain.message(*validator, newest.content, RIVAL_HEAD)?);
             let doubled = doubled(newest.content);
             let doubled = doubled
                 .map(|content| chain.message(*validator, content, RIVAL_HEAD))
                 .transpose()?;
+
             for node in nodes {
                 until_verdict(recorder, *node, &rival).await;
                 until_verdict(recorder, *node, newest).await;
@@ -72,7 +74,12 @@ fn asked(recorder: &RequestRecorder) -> BTreeMap<(PublicKey, Root), Arc<Message>
     let exchanges = recorder.history().exchanges();
     exchanges
         .into_iter()
-        .map(|one| ((one.message.validator, one.message.root), one.message))
+        .map(|exchange| {
+            (
+                (exchange.message.validator, exchange.message.root),
+                exchange.message,
+            )
+        })
         .collect()
 }
 

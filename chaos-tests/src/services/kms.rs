@@ -1,4 +1,4 @@
-//! AWS KMS, played by moto.
+//! AWS KMS, simulated by moto.
 
 use super::{Service, ServiceError};
 use consigner_testkit::server::Server;
@@ -25,16 +25,18 @@ impl Kms {
         let service = Service {
             server: Server::moto(),
         };
+
         let headers = [
             ("Authorization", SCOPE),
             ("X-Amz-Target", "TrentService.CreateKey"),
             ("Content-Type", "application/x-amz-json-1.1"),
         ];
-        let made = service.call("POST", "/", &headers, &json!({})).await?;
-        let key_id = made["KeyMetadata"]["KeyId"]
+        let response = service.call("POST", "/", &headers, &json!({})).await?;
+        let key_id = response["KeyMetadata"]["KeyId"]
             .as_str()
             .unwrap_or_default()
             .to_owned();
+
         Ok(Self { service, key_id })
     }
 
@@ -62,12 +64,12 @@ impl Kms {
             .into()
     }
 
-    /// From now on it accepts connections and answers nothing.
+    /// Freezes the service: it accepts connections but never answers.
     pub fn hang(&self) {
         self.service.server.signal(Signal::STOP);
     }
 
-    /// It answers again.
+    /// Resumes a frozen service.
     pub fn go_on(&self) {
         self.service.server.signal(Signal::CONT);
     }

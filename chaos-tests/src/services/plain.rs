@@ -15,6 +15,7 @@ pub(super) async fn call(
     body: &str,
 ) -> io::Result<(u16, Vec<u8>)> {
     let mut stream = TcpStream::connect(authority).await?;
+
     let mut head = format!(
         "{method} {path} HTTP/1.0\r\nHost: {authority}\r\nContent-Length: {}\r\n",
         body.len()
@@ -25,16 +26,19 @@ pub(super) async fn call(
     stream
         .write_all(format!("{head}\r\n{body}").as_bytes())
         .await?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await?;
-    parse(&answer).ok_or_else(|| io::ErrorKind::InvalidData.into())
+
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await?;
+    parse(&response).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-fn parse(answer: &[u8]) -> Option<(u16, Vec<u8>)> {
-    let end = answer.windows(4).position(|window| window == b"\r\n\r\n")?;
-    let head = std::str::from_utf8(answer.get(..end)?).ok()?;
+fn parse(response: &[u8]) -> Option<(u16, Vec<u8>)> {
+    let end = response
+        .windows(4)
+        .position(|window| window == b"\r\n\r\n")?;
+    let head = std::str::from_utf8(response.get(..end)?).ok()?;
     let status = head.split(' ').nth(1)?.parse().ok()?;
-    Some((status, answer.get(end + 4..)?.to_vec()))
+    Some((status, response.get(end + 4..)?.to_vec()))
 }
 
 #[cfg(test)]

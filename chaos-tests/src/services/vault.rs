@@ -1,4 +1,4 @@
-//! Vault's transit engine, played by OpenBao.
+//! Vault's transit engine, with OpenBao standing in for Vault.
 
 use super::{Service, ServiceError};
 use consigner_testkit::ports::reserve_nodes;
@@ -34,6 +34,7 @@ impl Vault {
             service,
             token: String::new(),
         };
+
         vault
             .operate("POST", "/v1/sys/mounts/transit", json!({"type": "transit"}))
             .await?;
@@ -41,11 +42,12 @@ impl Vault {
             .operate("POST", &format!("/v1/transit/keys/{KEY}"), json!({}))
             .await?;
         vault.restore().await?;
+
         let token = json!({"policies": [KEY], "period": "1h"});
-        let made = vault
+        let response = vault
             .operate("POST", "/v1/auth/token/create", token)
             .await?;
-        made["auth"]["client_token"]
+        response["auth"]["client_token"]
             .as_str()
             .unwrap_or_default()
             .clone_into(&mut vault.token);

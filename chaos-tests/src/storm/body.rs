@@ -122,6 +122,7 @@ impl Chain {
         let head = root(b'b', number);
         let signature = Signature([0xc0; Signature::LENGTH]);
         let aggregate = self.aggregate(slot, number);
+
         let payload = match kind.name() {
             "VOLUNTARY_EXIT" => {
                 format!(r#""voluntary_exit":{{"epoch":"{epoch}","validator_index":"{number}"}}"#)
@@ -155,6 +156,7 @@ impl Chain {
             ),
             _ => return Bytes::new(),
         };
+
         self.body(kind.name(), epoch, &payload)
     }
 
@@ -170,19 +172,20 @@ impl Chain {
 
     fn body(&self, kind: &str, epoch: Epoch, payload: &str) -> Bytes {
         let fork = self.network.fork_at_epoch(epoch);
-        let before = Fork::ALL
+        let previous_fork = Fork::ALL
             .iter()
             .rev()
             .find(|other| **other < fork)
             .copied()
             .unwrap_or(fork);
+
         let version = |fork| self.network.fork_version(fork).unwrap_or_default();
-        let previous = version(before);
+        let previous = version(previous_fork);
         let current = version(fork);
-        let since = self.network.fork_epoch(fork);
+        let fork_epoch = self.network.fork_epoch(fork);
         let genesis = self.genesis_validators_root;
         format!(
-            r#"{{"type":"{kind}","fork_info":{{"fork":{{"previous_version":"{previous}","current_version":"{current}","epoch":"{since}"}},"genesis_validators_root":"{genesis}"}},{payload}}}"#
+            r#"{{"type":"{kind}","fork_info":{{"fork":{{"previous_version":"{previous}","current_version":"{current}","epoch":"{fork_epoch}"}},"genesis_validators_root":"{genesis}"}},{payload}}}"#
         )
         .into()
     }
@@ -221,6 +224,7 @@ mod tests {
                 .unwrap();
             assert_ne!(message.root, other.root, "{kind}");
         }
+
         let slashable = Content::Unslashable {
             kind: SigningType::BlockV2,
         };

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 /// The pause between two duties of a key; this is only background load.
 const PAUSE: Duration = Duration::from_millis(60);
 
-/// Between two tries of one duty.
+/// The pause between two attempts at a duty.
 const AGAIN: Duration = Duration::from_millis(20);
 
 /// The timeout before a client tries the next node; a late answer is still read.
@@ -34,9 +34,7 @@ pub struct Targets(Arc<RwLock<Vec<u64>>>);
 /// The outcome of one duty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Duty {
-    /// The validator.
     pub key: PublicKey,
-    /// The message.
     pub content: Content,
     /// When it was due.
     pub begun: Duration,
@@ -97,6 +95,7 @@ impl Duties {
         let (stop, _) = watch::channel(false);
         let mut clients = JoinSet::new();
         let done = Arc::default();
+
         for (number, key) in keys.iter().enumerate() {
             let (recorder, chain, targets, done) = (
                 recorder.clone(),
@@ -115,6 +114,7 @@ impl Duties {
             };
             clients.spawn(client.run(stop.subscribe()));
         }
+
         Self {
             recorder: recorder.clone(),
             done,
@@ -136,10 +136,10 @@ impl Duties {
 
     /// Waits for `count` more signed duties; returns whether they came in time.
     pub async fn more(&self, count: usize, within: Duration) -> bool {
-        let (enough, clock) = (self.signed() + count, *self.recorder.history().clock());
-        let until = clock.now() + within;
-        while self.signed() < enough {
-            if clock.now() > until {
+        let (threshold, clock) = (self.signed() + count, *self.recorder.history().clock());
+        let deadline = clock.now() + within;
+        while self.signed() < threshold {
+            if clock.now() > deadline {
                 return false;
             }
             tokio::time::sleep(AGAIN).await;
@@ -151,9 +151,10 @@ impl Duties {
     pub async fn stop(mut self) -> (Vec<Duty>, Epoch) {
         let _ended_already = self.stop.send(true);
         let mut epoch = 0;
-        while let Some(ended) = self.clients.join_next().await {
-            epoch = epoch.max(ended.unwrap_or_default() + 1);
+        while let Some(result) = self.clients.join_next().await {
+            epoch = epoch.max(result.unwrap_or_default() + 1);
         }
+
         (
             std::mem::take(&mut *self.done.lock().unwrap_or_else(PoisonError::into_inner)),
             epoch,
@@ -184,7 +185,7 @@ impl fmt::Display for Duty {
             begun.as_secs_f64()
         )?;
         match self.took() {
-            Some(took) => write!(formatter, "signed after {:.3} s", took.as_secs_f64())?,
+            Some(elapsed) => write!(formatter, "signed after {:.3} s", elapsed.as_secs_f64())?,
             None => formatter.write_str("never signed")?,
         }
         self.trouble
@@ -238,31 +239,33 @@ impl Client {
 
     async fn perform(&mut self, message: &Arc<Message>) -> Duty {
         let clock = *self.recorder.history().clock();
-        let begun = clock.now();
+        let started_at = clock.now();
         let mut duty = Duty {
             key: self.key,
             content: message.content,
-            begun,
+            begun: started_at,
             signed: None,
             tries: 0,
             trouble: None,
         };
-        while clock.now() < begun + DUTY_MAX {
+
+        while clock.now() < started_at + DUTY_MAX {
             duty.tries += 1;
             match self.once(message).await {
                 Ok(()) => {
                     duty.signed = Some(clock.now());
                     return duty;
                 }
-                Err(AttemptError::Refused(why)) => {
-                    duty.trouble = Some(why);
+                Err(AttemptError::Refused(reason)) => {
+                    duty.trouble = Some(reason);
                     return duty;
                 }
-                Err(AttemptError::Passing(why)) => duty.trouble = Some(why),
+                Err(AttemptError::Passing(reason)) => duty.trouble = Some(reason),
             }
             self.number += 1;
             tokio::time::sleep(AGAIN).await;
         }
+
         duty
     }
 
@@ -270,15 +273,16 @@ impl Client {
         let Some(node) = self.targets.at(self.number) else {
             return Err(AttemptError::Passing("no node".to_owned()));
         };
+
         let recorder = self.recorder.clone();
         let message = message.clone();
-        let asked = async move {
+        let request = async move {
             recorder
                 .ask(node, &message, Agent::Unknown, Phase::Storm)
                 .await
         };
         // Spawned, so that it outlives the timeout: a late signature is evidence too.
-        let reply = match timeout(TRY_MAX, tokio::spawn(asked)).await {
+        let reply = match timeout(TRY_MAX, tokio::spawn(request)).await {
             Ok(Ok(Some(reply))) => reply,
             Ok(Ok(None) | Err(_)) => {
                 return Err(AttemptError::Refused("the history is full".to_owned()));
@@ -289,6 +293,7 @@ impl Client {
                 )));
             }
         };
+
         match reply {
             Reply::Answer { status: 200, .. } => Ok(()),
             Reply::Answer {
@@ -303,7 +308,7 @@ impl Client {
                 "node {node}: {status} {}",
                 String::from_utf8_lossy(&body)
             ))),
-            Reply::Lost(why) => Err(AttemptError::Passing(format!("node {node}: {why}"))),
+            Reply::Lost(reason) => Err(AttemptError::Passing(format!("node {node}: {reason}"))),
         }
     }
 }

@@ -31,9 +31,7 @@ const EPOCHS_AFTER_FORK: u64 = 64;
 /// One request to one node.
 #[derive(Debug, Clone)]
 pub struct Shot {
-    /// The node.
     pub node: u64,
-    /// The request.
     pub message: Arc<Message>,
     /// The kind of client.
     pub agent: Agent,
@@ -75,6 +73,7 @@ impl Generator {
             .copied()
             .unwrap_or_default();
         let epoch = fork + 1 + rng.below(EPOCHS_AFTER_FORK);
+
         let slots = chain.slots_per_epoch();
         let cursor = |index| Cursor {
             key: interop_secret(index).public_key(),
@@ -83,6 +82,7 @@ impl Generator {
             head: 0,
             recent: VecDeque::new(),
         };
+
         let last = validators.max(2) - 1;
         let generator = Self {
             rng,
@@ -91,6 +91,7 @@ impl Generator {
             pulse: cursor(last),
             chain,
         };
+
         generator.chain.message(
             generator.pulse.key,
             Content::Block {
@@ -106,10 +107,10 @@ impl Generator {
             },
             0,
         )?;
+
         Ok(generator)
     }
 
-    /// The chain.
     #[must_use]
     pub const fn chain(&self) -> &Chain {
         &self.chain
@@ -146,6 +147,7 @@ impl Generator {
                 rivals.extend(newest.map(|newest| cursor.make(&self.chain, newest.content)));
             }
         }
+
         self.spread(&rivals)
     }
 
@@ -160,6 +162,7 @@ impl Generator {
                 target: source + 1,
             },
         );
+
         let node = self
             .nodes
             .get(self.rng.index(self.nodes.len()))
@@ -177,6 +180,7 @@ impl Generator {
         let Some(cursor) = self.attacked.get_mut(validator) else {
             return Vec::new();
         };
+
         let source = cursor.target;
         cursor.target += 1;
         let mut contents = vec![
@@ -192,6 +196,7 @@ impl Generator {
                 target: source + 1,
             });
         }
+
         contents
             .into_iter()
             .map(|content| cursor.make(&self.chain, content))
@@ -202,6 +207,7 @@ impl Generator {
         let Some(cursor) = self.attacked.get_mut(validator) else {
             return Vec::new();
         };
+
         let from = cursor.target;
         cursor.target += 3;
         let inner = Content::Attestation {
@@ -224,6 +230,7 @@ impl Generator {
         let Some(cursor) = self.attacked.get_mut(validator) else {
             return Vec::new();
         };
+
         cursor.slot += step;
         let content = Content::Block { slot: cursor.slot };
         (0..rivals)
@@ -267,6 +274,7 @@ impl Generator {
                 });
             }
         }
+
         self.rng.shuffle(&mut shots);
         shots
     }
@@ -285,6 +293,7 @@ impl Cursor {
                 .message(self.key, content, self.head)
                 .expect("the kinds were tried"),
         );
+
         if self.recent.len() == RECENT_MAX {
             self.recent.pop_front();
         }
@@ -313,6 +322,7 @@ mod tests {
         let one = shots(1);
         let same = shots(1);
         let other = shots(2);
+
         assert_eq!(
             one.iter().map(line).collect::<Vec<_>>(),
             same.iter().map(line).collect::<Vec<_>>()
@@ -336,6 +346,7 @@ mod tests {
                 })
             })
         };
+
         let rivals = |one: &Message, other: &Message| one.content.is_rival_of(other.content);
         assert!(pairs(|one, other| matches!(
             one.content,
@@ -345,6 +356,7 @@ mod tests {
         assert!(pairs(|one, other| matches!((one.content, other.content),
             (Content::Attestation { source: s1, target: t1 }, Content::Attestation { source: s2, target: t2 })
                 if s1 < s2 && t2 < t1)));
+
         let nodes: BTreeSet<u64> = shots.iter().map(|shot| shot.node).collect();
         assert_eq!(nodes, BTreeSet::from([1, 2, 3]));
         // Never with messages of the validator whose votes measure the gaps.
@@ -355,17 +367,18 @@ mod tests {
     #[test]
     fn a_challenge_rivals_the_newest_messages_of_all_attacked_validators() {
         let mut generator = generator(5);
-        let asked: Vec<Shot> = (0..100).flat_map(|_| generator.round()).collect();
+        let earlier: Vec<Shot> = (0..100).flat_map(|_| generator.round()).collect();
         let challenge = generator.challenge();
         assert_eq!(challenge.len(), 3 * 2 * 3, "validators, kinds, nodes");
+
         for shot in challenge {
             let one = shot.message;
             let same_duty = |other: &&Shot| {
                 other.message.validator == one.validator && other.message.content == one.content
             };
-            assert!(asked.iter().any(|other| same_duty(&other)));
+            assert!(earlier.iter().any(|other| same_duty(&other)));
             assert!(
-                asked.iter().all(|other| other.message.root != one.root
+                earlier.iter().all(|other| other.message.root != one.root
                     || other.message.validator != one.validator)
             );
         }

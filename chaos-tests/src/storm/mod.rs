@@ -50,9 +50,7 @@ pub struct Plan {
 /// How much was sent.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Sent {
-    /// Rounds.
     pub rounds: u64,
-    /// Requests.
     pub requests: u64,
     /// Requests that were not sent because their node had too many under way.
     pub shed: u64,
@@ -73,7 +71,7 @@ pub struct Challenger(mpsc::Sender<()>);
 impl Challenger {
     /// Sends rivals of the newest messages of all attacked validators to all nodes, now.
     pub fn challenge(&self) {
-        // Full: challenges are under way already.
+        // If the channel is full, enough challenges are already pending.
         let _under_way = self.0.try_send(());
     }
 }
@@ -115,11 +113,11 @@ struct Gale {
 
 impl Gale {
     fn new(recorder: Arc<RequestRecorder>, generator: Generator) -> Self {
-        let place = |node| (node, Arc::new(Semaphore::new(UNDER_WAY_PER_NODE)));
+        let semaphore_of = |node| (node, Arc::new(Semaphore::new(UNDER_WAY_PER_NODE)));
         let places = recorder
             .nodes()
             .iter()
-            .map(|address| place(address.node))
+            .map(|address| semaphore_of(address.node))
             .collect();
         Self {
             recorder,
@@ -140,6 +138,7 @@ impl Gale {
         let mut pulses = interval(PULSE);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         pulses.set_missed_tick_behavior(MissedTickBehavior::Skip);
+
         while self.sent.rounds < ROUNDS_MAX {
             tokio::select! {
                 _ = stopped.changed() => break,
@@ -161,6 +160,7 @@ impl Gale {
             }
             while self.under_way.try_join_next().is_some() {}
         }
+
         while self.under_way.join_next().await.is_some() {}
         self.sent
     }
@@ -171,20 +171,22 @@ impl Gale {
             message,
             agent,
         } = shot;
-        let place = self
+
+        let permit = self
             .places
             .iter()
             .find(|(id, _)| *id == node)
             .and_then(|(_, places)| places.clone().try_acquire_owned().ok());
-        let Some(place) = place else {
+        let Some(permit) = permit else {
             self.sent.shed += 1;
             return;
         };
+
         self.sent.requests += 1;
         let recorder = self.recorder.clone();
         self.under_way.spawn(async move {
             let _reply = recorder.ask(node, &message, agent, Phase::Storm).await;
-            drop(place);
+            drop(permit);
         });
     }
 }

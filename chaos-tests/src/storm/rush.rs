@@ -74,6 +74,7 @@ pub fn everything(
     {
         chain.message(key, content, 0)?;
     }
+
     let mut script = Script {
         rng: Rng::new(seed),
         chain: chain.clone(),
@@ -95,6 +96,7 @@ pub fn at_or_below(
     let slot = marks.block.map_or(1, |(slot, _)| slot);
     let source = marks.source.unwrap_or(1);
     let target = marks.target.map_or(2, |(target, _)| target);
+
     let below = [
         Content::Block { slot },
         Content::Block { slot: slot - 1 },
@@ -108,6 +110,7 @@ pub fn at_or_below(
             target: target + 1,
         },
     ];
+
     let messages: Result<Vec<_>, _> = below
         .map(|content| chain.message(key, content, head).map(Arc::new))
         .into_iter()
@@ -134,6 +137,7 @@ impl Rush {
             .iter()
             .map(|address| address.node)
             .collect();
+
         let mut running = JoinSet::new();
         for (_, node) in (0..clients).zip(nodes.into_iter().cycle()) {
             running.spawn(client(
@@ -144,6 +148,7 @@ impl Rush {
                 stop.subscribe(),
             ));
         }
+
         Self {
             recorder,
             source,
@@ -220,6 +225,7 @@ impl Script {
         if let Some(rival) = self.rival.take() {
             return Some(rival);
         }
+
         let content = match self.rng.below(4) {
             0 => {
                 self.slot += 1;
@@ -240,6 +246,7 @@ impl Script {
                 return self.make(Content::Unslashable { kind }, number);
             }
         };
+
         self.rival = self.make(content, 2);
         self.make(content, 1)
     }
@@ -289,6 +296,7 @@ mod tests {
             target: epoch,
             rival: None,
         };
+
         let messages: Vec<Arc<Message>> = (0..400).map(|_| script.next().unwrap()).collect();
         let kinds: BTreeSet<Content> = messages
             .iter()
@@ -296,6 +304,7 @@ mod tests {
             .filter(|content| matches!(content, Content::Unslashable { .. }))
             .collect();
         assert_eq!(kinds.len(), UNSLASHABLE.len());
+
         let rivals = |one: &Message| {
             messages
                 .iter()
@@ -305,12 +314,13 @@ mod tests {
         let slashable = messages
             .iter()
             .filter(|one| !matches!(one.content, Content::Unslashable { .. }));
-        let (with, all) = slashable.fold((0, 0), |(with, all), one| {
-            (with + usize::from(rivals(one) == 1), all + 1)
+        let (with_rival, total) = slashable.fold((0, 0), |(with_rival, total), one| {
+            (with_rival + usize::from(rivals(one) == 1), total + 1)
         });
+
         assert!(
-            all > 150 && with + 1 >= all,
-            "{with} of {all} have exactly one rival"
+            total > 150 && with_rival + 1 >= total,
+            "{with_rival} of {total} have exactly one rival"
         );
     }
 }

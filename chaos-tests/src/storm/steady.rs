@@ -51,6 +51,7 @@ impl Steady {
             };
             clients.spawn(client.run(stop.subscribe()));
         }
+
         let begun = recorder.history().clock().now();
         Self {
             recorder: recorder.clone(),
@@ -68,7 +69,7 @@ impl Steady {
             .history()
             .exchanges()
             .iter()
-            .filter(|one| self.is_own(one) && one.is_ok())
+            .filter(|exchange| self.is_own(exchange) && exchange.is_ok())
             .count()
     }
 
@@ -76,10 +77,11 @@ impl Steady {
     pub async fn stop(mut self) -> (usize, Vec<String>) {
         let _ended_already = self.stop.send(true);
         while self.clients.join_next().await.is_some() {}
+
         let exchanges = self.recorder.history().exchanges();
         let failed = exchanges
             .iter()
-            .filter(|one| self.is_own(one) && !one.is_ok());
+            .filter(|exchange| self.is_own(exchange) && !exchange.is_ok());
         (self.signed(), failed.map(ToString::to_string).collect())
     }
 
@@ -128,6 +130,7 @@ impl Client {
                 kind: *UNSLASHABLE.get(self.rng.index(UNSLASHABLE.len()))?,
             },
         };
+
         self.chain
             .message(self.key, content, self.epoch)
             .ok()

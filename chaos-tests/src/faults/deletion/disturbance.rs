@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 /// A fault during the deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Disturbance {
-    /// Nothing.
     None,
     /// A follower is frozen in the middle of many signatures, and thawed after the acknowledgement.
     Frozen,
@@ -34,7 +33,7 @@ pub enum Disturbance {
 /// Shorter than a lease (750 ms), and longer than a deletion that waits for no node.
 const HICCUP: Duration = Duration::from_millis(350);
 
-/// Requests that a node has to sign at once when it is frozen: far more than it has threads.
+/// Requests in flight on a node when it is frozen: far more than it has threads.
 const BURST: usize = 200;
 
 /// Entries between snapshots in a run with [`Disturbance::Snapshot`]; see
@@ -62,15 +61,16 @@ const CALL_DEADLINE: Duration = Duration::from_secs(30);
 /// returns.
 pub(super) async fn run(
     stage: &mut Stage<'_, '_>,
-    what: Disturbance,
+    disturbance: Disturbance,
     mut rush: Rush,
 ) -> Result<Deleted, FaultError> {
-    let (deleted, rush) = match what {
+    let (deleted, rush) = match disturbance {
         Disturbance::None => (stage.delete(1).await?, rush),
-        Disturbance::Frozen | Disturbance::Snapshot => frozen(stage, what, rush).await?,
+        Disturbance::Frozen | Disturbance::Snapshot => frozen(stage, disturbance, rush).await?,
         Disturbance::Hiccup => (hiccup(stage, &mut rush).await?, rush),
         Disturbance::Killed => killed(stage, rush).await?,
     };
+
     stage
         .until_answered(stage.field.now(), ANSWERS_MIN, |status| status == 404)
         .await?;
@@ -81,7 +81,7 @@ pub(super) async fn run(
 
 async fn frozen(
     stage: &mut Stage<'_, '_>,
-    what: Disturbance,
+    disturbance: Disturbance,
     mut rush: Rush,
 ) -> Result<(Deleted, Rush), FaultError> {
     let victim = stage.victim().await?;
@@ -91,10 +91,12 @@ async fn frozen(
     stage
         .until_node_answered(victim.0, stage.field.now(), BURST / 2, |_| true)
         .await?;
+
     rush.burst(victim.0, BURST);
     tokio::task::yield_now().await;
     stage.field.cluster.signal(victim.1, Signal::STOP)?;
     let fault = stage.field.begin(FREEZE, &[victim]);
+
     let deleted = stage.delete(1).await?;
     let others: Vec<u64> = stage
         .nodes()
@@ -106,21 +108,24 @@ async fn frozen(
             .until_node_answered(node, stage.field.now(), ANSWERS_MIN, |status| status == 404)
             .await?;
     }
-    let mut early = Vec::new();
-    if what == Disturbance::Snapshot {
+
+    let mut halted = Vec::new();
+    if disturbance == Disturbance::Snapshot {
         // Frees the CPU for growing the log. Requests already sent to the frozen node stay in
         // flight.
         rush.halt();
-        early.push(stage.outgrow().await?);
-        let late = rush.again(CLIENTS);
-        early.push(std::mem::replace(&mut rush, late));
+        halted.push(stage.outgrow().await?);
+        let resumed = rush.again(CLIENTS);
+        halted.push(std::mem::replace(&mut rush, resumed));
     }
+
     stage.field.cluster.signal(victim.1, Signal::CONT)?;
     stage.field.until_restarted(&[]).await?;
     stage.field.healed(fault);
-    for clients in early {
+    for clients in halted {
         clients.stop().await;
     }
+
     Ok((deleted, rush))
 }
 
@@ -131,10 +136,12 @@ async fn hiccup(stage: &mut Stage<'_, '_>, rush: &mut Rush) -> Result<Deleted, F
     stage
         .until_node_answered(victim.0, stage.field.now(), BURST / 2, |_| true)
         .await?;
+
     rush.burst(victim.0, BURST);
     tokio::task::yield_now().await;
     stage.field.cluster.signal(victim.1, Signal::STOP)?;
     let fault = stage.field.begin(FREEZE, &[victim]);
+
     let thaw = async {
         // Not synchronisation: the length of the pause is the fault.
         tokio::time::sleep(HICCUP).await;
@@ -142,6 +149,7 @@ async fn hiccup(stage: &mut Stage<'_, '_>, rush: &mut Rush) -> Result<Deleted, F
     };
     let (deleted, thawed) = tokio::join!(stage.delete(1), thaw);
     thawed?;
+
     stage.field.until_restarted(&[]).await?;
     stage.field.healed(fault);
     deleted
@@ -151,6 +159,7 @@ async fn killed(stage: &mut Stage<'_, '_>, rush: Rush) -> Result<(Deleted, Rush)
     let victim = stage.victim().await?;
     let fault = stage.field.begin("kill-follower", &[victim]);
     stage.field.cluster.signal(victim.1, Signal::KILL)?;
+
     let deleted = stage.delete(1).await?;
     stage.field.until_restarted(&[victim]).await?;
     stage.field.healed(fault);
@@ -179,15 +188,17 @@ impl Stage<'_, '_> {
         if statuses != ["imported"] {
             return Err(broken("an import", format!("{statuses:?}")));
         }
+
         // The frozen node's log ends before this import.
-        let behind = self
+        let frozen_index = self
             .states()
             .await
             .iter()
             .filter_map(|state| state.applied_index)
             .max();
-        let behind =
-            behind.ok_or_else(|| broken("the status", "no node reports an applied index"))?;
+        let frozen_index =
+            frozen_index.ok_or_else(|| broken("the status", "no node reports an applied index"))?;
+
         let messages = everything(&self.chain, key, self.chain.modern_epoch(), self.field.seed);
         let writers = Rush::start(
             &self.field.recorder,
@@ -195,23 +206,26 @@ impl Stage<'_, '_> {
             WRITERS,
             CALM,
         );
-        let until = Instant::now() + HEAL_MAX;
+
+        let deadline = Instant::now() + HEAL_MAX;
         loop {
             let states = self.states().await;
             let leader = states.iter().find(|state| state.is_leader);
             let snapshot = leader.and_then(|leader| leader.snapshot_index).unwrap_or(0);
-            if snapshot > behind + KEPT_BEHIND_SNAPSHOT {
+            if snapshot > frozen_index + KEPT_BEHIND_SNAPSHOT {
                 break;
             }
-            if Instant::now() > until {
+
+            if Instant::now() > deadline {
                 let what = "a log that the frozen node cannot use any more";
                 return Err(FaultError::Late {
                     what,
-                    seen: format!("it stands at {behind}; {states:?}"),
+                    seen: format!("it stands at {frozen_index}; {states:?}"),
                 });
             }
             tokio::time::sleep(POLL).await;
         }
+
         // Requests to the frozen node are answered only after it thaws.
         writers.halt();
         Ok(writers)
@@ -220,15 +234,16 @@ impl Stage<'_, '_> {
     /// Waits until no node holds more keys in memory than the cluster has: a deleted key must be
     /// gone, not merely unused. Only the metric shows this, so here a node's own report is trusted.
     async fn until_forgotten(&self) -> Result<(), FaultError> {
-        let held = self
+        let keys = self
             .field
             .recorder
             .operate(1, Method::GET, KEYS, Bytes::new(), CALL_DEADLINE)
             .await;
-        let held = held.map_err(|error| broken("the list of keys", error))?;
-        let held: Value = serde_json::from_slice(&held.body).unwrap_or_default();
-        let wanted = held["data"].as_array().map_or(0, Vec::len).to_string();
-        let until = Instant::now() + HEAL_MAX;
+        let keys = keys.map_err(|error| broken("the list of keys", error))?;
+        let keys: Value = serde_json::from_slice(&keys.body).unwrap_or_default();
+        let expected = keys["data"].as_array().map_or(0, Vec::len).to_string();
+
+        let deadline = Instant::now() + HEAL_MAX;
         for node in &self.field.cluster.manifest().nodes {
             loop {
                 let text = self
@@ -244,12 +259,13 @@ impl Stage<'_, '_> {
                     .find_map(|line| line.strip_prefix(LOADED))
                     .map(str::trim)
                     .map(str::to_owned);
-                if loaded.as_ref() == Some(&wanted) {
+                if loaded.as_ref() == Some(&expected) {
                     break;
                 }
-                if Instant::now() > until {
+
+                if Instant::now() > deadline {
                     let seen = format!(
-                        "node {} holds {loaded:?}, the cluster has {wanted}",
+                        "node {} holds {loaded:?}, the cluster has {expected}",
                         node.id
                     );
                     return Err(FaultError::Late {
@@ -274,13 +290,15 @@ impl Stage<'_, '_> {
         else {
             return Vec::new();
         };
-        let told = self
+
+        let response = self
             .field
             .recorder
             .look(&address.url, "/admin/v1/cluster/status")
             .await;
-        told.ok()
-            .and_then(|answer| statuses(&answer.body, self.field.now()).ok())
+        response
+            .ok()
+            .and_then(|reply| statuses(&reply.body, self.field.now()).ok())
             .unwrap_or_default()
     }
 }

@@ -46,7 +46,8 @@ const OTHER_KEY: u64 = 1_001;
 /// The imported history ends this many epochs after the newest fork.
 const EPOCHS_OF_HISTORY: u64 = 1_000;
 
-/// Give unique roots to the messages before the deletion and after the second import.
+/// Head values that give distinct roots to the messages before the deletion and after the second
+/// import.
 const HEADS: [u64; 2] = [1 << 40, 1 << 41];
 
 /// A key with everything that the run needs to know about it.
@@ -71,6 +72,7 @@ pub(super) async fn run(
         chain,
         locked,
     };
+
     let marks = stage.come_with_a_history().await?;
     let rush = stage.everybody_asks(&marks).await?;
     let deleted = disturbance::run(&mut stage, disturbance, rush).await?;
@@ -108,6 +110,7 @@ impl Stage<'_, '_> {
             slot,
             epoch,
         );
+
         self.import_under_fire(2, &text, &marks, HEADS[0]).await?;
         let content = Content::Attestation {
             source: epoch,
@@ -122,7 +125,7 @@ impl Stage<'_, '_> {
     async fn import_under_fire(
         &self,
         node: u64,
-        text: &str,
+        interchange: &str,
         marks: &Marks,
         head: u64,
     ) -> Result<(), FaultError> {
@@ -131,14 +134,16 @@ impl Stage<'_, '_> {
         let rivals = Rush::start(&self.field.recorder, &forbidden, RIVALS, EAGER);
         self.until_answered(self.field.now(), ANSWERS_MIN, |_| true)
             .await?;
+
         let statuses = self
             .manager
-            .import(node, std::slice::from_ref(&self.locked), Some(text))
+            .import(node, std::slice::from_ref(&self.locked), Some(interchange))
             .await;
         let statuses = statuses.map_err(|error| broken("an import", error))?;
         if statuses != ["imported"] {
             return Err(broken("an import", format!("{statuses:?}")));
         }
+
         self.until_answered(self.field.now(), ANSWERS_MIN, |status| status == 412)
             .await?;
         rivals.stop().await;
@@ -153,7 +158,8 @@ impl Stage<'_, '_> {
             .message(self.key(), content, 1)
             .map_err(|error| broken("a message", error))?;
         let message = Arc::new(message);
-        let until = Instant::now() + HEAL_MAX;
+
+        let deadline = Instant::now() + HEAL_MAX;
         loop {
             match self
                 .field
@@ -163,7 +169,7 @@ impl Stage<'_, '_> {
             {
                 Some(Reply::Answer { status: 200, .. }) => return Ok(()),
                 Some(Reply::Answer { status: 503, .. } | Reply::Lost(_)) | None
-                    if Instant::now() < until =>
+                    if Instant::now() < deadline =>
                 {
                     tokio::time::sleep(POLL).await;
                 }
@@ -188,6 +194,7 @@ impl Stage<'_, '_> {
             CLIENTS,
             CALM,
         );
+
         self.until_answered(begun, SIGNED_MIN / self.nodes().len(), |status| {
             status == 200
         })
@@ -206,6 +213,7 @@ impl Stage<'_, '_> {
     /// A repeated deletion must return the same history as the first.
     async fn delete_again(&self, first: &Deleted) -> Result<(), FaultError> {
         let again = self.delete(3).await?;
+
         let value = |deleted: &Deleted| {
             serde_json::from_str::<serde_json::Value>(&deleted.interchange).ok()
         };
@@ -220,11 +228,12 @@ impl Stage<'_, '_> {
 
     /// Imports the key again with the exported history; it must sign only above that.
     async fn come_back(&self, deleted: &Deleted) -> Result<(), FaultError> {
-        let all = observation::marks(deleted.interchange.as_bytes())
+        let by_validator = observation::marks(deleted.interchange.as_bytes())
             .map_err(|error| broken("the history", error))?;
-        let marks = all.get(&self.key()).copied().unwrap_or_default();
+        let marks = by_validator.get(&self.key()).copied().unwrap_or_default();
         self.import_under_fire(3, &deleted.interchange, &marks, HEADS[1])
             .await?;
+
         let source = marks.source.unwrap_or(0);
         let target = marks.target.map_or(1, |(target, _)| target);
         for (node, step) in self.nodes().into_iter().zip(1..) {
@@ -240,15 +249,16 @@ impl Stage<'_, '_> {
         Ok(())
     }
 
-    /// Waits until every node has given so many answers of this kind to requests about the key.
+    /// Waits until every node has answered `count` requests about the key with a matching status.
     async fn until_answered(
         &self,
         since: Duration,
         count: usize,
-        kind: fn(u16) -> bool,
+        is_wanted: fn(u16) -> bool,
     ) -> Result<(), FaultError> {
         for node in self.nodes() {
-            self.until_node_answered(node, since, count, kind).await?;
+            self.until_node_answered(node, since, count, is_wanted)
+                .await?;
         }
         Ok(())
     }
@@ -258,9 +268,9 @@ impl Stage<'_, '_> {
         node: u64,
         since: Duration,
         count: usize,
-        kind: fn(u16) -> bool,
+        is_wanted: fn(u16) -> bool,
     ) -> Result<(), FaultError> {
-        let until = Instant::now() + HEAL_MAX;
+        let deadline = Instant::now() + HEAL_MAX;
         loop {
             let answers = self
                 .field
@@ -269,13 +279,14 @@ impl Stage<'_, '_> {
                 .answers_of(node, &self.key(), since);
             if answers
                 .iter()
-                .filter(|one| one.status().is_some_and(kind))
+                .filter(|answer| answer.status().is_some_and(is_wanted))
                 .count()
                 >= count
             {
                 return Ok(());
             }
-            if Instant::now() > until {
+
+            if Instant::now() > deadline {
                 let last = answers
                     .first()
                     .map_or_else(|| "nothing".to_owned(), ToString::to_string);
