@@ -52,9 +52,9 @@ pub(super) fn network(text: &str) -> Result<String, String> {
         .parse::<u32>()
         .ok()
         .filter(|_| all_digits)
-        .ok_or_else(no_network)?;
+        .ok_or_else(invalid_network)?;
 
-    let network = truncated(address, bits).ok_or_else(no_network)?;
+    let network = truncated(address, bits).ok_or_else(invalid_network)?;
     if network == address {
         Ok(format!("{network}/{bits}"))
     } else {
