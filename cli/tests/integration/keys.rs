@@ -511,10 +511,11 @@ async fn new_keys_are_made_imported_and_found_again_by_their_mnemonic() {
 
     let words = std::fs::read_to_string(&mnemonic).unwrap();
     assert_eq!(words.split_whitespace().count(), 24);
-    assert!(
-        !stdout.contains(words.split_whitespace().next().unwrap())
-            || !stdout.contains(words.trim())
-    );
+    // A single word may occur in the report by chance.
+    let word_list: Vec<&str> = words.split_whitespace().collect();
+    for phrase in word_list.windows(4).map(|window| window.join(" ")) {
+        assert!(!stdout.contains(&phrase) && !stderr.contains(&phrase));
+    }
 
     let report = json(&stdout);
     let generated = report["data"].as_array().unwrap();

@@ -182,7 +182,7 @@ async fn histories_leave_come_back_and_are_limited() {
     std::fs::write(&foreign_file, foreign).unwrap();
     let (exit, _, stderr) = history(dir, &["import", "--from", foreign_file.to_str().unwrap()]);
     assert!(
-        exit == 1 && stderr.contains("another chain") || stderr.contains("belongs to the chain"),
+        exit == 1 && (stderr.contains("another chain") || stderr.contains("belongs to the chain")),
         "{exit} {stderr}"
     );
 
