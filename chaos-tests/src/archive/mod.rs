@@ -132,7 +132,7 @@ impl ArchiveOptions {
     }
 }
 
-/// Runs the test. If Postgres or `PgBouncer` is missing, prints why and returns `None`.
+/// Runs the test. If Postgres or `PgBouncer` is missing, returns `None`.
 pub async fn run(options: &ArchiveOptions) -> Result<Option<ArchiveReport>, ArchiveError> {
     let started_at = Instant::now();
     let mode = options.way;

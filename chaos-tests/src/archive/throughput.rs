@@ -73,7 +73,7 @@ struct Side<'d> {
     database: Option<&'d Database>,
 }
 
-/// Runs the measurement. If Postgres or `PgBouncer` is missing, prints why and returns `None`.
+/// Runs the measurement. If Postgres or `PgBouncer` is missing, returns `None`.
 pub async fn measure(
     options: &ThroughputOptions,
 ) -> Result<Option<ThroughputReport>, ArchiveError> {

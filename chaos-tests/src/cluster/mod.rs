@@ -214,7 +214,7 @@ fn write_private(file: &Path, content: &str) -> std::io::Result<()> {
 
 fn log_tails(dir: &Path) -> String {
     let mut tails = String::new();
-    for id in 1..=3_u64 {
+    for id in (1_u64..).take_while(|id| dir.join(format!("node{id}")).is_dir()) {
         let log = std::fs::read(dir.join(format!("node{id}/log"))).unwrap_or_default();
         let tail = log
             .get(log.len().saturating_sub(LOG_TAIL_BYTES)..)

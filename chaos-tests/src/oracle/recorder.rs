@@ -262,7 +262,7 @@ impl RequestRecorder {
 impl std::fmt::Debug for RequestRecorder {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter
-            .debug_struct("Courier")
+            .debug_struct("RequestRecorder")
             .field("nodes", &self.nodes)
             .finish_non_exhaustive()
     }
