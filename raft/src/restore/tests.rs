@@ -953,8 +953,12 @@ proptest! {
         });
 
         let combined = combine(sources, interchange.collect()).unwrap();
-        let rebirth = RestoreInput { identity: identity(NEW), data_keys: vec![data_key()], keys: (0..4).map(sealed).collect() };
-        let state = combined.state.into_restored(rebirth);
+        let input = RestoreInput {
+            identity: identity(NEW),
+            data_keys: vec![data_key()],
+            keys: (0..4).map(sealed).collect(),
+        };
+        let state = combined.state.into_restored(input);
 
         for number in 0..4_u8 {
             let all = || known.iter().chain(&foreign).map(|marks| marks[usize::from(number)]);

@@ -24,7 +24,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const NEW: ClusterId = ClusterId([8; 16]);
 
-fn rebirth() -> RestoreInput {
+fn input() -> RestoreInput {
     let identity = ClusterIdentity {
         cluster_id: NEW,
         network: "test".to_owned(),
@@ -170,7 +170,7 @@ async fn a_lost_cluster_comes_back_and_signs_only_above_its_floor() {
     };
     write(
         &node,
-        &combined.state.into_restored(rebirth()),
+        &combined.state.into_restored(input()),
         &combined.restored,
     )
     .unwrap();
@@ -359,7 +359,7 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
         data_dir: lab.dir.path().join("restored"),
     };
 
-    write(&node, &combined.state.into_restored(rebirth()), &restored).unwrap();
+    write(&node, &combined.state.into_restored(input()), &restored).unwrap();
     let (cluster, service) = open_with_service(&lab, &node).await;
     serve(&lab, service, &addresses[1]).await;
     until("leadership of the new cluster", async || {

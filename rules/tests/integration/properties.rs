@@ -338,8 +338,12 @@ proptest! {
         tries in vec((keys(), duties(), roots()), 1..16),
     ) {
         let old = busy_cluster(&before).state;
-        let rebirth = RestoreInput { identity: identity(root(9)), data_keys: vec![data_key(1)], keys: vec![sealed(key(1), 1)] };
-        let mut cluster = Checked::of(old.clone().into_restored(rebirth));
+        let input = RestoreInput {
+            identity: identity(root(9)),
+            data_keys: vec![data_key(1)],
+            keys: vec![sealed(key(1), 1)],
+        };
+        let mut cluster = Checked::of(old.clone().into_restored(input));
         let signed = |state: &State| -> Vec<HistoryImport> {
             state.histories().filter(|history| history.block.is_some() || history.attestation.is_some()).collect()
         };
