@@ -25,8 +25,8 @@ use tokio::time::sleep_until;
 
 const BATCH_PATH: &str = "/api/v1/eth2/sign";
 
-/// Kept-alive connections per node: a large client's burst at the beginning of a slot, without a
-/// handshake for each.
+/// Idle connections kept per node, so that a large client's burst at the start of a slot needs no
+/// new handshakes.
 const IDLE_PER_NODE_MAX: usize = 64;
 
 /// The most concurrent hedged attempts. A node that is slow under load must not get the same load
@@ -66,7 +66,8 @@ enum AttemptResult {
 }
 
 impl Dispatcher {
-    /// The handle follows the certificate files. After a reload, requests use new connections.
+    /// The returned handle watches the certificate files. After a reload, requests use new
+    /// connections.
     pub(super) fn new(
         nodes: Nodes,
         options: &ConnectOptions,
@@ -119,8 +120,8 @@ impl Dispatcher {
         Ok(response?.status)
     }
 
-    /// Asks until a node answers or `deadline` passes; then returns the last 5xx, or else why each
-    /// node failed.
+    /// Tries the nodes until one returns a usable response or `deadline` passes. If none does,
+    /// returns the last 5xx response, or failing that an error that says why each node failed.
     pub(super) async fn ask(
         &self,
         request: &Request,
@@ -152,8 +153,9 @@ impl Dispatcher {
             match plan.next(Instant::now()) {
                 NextStep::Try { node, hedge } => {
                     if hedge && self.nodes.len() == 1 {
-                        // Behind a balancer, every idle connection may lead to the silent machine.
-                        // The result can be ignored: a bad URL fails in the attempt itself.
+                        // The only endpoint may be a load balancer, and every idle connection may
+                        // lead to the same unresponsive machine, so drop them. An error can be
+                        // ignored: a bad URL also fails the attempt itself.
                         drop(self.http().forget_idle(self.nodes.url(node)));
                     }
                     attempts.push(self.attempt(node, dispatch.base(node), request, deadline, hedge))
@@ -254,12 +256,12 @@ struct Dispatch<'r> {
     all: &'r Dispatcher,
     request: &'r Request,
     deadline: Instant,
-    /// Redirect targets that are not among the endpoints; their positions follow those of the
-    /// nodes.
+    /// Redirect targets that are not configured endpoints. Their indices continue after those of
+    /// the configured nodes.
     extra: Vec<Server>,
     /// The last 5xx, which is passed on if nothing better comes.
     not_now: Option<Response>,
-    /// The last failure of each position.
+    /// The last failure of each node, by index.
     reasons: BTreeMap<usize, String>,
 }
 
@@ -295,21 +297,21 @@ impl Dispatch<'_> {
                 return Some(response);
             }
             AttemptResult::Elsewhere(server) => {
-                let to = self.position(&server);
-                let followed = to.is_some_and(|to| plan.redirected(node, to, now));
-                if to.is_none() {
+                let target = self.position(&server);
+                let followed = target.is_some_and(|target| plan.redirected(node, target, now));
+                if target.is_none() {
                     plan.failed(node, now);
                 }
 
                 if !followed {
-                    let why = if to.is_some() {
+                    let problem = if target.is_some() {
                         "which does not answer"
                     } else {
                         "which is not an --endpoint"
                     };
                     self.reasons.insert(
                         node,
-                        format!("{} redirects to {server}, {why}", self.base(node)),
+                        format!("{} redirects to {server}, {problem}", self.base(node)),
                     );
                 }
             }
@@ -348,7 +350,7 @@ impl Dispatch<'_> {
         }
     }
 
-    /// The position of a redirect's target, if it may be followed.
+    /// The node index of a redirect's target, or `None` if the redirect may not be followed.
     fn position(&mut self, server: &Server) -> Option<usize> {
         let count = self.all.nodes.len();
         let known = self
@@ -366,7 +368,7 @@ impl Dispatch<'_> {
         Some(count + self.extra.len() - 1)
     }
 
-    /// `https://HOST:PORT` of a position.
+    /// The `https://HOST:PORT` of the node with this index.
     fn base(&self, node: usize) -> String {
         match self.extra.get(node.wrapping_sub(self.all.nodes.len())) {
             Some(server) => format!("https://{server}"),
@@ -375,10 +377,10 @@ impl Dispatch<'_> {
     }
 
     fn give_up(mut self, plan: &Plan) -> Result<Response, String> {
-        let is_late = Instant::now() >= self.deadline;
+        let is_past_deadline = Instant::now() >= self.deadline;
 
         for node in plan.asked() {
-            if is_late {
+            if is_past_deadline {
                 self.suspect(node);
             }
             self.reasons
@@ -436,7 +438,8 @@ fn classify(response: Response, path: &str) -> AttemptResult {
     }
 }
 
-/// Nodes redirect to the same path of the leader; nothing else is followed with this certificate.
+/// The target of a redirect to the leader. Nodes always redirect to the same path, so any other
+/// redirect is ignored rather than followed with our client certificate.
 fn leader_in(response: &Response, path: &str) -> Option<Server> {
     let location: Uri = response
         .headers

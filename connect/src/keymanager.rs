@@ -20,7 +20,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// The deadline of a whole call. A node responds within 600 s, if only to say that it is not done.
+/// The deadline of a whole call. A node always responds within 600 s, even if only to report that
+/// the work is unfinished.
 pub(super) const DEADLINE: Duration = Duration::from_secs(660);
 
 /// A node that takes longer to answer a probe is not sent a change.
@@ -34,7 +35,7 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// the first 429.
 const RATE_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// A list of 100,000 keys has 15 MB, their history twice that.
+/// A list of 100,000 keys takes 15 MB, and their slashing protection history twice as much.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 /// Asks the key manager API of the nodes.
@@ -59,7 +60,7 @@ pub(super) enum KeyManagerError {
 }
 
 impl KeyManager {
-    /// The handle follows the files of the credential.
+    /// The returned handle watches the credential's files for changes.
     pub(super) fn new(
         nodes: Nodes,
         signing: Arc<Dispatcher>,
@@ -78,7 +79,7 @@ impl KeyManager {
         ))
     }
 
-    /// The answer of the first node that takes the call.
+    /// Returns the response of the first node that accepts the call.
     pub(super) async fn ask(
         &self,
         request: &Request,
@@ -149,17 +150,19 @@ impl KeyManager {
             .trim_matches(['[', ']'])
             .to_owned();
 
-        let failed = |error: ChannelError| {
-            let is_anonymous = matches!(error, ChannelError::Tls { .. }) && !self.has_certificate;
+        let describe_error = |error: ChannelError| {
+            let may_need_certificate =
+                matches!(error, ChannelError::Tls { .. }) && !self.has_certificate;
             let advice = " (without --keymanager-cert, --keymanager-endpoint must name a keymanager.listen that asks \
                           for no certificate)";
-            one_line(&error) + if is_anonymous { advice } else { "" }
+            one_line(&error) + if may_need_certificate { advice } else { "" }
         };
 
         let channel =
-            PeerChannel::new(addr.clone(), host, credential.tls.clone()).map_err(failed)?;
+            PeerChannel::new(addr.clone(), host, credential.tls.clone()).map_err(describe_error)?;
 
-        // The key manager's own listener answers 404, which names the cluster all the same.
+        // A dedicated key manager listener answers 404 here, but that response still carries the
+        // cluster's instance header.
         let ready = channel
             .send(
                 Method::GET,
@@ -170,7 +173,7 @@ impl KeyManager {
                 ANSWER_BYTES_MAX,
             )
             .await;
-        let (ready, _server) = ready.map_err(failed)?;
+        let (ready, _server) = ready.map_err(describe_error)?;
 
         if !self
             .signing
@@ -240,7 +243,7 @@ impl KeyManager {
                 return Ok(response);
             };
 
-            // As long as the node asks for in Retry-After.
+            // Wait for as long as the node's Retry-After header asks.
             tokio::time::sleep(wait).await;
             waited += wait;
         }

@@ -54,7 +54,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// A scraper or two.
+/// The metrics listener serves only one or two scrapers.
 const METRICS_CONNECTIONS_MAX: usize = 16;
 
 /// A running sidecar. Its addresses hold the ports that were actually bound.
@@ -68,9 +68,9 @@ pub struct Sidecar {
     dispatcher: Arc<Dispatcher>,
     tls_watcher: Arc<TlsWatcher>,
     stop: CancellationToken,
-    /// They end after `stop`.
+    /// The listener tasks, which finish once `stop` is cancelled.
     listeners: JoinSet<usize>,
-    /// Endless; aborted when dropped.
+    /// Background tasks that never finish on their own. They are aborted on drop.
     _loops: JoinSet<()>,
 }
 
@@ -98,35 +98,46 @@ impl Sidecar {
         let (key_manager, key_manager_tls) = key_manager.unzip();
         let is_shared = key_manager_addr
             .as_ref()
-            .is_some_and(|own| own.is_same(&listen));
+            .is_some_and(|address| address.is_same(&listen));
 
         let mut handles = vec![("connect".to_owned(), signing_tls)];
         handles.extend(key_manager_tls.map(|handle| ("keymanager".to_owned(), handle)));
         let tls_watcher =
             TlsWatcher::new(handles, |reload| telemetry::reloaded(reload.result.is_ok()));
 
-        let metrics_side = match options.metrics {
+        let metrics_listener = match options.metrics {
             Some(addr) => Some(bind_tcp("metrics", addr, METRICS_CONNECTIONS_MAX, deadline).await?),
             None => None,
         };
 
-        let longest = deadline.max(keymanager::DEADLINE);
-        let signing_side = Bound::new(
+        let longest_deadline = deadline.max(keymanager::DEADLINE);
+        let signing_listener = Bound::new(
             "connect",
             listen,
-            if is_shared { longest } else { deadline },
+            if is_shared {
+                longest_deadline
+            } else {
+                deadline
+            },
         )
         .await?;
-        let own_side = match key_manager_addr {
-            Some(own) if !is_shared => Some(Bound::new("keymanager", own, longest).await?),
+        let key_manager_listener = match key_manager_addr {
+            Some(address) if !is_shared => {
+                Some(Bound::new("keymanager", address, longest_deadline).await?)
+            }
             _ => None,
         };
 
-        let listen = signing_side.listen();
-        let key_manager_listen = key_manager
+        let listen = signing_listener.listen();
+        let key_manager_listen = key_manager.as_ref().map(|_| {
+            key_manager_listener
+                .as_ref()
+                .unwrap_or(&signing_listener)
+                .listen()
+        });
+        let metrics = metrics_listener
             .as_ref()
-            .map(|_| own_side.as_ref().unwrap_or(&signing_side).listen());
-        let metrics = metrics_side.as_ref().map(|side| side.local_addr());
+            .map(|listener| listener.local_addr());
 
         if metrics.is_some() {
             prometheus::recorder();
@@ -134,25 +145,25 @@ impl Sidecar {
 
         let stop = CancellationToken::new();
         let mut listeners = JoinSet::new();
-        let mut serve = |side: Bound, signing, key_manager| {
-            let hosts = matches!(side, Bound::Tcp(_)).then(|| hosts.clone());
+        let mut serve = |listener: Bound, signing, key_manager| {
+            let hosts = matches!(listener, Bound::Tcp(_)).then(|| hosts.clone());
             let service = service::new(dispatcher.clone(), signing, key_manager, hosts, deadline);
-            listeners.spawn(side.serve(service, stop.clone()));
+            listeners.spawn(listener.serve(service, stop.clone()));
         };
 
         serve(
-            signing_side,
+            signing_listener,
             true,
             key_manager.clone().filter(|_| is_shared),
         );
-        if let Some(side) = own_side {
-            serve(side, false, key_manager.clone());
+        if let Some(listener) = key_manager_listener {
+            serve(listener, false, key_manager.clone());
         }
 
         let mut loops = JoinSet::new();
         loops.spawn(tls_watcher.clone().run(stop.clone()));
 
-        if let Some(side) = metrics_side {
+        if let Some(listener) = metrics_listener {
             telemetry::describe();
             loops.spawn(prometheus::upkeep());
             let dispatcher = dispatcher.clone();
@@ -162,7 +173,7 @@ impl Sidecar {
                 telemetry::record(&dispatcher.nodes);
                 String::new()
             });
-            listeners.spawn(side.serve(service, stop.clone()));
+            listeners.spawn(listener.serve(service, stop.clone()));
         }
 
         for node in 0..dispatcher.nodes.len() {
@@ -186,8 +197,9 @@ impl Sidecar {
         self.dispatcher.nodes.len()
     }
 
-    /// Reloads the certificates and the token; a side with a bad file keeps its old ones. Requests
-    /// in flight keep their connections.
+    /// Reloads the certificates and the token. Signing and the key manager API reload separately,
+    /// and each keeps its old credentials if one of its files is invalid. Requests in flight keep
+    /// their connections.
     pub async fn reload(&self) -> Result<(), String> {
         self.tls_watcher
             .reload_now()

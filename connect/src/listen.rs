@@ -22,7 +22,8 @@ pub enum Listen {
 }
 
 impl Listen {
-    /// Whether the two are one listener. Port 0 takes another port each time.
+    /// Whether both addresses mean the same listener. Two addresses with port 0 never do, because
+    /// each is assigned its own free port.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         self == other && !matches!(self, Self::Tcp(addr) if addr.port() == 0)
     }

@@ -1,7 +1,7 @@
 //! The configured nodes: which one to ask first, and which ones seem to be down.
 //!
-//! A node that is marked down is asked last but never left out, so a wrong mark costs a hop and no
-//! duty. Only [`InstancePin`] excludes nodes.
+//! A node that is marked down is tried last but never skipped, so a wrong mark costs an extra
+//! attempt but never a missed duty. Only [`InstancePin`] excludes nodes.
 
 use super::pin::{ForeignEndpoint, InstancePin, SeenInstance};
 use http::Uri;
@@ -161,7 +161,8 @@ impl Nodes {
         order
     }
 
-    /// This node answered for the cluster, or said that it leads. Returns whether that is a change.
+    /// Makes this node the first one to try, because it served a request or reported that it leads.
+    /// Returns whether the preference changed.
     pub(crate) fn prefer(&self, node: usize) -> bool {
         node < self.all.len() && self.preferred.swap(node, Ordering::Relaxed) != node
     }
@@ -182,7 +183,7 @@ impl Nodes {
         }
     }
 
-    /// Notes whether a node answers. Returns whether that is a change.
+    /// Marks a node as down or up. Returns whether its status changed.
     pub(crate) fn mark(&self, node: usize, down: bool) -> bool {
         self.all
             .get(node)

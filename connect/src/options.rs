@@ -24,11 +24,12 @@ pub struct ConnectOptions {
     pub hosts: HostAllowlist,
     /// `https://HOST[:PORT]` of each node.
     pub endpoints: Vec<String>,
-    /// The identity towards the nodes.
+    /// The client certificate that the sidecar presents to the nodes.
     pub tls: ClientTls,
-    /// Whether that identity may be an administrator's.
+    /// Whether that certificate may be an administrator's.
     pub may_be_admin: bool,
-    /// From the head of a request to its answer. Nimbus gives up after 3 s in all.
+    /// The time allowed from receiving a request's headers to answering it. Nimbus gives up after 3
+    /// s in total.
     pub deadline: Duration,
     /// After this much silence another node is asked too. A signature takes milliseconds, so a
     /// silent node is frozen, cut off, or waiting for an election.
@@ -44,7 +45,7 @@ pub struct KeyManagerOptions {
     pub listen: Listen,
     /// `https://HOST[:PORT]` where each node serves it.
     pub endpoints: Vec<String>,
-    /// The identity towards the nodes, for these calls only.
+    /// The credential that is presented to the nodes, for key manager calls only.
     pub credential: CredentialFiles,
 }
 
@@ -67,10 +68,10 @@ impl From<Error> for ConnectError {
 
 impl ConnectOptions {
     pub(crate) fn check(&self) -> Result<(), ConnectError> {
-        let signs = "signs with this certificate";
-        self.check_private(&self.listen, signs)?;
+        let signing_risk = "signs with this certificate";
+        self.check_private(&self.listen, signing_risk)?;
         if let Some(metrics) = self.metrics {
-            self.check_private(&Listen::Tcp(metrics), signs)?;
+            self.check_private(&Listen::Tcp(metrics), signing_risk)?;
         }
         if let Some(key_manager) = &self.key_manager {
             self.check_private(&key_manager.listen, "imports and deletes keys")?;

@@ -78,16 +78,17 @@ impl InstancePin {
     /// Records the instance that a node named. Returns the endpoints newly found to be foreign.
     pub(crate) fn note(&self, node: usize, seen: SeenInstance) -> Vec<ForeignEndpoint> {
         let mut state = self.lock();
-        let Some(before) = state.seen.get_mut(node) else {
+        let Some(previous) = state.seen.get_mut(node) else {
             return Vec::new();
         };
 
         // A node that is down for a while keeps its instance.
-        if *before == seen || (seen == SeenInstance::Silent && *before != SeenInstance::Pending) {
+        if *previous == seen || (seen == SeenInstance::Silent && *previous != SeenInstance::Pending)
+        {
             return Vec::new();
         }
 
-        *before = seen;
+        *previous = seen;
         if state.seen.contains(&SeenInstance::Pending) {
             return Vec::new();
         }
@@ -99,6 +100,8 @@ impl InstancePin {
             self.newly_pinned.notify_waiters();
         }
 
+        // When the last endpoint has just been probed, check all endpoints. After that, check only
+        // the one that changed.
         let is_first = !self.settled.send_replace(true);
         let changed = if is_first {
             0..state.seen.len()
@@ -188,24 +191,26 @@ impl PinState {
             })
     }
 
-    /// Deterministic, so that sidecars that see the same endpoints choose the same instance at
-    /// every start.
+    /// The instance to pin: the one that most endpoints report, provided that at least half of all
+    /// endpoints do and there is no tie. The choice is deterministic, so sidecars that see the same
+    /// endpoints always choose the same instance.
     fn most_named(&self) -> Option<InstanceId> {
         let mut counts = BTreeMap::<InstanceId, usize>::new();
         self.named()
             .for_each(|(_, instance)| *counts.entry(instance).or_default() += 1);
 
-        let most = counts
+        let highest_count = counts
             .values()
             .copied()
             .max()
-            .filter(|most| most * 2 >= self.seen.len())?;
+            .filter(|highest_count| highest_count * 2 >= self.seen.len())?;
 
-        let mut first = counts
+        let mut winners = counts
             .into_iter()
-            .filter(|(_, count)| *count == most)
+            .filter(|(_, count)| *count == highest_count)
             .map(|(instance, _)| instance);
-        first.next().filter(|_| first.next().is_none())
+        // A tie has no winner.
+        winners.next().filter(|_| winners.next().is_none())
     }
 
     fn foreign_endpoint(&self, node: usize) -> Option<ForeignEndpoint> {

@@ -24,9 +24,9 @@ pub(super) async fn keep_warm(dispatcher: Arc<Dispatcher>, node: usize) {
 
 /// Probes at every interval, and at once when an instance is pinned.
 ///
-/// Pinning excludes every node that last answered without an instance id, although it has most
-/// likely got one since. If that node leads, requests would otherwise wait for the rest of the
-/// interval.
+/// Pinning excludes every node whose last response had no instance id, although such a node has
+/// most likely learned the id by now. Without an immediate probe, requests would wait for the rest
+/// of the interval if that node is the leader.
 async fn repeat<F: Future>(pin: &InstancePin, mut probe: impl FnMut() -> F) {
     loop {
         let newly_pinned = pin.newly_pinned();

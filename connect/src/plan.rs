@@ -16,8 +16,8 @@ use super::surface::RetryPolicy;
 use consigner_base::backoff::Backoff;
 use std::time::{Duration, Instant};
 
-/// Concurrent attempts of one request. One more than a frozen leader needs; more would only
-/// multiply an overload.
+/// The most concurrent attempts per request. This is one more than is needed to get past a frozen
+/// leader; more would only multiply an overload.
 const TRIES_AT_ONCE_MAX: usize = 3;
 
 /// The most redirects followed. Reaching the leader takes one hop, two during an election, and each
@@ -33,9 +33,9 @@ const ROUND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 pub(crate) enum NextStep {
     /// Ask this node; the plan counts it as being asked from now on.
     Try {
-        /// Its position.
+        /// The index of the node.
         node: usize,
-        /// Others are being asked already.
+        /// Whether other attempts are still running.
         hedge: bool,
     },
     /// Wait until an attempt ends, or until this time.
@@ -62,7 +62,7 @@ pub(crate) struct Plan {
     due: Instant,
     /// The pause before the next round.
     backoff: Backoff,
-    /// The last thing that happened was a failure, not silence.
+    /// Whether an attempt has failed since the last one began, as opposed to merely not answering.
     refused: bool,
 }
 

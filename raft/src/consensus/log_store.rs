@@ -53,8 +53,9 @@ impl LogStore {
         self.flushed.subscribe()
     }
 
-    /// Writes `past` once the first record is durable, before it is acknowledged. A crash in
-    /// between leaves a non-empty log, which proves the same.
+    /// Writes the `past` marker file once the first record is durable, and before that record is
+    /// acknowledged. A crash in between is harmless: the non-empty log also proves that this data
+    /// directory has been used.
     #[must_use]
     pub fn with_past(self, past: Arc<PastMarker>) -> Self {
         Self {
@@ -63,7 +64,7 @@ impl LogStore {
         }
     }
 
-    /// Tells `clocks` the time of each entry before it is written.
+    /// Reports the timestamp of each entry to `clocks` before the entry is written.
     #[must_use]
     pub fn with_clocks(self, clocks: Arc<Clocks>) -> Self {
         Self {
@@ -78,7 +79,8 @@ impl LogStore {
         }
     }
 
-    /// Blocks for a disk write, once in the life of a data directory.
+    /// Writes the marker file if it does not exist yet. This blocks on the disk, but only once in
+    /// the life of a data directory.
     fn mark_past(&self) -> io::Result<()> {
         self.past.as_ref().map_or(Ok(()), |past| past.write())
     }

@@ -108,7 +108,8 @@ impl Consensus {
         !has_applied && self.wal.vote().is_none() && self.wal.last().is_none()
     }
 
-    /// Moves this node to the term of a new branch, so that the next leader is elected above it.
+    /// Moves this node to the term in which a new branch of the log starts after an outage. That
+    /// term is derived from the clock, so the next leader's log outranks that of any absent voter.
     pub async fn enter_branch_term(&self) {
         let term = self
             .applied
@@ -147,15 +148,16 @@ impl Consensus {
     }
 }
 
-/// A node leads only once it has applied an entry of its own term: a restarted or deposed leader
-/// may claim the role for a moment, and its state may be behind.
+/// Who leads, according to these metrics. This node counts as the leader only once it has applied
+/// an entry of its own term: a restarted or deposed leader may claim the role for a moment while
+/// its state is still behind.
 pub fn leadership(metrics: &Metrics, is_suspended: bool) -> Leadership {
     match metrics.current_leader {
         Some(leader) if leader == metrics.id => {
-            let applied = metrics
-                .last_applied
-                .is_some_and(|applied| applied.leader_id == *metrics.vote.leader_id());
-            if metrics.state == ServerState::Leader && applied && !is_suspended {
+            let has_applied_own_term = metrics.last_applied.is_some_and(|has_applied_own_term| {
+                has_applied_own_term.leader_id == *metrics.vote.leader_id()
+            });
+            if metrics.state == ServerState::Leader && has_applied_own_term && !is_suspended {
                 Leadership::This
             } else {
                 Leadership::Unknown

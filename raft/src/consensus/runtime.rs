@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 tokio::task_local! {
-    /// openraft calls its runtime without saying which node it belongs to, so its tasks carry this.
+    /// Task-local because openraft calls its runtime without saying which node the call is for.
     static IS_TICK_PAUSED: watch::Receiver<bool>;
 }
 
@@ -100,8 +100,8 @@ impl AsyncRuntime for LenientRuntime {
     }
 }
 
-/// The longest timeout that measured latency leads to: twice 300 ms of distance and as much of
-/// disk.
+/// The longest timeout that the measured latencies can produce: twice the sum of 300 ms of network
+/// latency and 300 ms of disk latency, rounded up.
 pub const CALL_TIMEOUT_MAX: Duration = Duration::from_millis(1_500);
 
 #[cfg(test)]

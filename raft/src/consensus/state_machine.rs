@@ -54,11 +54,12 @@ struct AppliedState {
     state: State,
     applied_meta: AppliedMeta,
     digests: RecentDigests,
-    /// When a node last left the membership, or may have left it unnoticed. `None` while this
-    /// process has applied the log from its first entry, and seen no node leave.
+    /// When a node last left the membership. A restart or an installed snapshot counts too, because
+    /// either may hide a removal. `None` if this process has applied the log from its first entry
+    /// and has seen no node leave.
     left: Option<clock::Instant>,
-    /// The operator has declared the local digest correct up to this index, whatever a proposer
-    /// wrote.
+    /// Set by `--accept-digest`: up to this index, the local digest is trusted even if it differs
+    /// from the one that a proposer wrote.
     accepted: Option<u64>,
 }
 
@@ -113,8 +114,8 @@ impl SharedState {
         self.index.subscribe()
     }
 
-    /// Copies the state into the store, for the start after a clean stop. Nothing may be applied
-    /// any more.
+    /// Copies the state into the store at a clean shutdown, for the next startup to load. No entry
+    /// may be applied afterwards.
     pub fn save(&self, store: &StateStore) -> Result<(), Error> {
         let AppliedState {
             state,
@@ -153,7 +154,7 @@ pub struct MachineParts {
     pub durable: watch::Sender<Option<LogPosition>>,
     /// Called with key changes before their index is published.
     pub on_keys: OnKeys,
-    /// Called likewise with changes to the policy and the tokens.
+    /// Called with changes to the policy and the tokens, also before their index is published.
     pub on_policy: OnPolicy,
     /// One snapshot is written at a time, so that an older one never follows a newer one.
     pub writing: Mutex<()>,
@@ -328,7 +329,8 @@ impl StateMachine {
             };
         }
 
-        // Outbox rows of entries that the log may now purge live in the store alone.
+        // Flush before allowing a purge: once the entries are purged, the store has the only copy
+        // of their outbox rows.
         self.parts.store.flush_durable().context(STORE_FAILED)?;
         self.parts.covered(position);
         self.shared.index.send_replace(position);
@@ -357,7 +359,7 @@ pub enum ApplyError {
 #[derive(Default)]
 struct Step {
     answer: Outcomes,
-    /// For the outbox, if anything changed.
+    /// The encoded outbox row, if the entry changed anything.
     row: Option<Vec<u8>>,
     changes: Vec<Change>,
     touched: TouchedKeys,
@@ -370,12 +372,12 @@ impl AppliedState {
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Membership(membership) => {
-                let stays = |node: &u64| membership.get_node(node).is_some();
+                let is_still_member = |node: &u64| membership.get_node(node).is_some();
                 if !self
                     .applied_meta
                     .membership
                     .nodes()
-                    .all(|(node, _)| stays(node))
+                    .all(|(node, _)| is_still_member(node))
                 {
                     self.left = Some(clock::Instant::now());
                 }
@@ -505,8 +507,8 @@ impl SnapshotBuilder {
         };
         let body = snapshot_body::encode(self.state.records());
 
-        // The outbox rows of entries that may be purged after this live in the store alone: make it
-        // durable first.
+        // This snapshot lets the log be purged, after which the store has the only copy of the
+        // outbox rows. So flush the store first.
         let parts = &self.machine.parts;
         parts.store.flush_durable().context(STORE_FAILED)?;
 

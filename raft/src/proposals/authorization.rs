@@ -33,7 +33,7 @@ pub enum AuthorizeError {
     /// The policy does not allow this client the signature (403).
     #[error("{reason}")]
     Denied {
-        /// What is missing.
+        /// The permission that the client lacks.
         reason: String,
     },
     /// The cluster holds no such key (404).
@@ -48,7 +48,7 @@ pub enum AuthorizeError {
     /// A temporary failure; the same request may be retried (503).
     #[error("{reason}")]
     Unavailable {
-        /// What is missing.
+        /// Why the request cannot be decided now.
         reason: String,
     },
 }
@@ -95,7 +95,7 @@ pub fn awaited_resume(state: &State) -> Option<Unavailable> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Release {
     Yes,
-    /// Its key was deleted.
+    /// The key was deleted while the request was in flight.
     KeyGone,
     /// The client is not, or no longer, admitted.
     Denied(String),

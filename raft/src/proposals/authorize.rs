@@ -27,14 +27,14 @@ pub struct RequestGroup<'a> {
 
 /// Why an attempt did not produce a final verdict.
 enum RetryReason {
-    /// The cluster's policy has this newer version.
+    /// The policy changed while the request was in flight. Holds the new policy version.
     Stale(u64),
     Failed(Failure),
-    /// The verdict echoes another intent.
+    /// The verdict is for a different intent than the one that was sent.
     Misdirected,
 }
 
-/// The most extra waiting time for distant nodes: Nimbus gives up at 3 s.
+/// Caps the extra waiting time granted for distant nodes, because Nimbus gives up at 3 s.
 const DISTANCE_ALLOWANCE_MAX: Duration = Duration::from_millis(700);
 
 /// Pause between attempts during an election; short compared with the election itself.
@@ -43,8 +43,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// How often a request is readmitted because the policy changed while it was in flight.
 const STALE_ATTEMPTS_MAX: u32 = 5;
 
-/// A forwarded attempt gets one timeout's worth of time per this many intents, because an attempt
-/// that is abandoned too early is recorded twice.
+/// The timeout of a forwarded attempt is multiplied by the number of groups of this many intents. A
+/// large call needs longer, and if it is abandoned too early and retried, its intents are logged
+/// twice.
 const INTENTS_PER_TIMEOUT: usize = 256;
 
 /// Longest client name kept with a record; names come from certificates that the operator's CA
@@ -81,9 +82,9 @@ impl Cluster {
             })
     }
 
-    /// Submits the open requests to the leader together, retrying through elections until the
-    /// deadline. Sending an intent twice is harmless: the second verdict is `Repeat`. An error is
-    /// the answer to all that are still open.
+    /// Submits the undecided requests to the leader together, retrying through elections until the
+    /// deadline. Sending an intent twice is harmless: the second verdict is `Repeat`. A returned
+    /// error applies to every request that is still undecided.
     async fn agree(
         &self,
         group: RequestGroup<'_>,
@@ -173,12 +174,17 @@ impl Cluster {
             });
         }
 
-        let multiplier = u32::try_from(intents.len().div_ceil(INTENTS_PER_TIMEOUT)).unwrap_or(1);
+        let timeout_multiplier =
+            u32::try_from(intents.len().div_ceil(INTENTS_PER_TIMEOUT)).unwrap_or(1);
         let time_limit = self
             .peers
             .links
             .latencies
-            .time_limit(id, Work::Agree, min_timeout.saturating_mul(multiplier))
+            .time_limit(
+                id,
+                Work::Agree,
+                min_timeout.saturating_mul(timeout_multiplier),
+            )
             .min(remaining);
 
         let forward = self
@@ -198,9 +204,9 @@ impl Cluster {
         drop(tokio::time::timeout(RETRY_PAUSE, leader.changed()).await);
     }
 
-    /// Whether a client may be redirected to this leader: it answered recently and its process is
-    /// not known to be gone. Otherwise clients would be sent to a dead leader until the next
-    /// election. It must also be able to sign.
+    /// Whether a client may be redirected to this leader. The leader must have answered recently
+    /// and still be connected, or clients would be sent to a dead node until the next election. It
+    /// must also have its keys, so that it can sign.
     fn can_redirect_to(&self, leader: u64) -> bool {
         self.liveness.lease.vouches_for(leader)
             && self.peers.links.is_connected(leader)
@@ -231,8 +237,8 @@ impl Cluster {
                 return None;
             };
             Some(SignIntent {
-                // It need not be secret or unique: a verdict must also echo the key, the duty and
-                // the root.
+                // The request id need not be secret or unique, because a verdict must also match
+                // the key, the duty and the root.
                 request_id: RequestId::new(self.node_id(), fastrand::u64(..).to_be_bytes()),
                 public_key: request.public_key,
                 duty: *duty,
@@ -263,8 +269,9 @@ fn recorded_name(name: &str, intents: usize) -> &str {
     &name[..name.floor_char_boundary(end.min(name_bytes_max(intents)))]
 }
 
-/// Applies the verdicts on `intents` to the open requests, and returns why any stays open. Only a
-/// leader of an earlier release, which spreads intents over entries, answers some but not all.
+/// Applies the verdicts on `intents` to the undecided requests. Returns the reason to retry if any
+/// request remains undecided. A partial answer comes only from a leader of an earlier release,
+/// which spreads the intents over several entries.
 fn apply_verdicts(
     screened: &mut Screened,
     intents: &[SignIntent],

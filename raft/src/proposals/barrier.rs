@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Timeout for one attempt. A frozen leader keeps its sockets open.
+/// Timeout for one attempt. Needed because a frozen leader keeps its sockets open, so a call to it
+/// would hang rather than fail.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -84,8 +85,8 @@ impl Cluster {
     /// remote.
     pub(crate) async fn confirm_together(&self) -> Result<Option<u64>, Failure> {
         if self.liveness.elections.lacks_quorum() {
-            // The confirmations are appends, and would keep the voters from electing another
-            // leader.
+            // Confirming sends appends, which the voters take as heartbeats. That would keep them
+            // from electing another leader.
             return Err(Failure::NotLeader {
                 node: self.node_id(),
             });
@@ -103,7 +104,8 @@ impl Cluster {
     /// The leader's commit index, confirmed by a quorum after the call.
     pub(crate) async fn confirm_commit_index(&self) -> Result<Option<u64>, Failure> {
         if self.liveness.elections.is_handing_over() {
-            // The confirmations are appends, and would renew the voters' leases for this leader.
+            // Confirming sends appends, which would renew the voters' leases for this leader during
+            // the transfer.
             return Err(Failure::NotLeader {
                 node: self.node_id(),
             });
@@ -117,18 +119,18 @@ impl Cluster {
         }
     }
 
-    /// Like [`Cluster::confirm_commit_index`], but only reads the voters' votes, which waits for no
-    /// disk. As long as a quorum has voted for no newer leader, no newer leader has committed
-    /// anything.
+    /// Like [`Cluster::confirm_commit_index`], but only asks the voters for their current votes, so
+    /// it waits for no disk write. As long as a quorum has not voted for a newer leader, no newer
+    /// leader can have committed anything.
     pub(crate) async fn confirm_by_votes(&self) -> Option<Option<u64>> {
         let metrics = self.consensus.raft.metrics().borrow().clone();
-        let me = metrics.id;
+        let own_id = metrics.id;
         let vote = metrics.vote;
         let membership = metrics.membership_config.membership();
 
         let mut responses: FuturesUnordered<_> = membership
             .voter_ids()
-            .filter(|node| *node != me)
+            .filter(|node| *node != own_id)
             .map(async |node| {
                 let time_limit = self.peers.links.latencies.time_limit(
                     node,
@@ -145,7 +147,7 @@ impl Cluster {
             })
             .collect();
 
-        let mut followers = BTreeSet::from([me]);
+        let mut followers = BTreeSet::from([own_id]);
         while !is_quorum(membership.get_joint_config(), &followers) {
             if let Some((node, voted)) = responses.next().await?
                 && voted.backs(&Voted {
@@ -157,8 +159,8 @@ impl Cluster {
             }
         }
 
-        let is_mine = vote.leader_id().node_id == me
+        let is_still_leader = vote.leader_id().node_id == own_id
             && self.consensus.voted()?.vote.leader_id() == vote.leader_id();
-        is_mine.then(|| self.consensus.commit_index())
+        is_still_leader.then(|| self.consensus.commit_index())
     }
 }

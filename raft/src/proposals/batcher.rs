@@ -1,8 +1,9 @@
 //! Batches commands into log entries: whatever is queued when a slot frees up goes into one entry.
 //!
-//! openraft 0.9 neither groups writes nor limits them, and livelocks above the speed of the disk.
-//! So all commands pass here, and one entry waits for the disks at a time. Callers retry; the
-//! batcher does not. Commands that are submitted together share an entry.
+//! openraft 0.9 neither groups writes nor limits them, and livelocks when they arrive faster than
+//! the disk can store them. So all commands pass through here, and only one entry at a time waits
+//! for the disks. Callers retry; the batcher does not. Commands that are submitted together share
+//! an entry.
 
 use crate::consensus::raft_types::{Proposal, Raft, TypeConfig};
 use crate::consensus::state_machine::SharedState;
@@ -40,10 +41,11 @@ const OTHERS_WAITING_MAX: usize = 8_192;
 const BATCH_COMMANDS_MAX: usize = 1_024;
 const _: () = assert!(SignBatch::KEYS_MAX <= BATCH_COMMANDS_MAX);
 
-/// Encoded bytes of a batch besides its commands, a note on its time included.
+/// Bytes that an encoded batch needs besides its commands, including an optional
+/// [`Command::NoteTime`].
 const BATCH_OVERHEAD: usize = 256;
 
-/// Encoded bytes of an intent besides the client's name, at most.
+/// Upper bound on the encoded size of an intent, excluding the client's name.
 const INTENT_BYTES: usize = 176;
 
 /// How long an entry may take to commit before its outcome is reported as unknown.
@@ -68,7 +70,7 @@ pub struct Size {
 }
 
 impl Size {
-    /// An upper bound: the fields of an intent are of fixed size but for the client's name.
+    /// An upper bound. All fields of an intent have a fixed size, except the client's name.
     pub const fn of_intent(intent: &SignIntent) -> Self {
         Self {
             commands: 1,
@@ -100,7 +102,7 @@ impl Size {
     }
 }
 
-/// The longest client name, in bytes, with which so many intents fit one entry.
+/// The longest client name, in bytes, that still lets this many intents fit into one entry.
 pub fn name_bytes_max(intents: usize) -> usize {
     ((COMMAND_BYTES_MAX - BATCH_OVERHEAD) / intents.max(1)).saturating_sub(INTENT_BYTES)
 }
@@ -164,8 +166,8 @@ impl Batcher {
         )
     }
 
-    /// Proposes commands in one entry and waits for their outcomes. The first decides how urgent
-    /// they are.
+    /// Proposes commands in one entry and waits for their outcomes. The first command determines
+    /// the priority of all of them.
     ///
     /// # Errors
     /// After a [`Failure`] the outcome is unknown, except for `TooLarge`, `Overloaded` and
@@ -190,12 +192,12 @@ impl Batcher {
             .filter(|_| size.fits())
             .ok_or(Failure::TooLarge)?;
 
-        let capacity = if matches!(commands.first(), Some(Command::Sign(_))) {
+        let queue_limit = if matches!(commands.first(), Some(Command::Sign(_))) {
             &self.waiting
         } else {
             &self.others
         };
-        let waiting = Arc::clone(capacity)
+        let waiting = Arc::clone(queue_limit)
             .try_acquire_many_owned(count)
             .map_err(|error| match error {
                 TryAcquireError::NoPermits => Failure::Overloaded,
@@ -237,9 +239,10 @@ impl Batcher {
 pub struct Batch {
     pub commands: Vec<Command>,
     pub replies: Replies,
-    /// Holds back the next entry until this one is committed, or has taken longer than the disks
-    /// need; any further wait is network latency. A second permit would only make entries smaller,
-    /// so that a burst would cost more without finishing sooner.
+    /// The single permit that holds back the next entry. It is released when this entry is
+    /// committed, or has taken longer than the disk writes need, since any further wait is network
+    /// latency. A second permit would only make entries smaller, so a burst would cost more without
+    /// finishing sooner.
     pub place: OwnedSemaphorePermit,
     /// One of [`SLOTS`].
     pub slot: OwnedSemaphorePermit,
@@ -254,7 +257,8 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Waits for commands and for room; `None` once the batcher has stopped. Cancel safe.
+    /// Waits until there are commands and another entry may be proposed. Returns `None` once the
+    /// batcher has stopped. Cancel safe.
     pub async fn next(&mut self) -> Option<Batch> {
         loop {
             if self.lanes.is_empty() {
@@ -314,8 +318,8 @@ impl Worker {
             .millis_since_quorum_ack
             .map(Duration::from_millis);
 
-        // openraft does not count the renewals of the lease, which are all that an idle and stable
-        // leader sends.
+        // openraft's metric ignores lease renewals, and an idle, stable leader sends nothing else.
+        // So use whichever acknowledgement is more recent.
         let silence =
             since_replication.map(|since| since.min(self.liveness.elections.quorum_silence()));
         silence.is_some_and(|silence| silence > self.links.me().lease + self.turn())
@@ -325,16 +329,16 @@ impl Worker {
     fn turn(&self) -> Duration {
         let latencies = &self.links.latencies;
         let metrics = self.raft.metrics();
-        let distance = latencies.to_quorum(&metrics.borrow());
-        let disk = latencies
+        let quorum_latency = latencies.to_quorum(&metrics.borrow());
+        let disk_latency = latencies
             .usual(self.links.me().node_id, Work::Write)
             .unwrap_or_default();
-        // An entry is written twice, one after the other: here and by the followers.
-        turn(distance).max(disk * 2)
+        // An entry takes two disk writes in sequence: first on this node, then on the followers.
+        turn(quorum_latency).max(disk_latency * 2)
     }
 
-    /// Hands one entry to openraft, in this task so that entries keep the order of their commands,
-    /// and awaits its answer in another.
+    /// Hands one entry to openraft and spawns a task to await the result. The hand-over itself
+    /// stays in this task, so that entries are proposed in order.
     async fn propose(
         &mut self,
         Batch {
@@ -352,12 +356,12 @@ impl Worker {
         metrics::histogram!("consigner_batch_commands")
             .record(f64::from(u32::try_from(commands.len()).unwrap_or(0)));
 
-        let (proposed_at_ms, note) = match self.clock.next().await {
+        let (proposed_at_ms, time_note) = match self.clock.next().await {
             Ok(time) => time,
             Err(failure) => return answer_all(replies, &failure),
         };
-        if let Some(note) = note {
-            commands.insert(0, Command::NoteTime(note));
+        if let Some(time_note) = time_note {
+            commands.insert(0, Command::NoteTime(time_note));
             // Nobody waits for its outcome.
             replies.insert(0, (1, oneshot::channel().0));
         }
@@ -390,7 +394,8 @@ impl Worker {
 
                     match agreed {
                         // A machine that was restored from a memory snapshot may complete an entry
-                        // from before the gap.
+                        // that it proposed long ago, before the snapshot. Do not report that as a
+                        // success.
                         Ok(_) if !clocks_agree(proposed_at_ms, now_ms()) => {
                             answer_all(replies, &Failure::Unknown)
                         }
@@ -417,7 +422,8 @@ async fn agree(raft: &Raft, written: oneshot::Receiver<ClientWriteResult<TypeCon
     tokio::select! {
         biased;
         result = written => match result {
-            // The answer for another leader's entry at the same index is not ours.
+            // Accept the response only if this node wrote the entry in this term. Another leader
+            // may have written a different entry at the same index.
             Ok(Ok(response)) if response.log_id.leader_id == leader_id && leader_id.node_id == id => {
                 Ok(Logged { index: response.log_id.index, answer: response.data.0 })
             }
@@ -433,7 +439,7 @@ async fn agree(raft: &Raft, written: oneshot::Receiver<ClientWriteResult<TypeCon
 /// The reply channels of an entry, in order, each with the number of its commands.
 pub type Replies = Vec<(usize, oneshot::Sender<Agreed>)>;
 
-/// Hands out the outcomes of an agreed entry.
+/// Sends each caller its share of the outcomes of a committed entry.
 pub fn answer_each(replies: Replies, outcomes: Logged<Vec<Outcome>>) {
     let Logged {
         index,
@@ -448,7 +454,8 @@ pub fn answer_each(replies: Replies, outcomes: Logged<Vec<Outcome>>) {
         } else {
             Err(Failure::Unknown)
         };
-        // A send fails only when nobody waits any more; the record stands, and a retry finds it.
+        // A send fails only if the caller has stopped waiting. The entry stays committed, and a
+        // retry will find its result.
         drop(reply.send(agreed));
     }
 }

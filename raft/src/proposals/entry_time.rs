@@ -28,8 +28,8 @@ impl EntryClock {
         }
     }
 
-    /// The time of the next entry, and the note that must go with it. After an error nothing may be
-    /// proposed.
+    /// Returns the timestamp of the next entry, and the [`TimeNote`] that the entry must include,
+    /// if any. After an error, nothing may be proposed.
     pub async fn next(&mut self) -> Result<(u64, Option<TimeNote>), Failure> {
         let (rules, timeline) = self
             .consensus

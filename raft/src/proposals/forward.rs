@@ -19,9 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-/// Calls in line at once: one that awaits a commit, one that fills, two for a leader that just
-/// changed. A call leaves the line when it is answered, or after [`turn`]: the rest is network
-/// latency.
+/// How many recent calls may be unanswered before the next one is held back: one that awaits a
+/// commit, one that is being filled, and two for a leader that just changed. A call stops counting
+/// when it is answered, or after [`turn`], since any further wait is network latency.
 const LINE: usize = 4;
 
 /// Calls in flight at once.
@@ -106,38 +106,40 @@ impl Forwarder {
 async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
     let line = Arc::new(Semaphore::new(LINE));
     let calls = Arc::new(Semaphore::new(CALLS));
-    let mut next = None;
+    let mut held_over = None;
 
     loop {
-        if next.is_none() {
-            next = queue.recv().await;
+        if held_over.is_none() {
+            held_over = queue.recv().await;
         }
-        let Some(first) = next.take() else { return };
-
-        let Ok(call) = Arc::clone(&calls).acquire_owned().await else {
+        let Some(first) = held_over.take() else {
             return;
         };
-        let Ok(place) = Arc::clone(&line).acquire_owned().await else {
+
+        let Ok(call_permit) = Arc::clone(&calls).acquire_owned().await else {
+            return;
+        };
+        let Ok(line_permit) = Arc::clone(&line).acquire_owned().await else {
             return;
         };
 
         // Yield so that requests which have already arrived join this call.
         tokio::task::yield_now().await;
 
-        let mut traced = usize::from(first.context.is_some());
+        let mut traced_count = usize::from(first.context.is_some());
         let mut size = first.size;
         let mut jobs = vec![first];
-        while traced < TRACED_MAX {
+        while traced_count < TRACED_MAX {
             let Ok(job) = queue.try_recv() else { break };
             let is_same_leader = jobs
                 .first()
                 .is_some_and(|first| first.leader == job.leader && first.member == job.member);
             size = size.plus(job.size);
             if is_same_leader && size.fits() {
-                traced += usize::from(job.context.is_some());
+                traced_count += usize::from(job.context.is_some());
                 jobs.push(job);
             } else {
-                next = Some(job);
+                held_over = Some(job);
                 break;
             }
         }
@@ -156,12 +158,12 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
 
                 let mut sending = pin!(send(&links, jobs));
                 let within_turn = tokio::time::timeout(turn, &mut sending).await;
-                drop(place);
+                drop(line_permit);
                 if within_turn.is_err() {
                     sending.await;
                 }
 
-                drop(call);
+                drop(call_permit);
             });
         }
     }
@@ -202,7 +204,7 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
         let abandoned = futures::future::join_all(jobs.iter_mut().map(|job| job.reply.closed()));
         tokio::select! {
             response = call => response,
-            // A call that all its requests have abandoned must not hold a slot.
+            // If every caller has stopped waiting, drop the call to free its slot.
             _ = abandoned => return,
         }
     };

@@ -97,9 +97,9 @@ impl Cluster {
 
 /// Splits a call into runs of intents of one kind that fit one entry.
 ///
-/// A call does not say which intents belong together, so neighbours of one kind stay together.
-/// Other kinds wait in other lanes, and only a call from an earlier release holds more than an
-/// entry.
+/// A call does not say which intents belong together, so adjacent intents of the same duty type are
+/// kept together. Different duty types are split because the batcher queues them at different
+/// priorities. Only a follower of an earlier release sends more than fits one entry.
 fn runs(intents: Vec<SignIntent>) -> Vec<Vec<SignIntent>> {
     let mut runs: Vec<Vec<SignIntent>> = Vec::new();
     let mut size = Size::default();
@@ -120,8 +120,8 @@ fn runs(intents: Vec<SignIntent>) -> Vec<Vec<SignIntent>> {
     runs
 }
 
-/// Commits intents under the leader `me`. The commit renews the lease; the lease never replaces a
-/// commit.
+/// Commits intents on the leader, whose node id is `me`. A commit renews the lease, but a live
+/// lease is never a substitute for a commit.
 pub async fn order(batcher: &Batcher, lease: &Lease, me: u64, intents: Vec<SignIntent>) -> Agreed {
     let submitted_at = clock::Instant::now();
     let agreed = batcher

@@ -21,10 +21,10 @@ pub enum ProposeError {
         /// [`COMMAND_BYTES_MAX`].
         limit: usize,
     },
-    /// No leader, no quorum, or shedding.
+    /// There is no leader or no quorum, or the node is shedding load.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
-    /// The cluster's rules version does not have the command yet. Nothing was proposed.
+    /// The command needs a newer rules version than the cluster uses. Nothing was proposed.
     #[error(
         "this needs rules version {needed}, but the cluster uses version {current} until every member supports it; {}",
         waiting(waiting_for)
@@ -34,7 +34,7 @@ pub enum ProposeError {
         needed: u32,
         /// The cluster's current version.
         current: u32,
-        /// Members, by node id, whose binary does not know the version, or that gave no answer.
+        /// Ids of the members that do not support the needed version, or that did not answer.
         waiting_for: Vec<u64>,
     },
     /// The command was committed and changed nothing. Only [`Cluster::commit`] reports this as an
@@ -43,8 +43,8 @@ pub enum ProposeError {
     Rejected(Rejection),
 }
 
-/// Whether a command is allowed on a full disk because it empties the outbox. Raising the rules
-/// counts, because moving the archive cursor may need newer ones.
+/// Whether a command helps to empty the outbox, and is therefore allowed on a full disk.
+/// `RaiseRules` qualifies because advancing the archive cursor may need a newer rules version.
 const fn drains_the_outbox(command: &Command) -> bool {
     matches!(
         command,
@@ -52,8 +52,8 @@ const fn drains_the_outbox(command: &Command) -> bool {
     )
 }
 
-/// Whether a command moves the archive cursor past entries that this node has applied; no archive
-/// can have those.
+/// Whether a command would move the archive cursor beyond this node's last applied entry. No
+/// archive can contain such entries yet.
 const fn marks_beyond(command: &Command, applied: u64) -> bool {
     matches!(command, Command::AdvanceArchive { mark, .. } if mark.index > applied)
 }
@@ -139,7 +139,7 @@ impl Cluster {
     /// order.
     ///
     /// # Errors
-    /// [`ProposeError`]; some of the commands may have been agreed.
+    /// [`ProposeError`]; some of the commands may have been committed.
     pub async fn propose(
         &self,
         commands: Vec<Command>,
@@ -149,10 +149,10 @@ impl Cluster {
         Ok(outcomes.into_iter().map(|logged| logged.answer).collect())
     }
 
-    /// As [`Cluster::propose`], with the log index of each outcome, for records.
+    /// Like [`Cluster::propose`], but also returns the log index of each outcome.
     ///
     /// # Errors
-    /// [`ProposeError`]; some of the commands may have been agreed.
+    /// [`ProposeError`]; some of the commands may have been committed.
     pub async fn propose_logged(
         &self,
         commands: Vec<Command>,
@@ -271,7 +271,8 @@ impl Cluster {
             .iter()
             .any(|command| marks_beyond(command, applied))
         {
-            // The caller may have applied it just before this node, and will retry.
+            // The caller may just be slightly ahead of this node in applying the log. It will
+            // retry.
             let reason = "the archive cursor would pass its last applied entry";
             return vec![Err(Failure::Unreachable(reason.to_owned()))];
         }

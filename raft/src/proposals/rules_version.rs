@@ -26,11 +26,11 @@ const RULES_WAIT: Duration = Duration::from_secs(5);
 /// The version assumed for a binary that reports none: the first.
 const RULES_IF_UNREPORTED: u32 = 1;
 
-/// While this node leads, raises the rules as far as all members allow, and sets the instance id
-/// once the rules have one. Runs until it is cancelled.
+/// While this node leads, raises the rules version as far as all members support, and sets the
+/// instance id once the rules version allows that. Runs until it is cancelled.
 pub async fn raise_rules(cluster: Cluster) {
-    // Start right after initialisation: without an instance id, a cluster cannot be told from
-    // another.
+    // Start as soon as the cluster is initialised: until it has an instance id, it cannot be
+    // distinguished from another cluster with the same keys.
     let mut applied = cluster.consensus.applied.watch_index();
     if applied
         .wait_for(|_| cluster.read(|state| state.identity().is_some()))
@@ -106,8 +106,8 @@ async fn raise(cluster: &Cluster, version: u32) {
 /// The newest rules version of each member; `None` for one that did not answer.
 type MemberRules = BTreeMap<u64, Option<u32>>;
 
-/// The newest rules that every member knows; `None` while one does not answer: it may be the one
-/// not upgraded yet.
+/// The newest rules version that every member supports. `None` if any member did not answer,
+/// because that member may not have been upgraded yet.
 fn known_to_all(members: &MemberRules) -> Option<u32> {
     members
         .values()
@@ -135,19 +135,19 @@ fn needed_by(commands: &[Command]) -> u32 {
 }
 
 impl Cluster {
-    /// The members, by node id, whose binary does not know a version of the rules, or that give no
-    /// answer.
+    /// Ids of the members that do not support the given rules version, or that do not answer.
     pub async fn members_lacking_rules(&self, needed: u32) -> Vec<u64> {
         lacking(&self.rules_known().await, needed)
     }
 
-    /// Whether commands of these rules can be proposed: the cluster has them, or is about to.
+    /// Whether commands that need this rules version can be proposed: the cluster already uses it,
+    /// or is about to because all members support it.
     pub async fn supports_rules(&self, needed: u32) -> bool {
         self.read(|state| state.rules_version()) >= needed
             || self.members_lacking_rules(needed).await.is_empty()
     }
 
-    /// Asks every member, voters and learners.
+    /// Asks every member, including learners, for the newest rules version that it supports.
     async fn rules_known(&self) -> MemberRules {
         let known = |status: NodeStatus| status.rules_max.max(RULES_IF_UNREPORTED);
         self.cluster_status()
@@ -157,7 +157,7 @@ impl Cluster {
             .collect()
     }
 
-    /// Returns once the cluster's rules version has these commands.
+    /// Waits until the cluster's rules version is high enough for these commands.
     pub(crate) async fn await_rules_for(
         &self,
         commands: &[Command],
@@ -166,7 +166,8 @@ impl Cluster {
         let needed = needed_by(commands);
         let current = || self.read(|state| state.rules_version());
 
-        // Before the identity there are no rules to raise; the command is rejected for that reason.
+        // An uninitialised cluster cannot raise its rules version, so do not wait. The command will
+        // be rejected because the cluster has no identity.
         if current() >= needed || self.read(|state| state.identity().is_none()) {
             return Ok(());
         }
@@ -189,7 +190,8 @@ impl Cluster {
         })
     }
 
-    /// Refuses commands that a member may be unable to read, and rules that would stop this node.
+    /// Refuses commands that a member may be unable to decode, and any raise to a rules version
+    /// that this node does not support, since applying that would stop the node.
     pub(crate) fn check_rules_of(&self, commands: &[Command]) -> Result<(), Failure> {
         let current = self.read(|state| state.rules_version());
         let needed = needed_by(commands);

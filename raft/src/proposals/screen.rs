@@ -22,9 +22,10 @@ impl Progress {
         matches!(self, Self::Open(_))
     }
 
-    /// Only a node with a live lease may deny a request: one that has just reconnected may have an
-    /// outdated policy. The same goes for allowing a request that gets no verdict. With a live
-    /// lease, this node knows every acknowledged change.
+    /// Whether this answer may be given only under a live lease. That applies to denials, and to
+    /// unslashable messages, which are allowed without going through the log. Both rely on the
+    /// local copy of the policy, which may be outdated on a node that has just reconnected. With a
+    /// live lease, the node has applied every acknowledged change.
     const fn needs_lease(&self) -> bool {
         matches!(
             self,
@@ -72,24 +73,24 @@ impl Cluster {
         deadline: Instant,
     ) -> Screened {
         let mut lease_error = None;
-        let mut barrier = None;
+        let mut barrier_result = None;
         loop {
             let has_lease = self.liveness.lease.is_alive();
-            let network = self.signs_for_its_network();
+            let network_check = self.signs_for_its_network();
             let mut screened = self.read(|state| {
-                let judge = |request| {
-                    screen_request(state, request, admit, &network)
+                let screen_one = |request| {
+                    screen_request(state, request, admit, &network_check)
                         .unwrap_or_else(|denial| Progress::Done(Err(denial)))
                 };
                 Screened {
-                    progress: requests.iter().map(judge).collect(),
+                    progress: requests.iter().map(screen_one).collect(),
                     policy_version: state.cluster().policy_version,
                 }
             });
 
-            // Requests that only need a verdict keep most of their time, however long the others
-            // could wait.
-            let until = if screened.progress.iter().any(Progress::is_open) {
+            // If some requests still need a verdict, spend at most a quarter of the remaining time
+            // on the lease or the barrier, so that those requests keep most of their time.
+            let wait_deadline = if screened.progress.iter().any(Progress::is_open) {
                 deadline - deadline.saturating_duration_since(Instant::now()) * 3 / 4
             } else {
                 deadline
@@ -99,17 +100,19 @@ impl Cluster {
                 && lease_error.is_none()
                 && screened.progress.iter().any(Progress::needs_lease)
             {
-                lease_error = self.liveness.await_lease(until).await.err();
-            } else if barrier.is_none() && screened.progress.iter().any(Progress::needs_barrier) {
-                barrier = Some(
-                    self.barrier(until.saturating_duration_since(Instant::now()))
+                lease_error = self.liveness.await_lease(wait_deadline).await.err();
+            } else if barrier_result.is_none()
+                && screened.progress.iter().any(Progress::needs_barrier)
+            {
+                barrier_result = Some(
+                    self.barrier(wait_deadline.saturating_duration_since(Instant::now()))
                         .await,
                 );
             } else {
                 if let Some(error) = lease_error {
                     screened.fail(Progress::needs_lease, &error.into());
                 }
-                if let Some(Err(error)) = barrier {
+                if let Some(Err(error)) = barrier_result {
                     screened.fail(Progress::needs_barrier, &error.into());
                 }
 

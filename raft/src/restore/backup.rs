@@ -25,8 +25,8 @@ pub struct BackupSummary {
     pub members: BTreeMap<u64, BackupMember>,
     /// The node that made it.
     pub node: u64,
-    /// When, milliseconds since the Unix epoch by that node's clock: information, never part of a
-    /// decision.
+    /// When the backup was taken, in milliseconds since the Unix epoch by that node's clock.
+    /// Informational only; no decision depends on it.
     pub taken_at_ms: u64,
     /// Version of the binary.
     pub version: String,

@@ -1,21 +1,21 @@
-//! The first epoch for which a restored cluster may sign. The clock decides; a future record binds
-//! only its own validator.
+//! Computes the first epoch for which a restored cluster may sign. The epoch is derived from the
+//! clock. A record in the future delays only the validator that it belongs to.
 
 use consigner_base::time::format_ms;
 use consigner_rules::command::Floor;
 use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, State};
 use serde::{Deserialize, Serialize};
 
-/// Epochs between the one that the clock shows and the first one that is signed for: the old
-/// cluster may have signed for the current epoch, and for the next one where a validator client
-/// runs ahead; clocks may differ.
+/// How many epochs after the current one signing resumes. The old cluster may have signed for the
+/// current epoch, and for the next one if a validator client ran ahead. Clocks may also differ.
 pub const RESUME_MARGIN: u64 = 2;
 
-/// The most epochs that a floor or history may be ahead, a day of mainnet. A mistyped digit would
-/// silence keys for years.
+/// How far a floor or history may be ahead of the clock, in epochs (a day on mainnet). Without this
+/// limit, a mistyped digit could stop keys from signing for years.
 pub const AHEAD_MAX: u64 = 225;
 
-/// Sixty years of mainnet: no clock and no genesis time is further off than 1970.
+/// The largest plausible clock error, in epochs (sixty years on mainnet). Even a clock or genesis
+/// time that was reset to 1970 is not further off.
 const CLOCK_ERROR_MAX: u64 = 5_000_000;
 
 /// When to sign again.
@@ -47,15 +47,15 @@ pub enum FloorError {
     /// The clock cannot be mapped to an epoch.
     #[error("the genesis time of the network is not known; set genesis-time in the configuration")]
     NoGenesisTime,
-    /// Something may have been signed for it already.
+    /// The old cluster may already have signed for the requested epoch.
     #[error(
         "epoch {asked} is too early: by the clock it is epoch {current}, and {RESUME_MARGIN} epochs more are needed; \
          the earliest is {least}"
     )]
     TooEarly {
-        /// What was asked for.
+        /// The requested epoch.
         asked: Epoch,
-        /// By the clock.
+        /// The current epoch according to the clock.
         current: Epoch,
         /// The earliest that is allowed.
         least: Epoch,
@@ -69,15 +69,15 @@ pub enum FloorError {
         least.map(|least| format!("resume at epoch {least}, or ")).unwrap_or_default()
     )]
     SlowClock {
-        /// What was asked for.
+        /// The requested epoch.
         asked: Epoch,
-        /// By the clock.
+        /// The current time according to the clock.
         now: String,
         /// Validators with records from that epoch on.
         ahead: usize,
         /// All validators.
         validators: usize,
-        /// The earliest that is allowed, if it is near enough to wait for.
+        /// The earliest allowed epoch, if it is near enough to wait for.
         least: Option<Epoch>,
     },
     /// The epoch is far ahead, probably mistyped.
@@ -86,9 +86,9 @@ pub enum FloorError {
          validator would sign until then. Name an earlier epoch, or `now`"
     )]
     TooLate {
-        /// What was asked for.
+        /// The requested epoch.
         asked: Epoch,
-        /// Its date.
+        /// When the requested epoch begins.
         begins: String,
         /// The earliest that the clock allows.
         least: Epoch,
@@ -102,7 +102,7 @@ pub struct Resumption {
     pub epoch: Epoch,
     /// The floor below that epoch.
     pub floor: Floor,
-    /// How far away that is.
+    /// The time left until that epoch.
     pub wait: Wait,
     /// The validators that can sign only later.
     pub ahead: Vec<Ahead>,
@@ -113,11 +113,11 @@ pub struct Resumption {
 pub struct Wait {
     /// The epoch by the clock.
     pub current_epoch: Epoch,
-    /// Epochs after that one.
+    /// Epochs between the current epoch and the awaited one.
     pub epochs: u64,
     /// Seconds from now.
     pub seconds: u64,
-    /// The date.
+    /// When the awaited epoch begins.
     pub until: String,
 }
 
@@ -238,9 +238,9 @@ pub const fn floor_before(network: &Network, epoch: Epoch) -> Floor {
     }
 }
 
-/// The floor at which nothing of the running epoch is signed again. The source may be the epoch
-/// before: the first vote of the next epoch has that one if the chain is late to justify, and it
-/// surrounds nothing.
+/// The floor that prevents any further signing in the current epoch. Its source is one epoch lower:
+/// if the chain is late to justify, the first attestation of the next epoch has that source, and
+/// such an attestation surrounds nothing.
 #[must_use]
 pub fn floor_of_running_epoch(network: &Network, now_ms: u64) -> Option<Floor> {
     let epoch = network.epoch_at_time(now_ms)?;
@@ -265,8 +265,8 @@ pub fn ahead(network: &Network, history: &HistoryImport, from: Epoch) -> Option<
 /// genesis time is known.
 ///
 /// # Errors
-/// [`FloorError`]: below the current epoch and a margin, far ahead of it, or, unless
-/// `allow_future`, by a clock that most validators contradict.
+/// [`FloorError`] if the epoch is earlier than the current epoch plus the margin, or is far ahead
+/// of it, or if most validators' records suggest that the clock is slow (unless `allow_future`).
 pub fn resume_floor(
     clock: Option<&Network>,
     at: ResumeAt,
@@ -279,11 +279,13 @@ pub fn resume_floor(
         .epoch_at_time(now_ms)
         .ok_or(FloorError::NoGenesisTime)?;
 
-    // With very short epochs, the ceiling reaches further than the margin.
-    let covered = Floor::covering(network.clock().ok_or(FloorError::NoGenesisTime)?, now_ms).target;
+    // With very short epochs, the old cluster's ceiling may have allowed signing beyond the margin,
+    // so start above that too.
+    let highest_signable =
+        Floor::covering(network.clock().ok_or(FloorError::NoGenesisTime)?, now_ms).target;
     let earliest = current
         .saturating_add(RESUME_MARGIN)
-        .max(covered.saturating_add(1));
+        .max(highest_signable.saturating_add(1));
     let requested = match at {
         ResumeAt::Now => earliest,
         ResumeAt::Epoch(epoch) => epoch,
@@ -341,7 +343,8 @@ fn check_clock_by_records(
     earliest: Epoch,
     now_ms: u64,
 ) -> Result<(), FloorError> {
-    // Deleted validators signed nothing lately. Where only histories are restored, all count.
+    // Count only validators with a key, because deleted ones have no recent records. If only
+    // histories are restored, there are no keys, so count every validator.
     let key_count = state.keys().count();
     let validators = if key_count > 0 {
         key_count
@@ -358,6 +361,8 @@ fn check_clock_by_records(
         .collect();
     epochs.sort_unstable();
 
+    // Look for the latest majority of validators whose newest records lie within `AHEAD_MAX` epochs
+    // of each other.
     let mut majorities = epochs
         .windows(validators / 2 + 1)
         .filter_map(|majority| majority.first().zip(majority.last()));

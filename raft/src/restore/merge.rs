@@ -29,13 +29,13 @@ pub struct Combined {
     pub maxima: Maxima,
     /// The newest time and all old members that any source knows.
     pub restored: Restored,
-    /// Keys that the base holds and that were deleted after it. They are not held any more.
+    /// Keys in the base that were deleted after the base was made. The merged state omits them.
     pub removed: Vec<PublicKey>,
-    /// Keys that the old cluster held at its end, and that no source brings.
+    /// Keys that the old cluster held at its end, but that no source contains.
     pub missing: Vec<PublicKey>,
 }
 
-/// A source of histories alone.
+/// A source that contains only histories, and no keys.
 #[derive(Debug, Clone)]
 pub struct Records {
     /// The file or the database's location, for display.
@@ -48,7 +48,7 @@ pub struct Records {
     pub identity: Option<ClusterIdentity>,
     /// When its newest record was written, milliseconds since the Unix epoch; 0 if it does not say.
     pub newest_ms: u64,
-    /// Keys that it saw deleted.
+    /// Key deletions that the source recorded.
     pub removed: Vec<Removal>,
     /// Keys that the cluster held at the end of these records.
     pub held: Vec<PublicKey>,
@@ -59,7 +59,8 @@ pub struct Records {
 pub struct Removal {
     /// The validator.
     pub public_key: PublicKey,
-    /// Its index in the log of the base's cluster; `None` if a later cluster deleted it.
+    /// The index of the deletion in the log of the base's cluster; `None` if a later cluster
+    /// deleted the key.
     pub index: Option<u64>,
 }
 
@@ -88,7 +89,7 @@ pub struct SourceReport {
     pub position: Option<LogPosition>,
     /// Its newest time, in milliseconds since the Unix epoch; 0 if it has none.
     pub newest_ms: u64,
-    /// Trailing entries that it did not know to be committed; they count anyway.
+    /// Entries at the end of its log that were not known to be committed. They are applied anyway.
     pub uncommitted: u64,
     /// Its highest watermarks.
     pub maxima: Maxima,
@@ -100,8 +101,8 @@ pub struct SourceReport {
 pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combined, Error> {
     check_alike(&sources)?;
 
-    // In log order; a diverged source ranks last, and a survivor before a backup at the same
-    // position.
+    // Put the best base first: the source with the highest log position. Diverged sources come
+    // last, and at the same position a survivor comes before a backup.
     sources.sort_by_key(|source| {
         std::cmp::Reverse((
             source.diverged.is_none(),
@@ -258,8 +259,9 @@ fn check_alike(sources: &[Source]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Deletes the keys that were deleted after the base was made, as the command of a running cluster
-/// does: a source of keys that still offers one must not bring it back.
+/// Deletes the keys that were deleted after the base was made, and returns those that the state
+/// held. Each deletion is recorded as in a running cluster, so that a key source that still offers
+/// the key does not import it again.
 fn remove(state: &mut State, base_index: Option<u64>, removals: &[Removal]) -> Vec<PublicKey> {
     let is_later = |removal: &&Removal| removal.index.is_none_or(|index| Some(index) > base_index);
     let later = removals

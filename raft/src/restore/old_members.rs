@@ -24,7 +24,8 @@ use tokio::net::TcpStream;
 /// How long one node may take to answer, the connection included.
 const DEADLINE: Duration = Duration::from_secs(3);
 
-/// How the nodes of all releases begin their refusal of a caller from another cluster.
+/// The prefix, in every release, of the error with which a node refuses a caller from another
+/// cluster.
 const OTHER_CLUSTER: &str = "this node belongs to cluster ";
 
 /// What is at the address of an old member.
@@ -36,32 +37,32 @@ enum ProbeResult {
     /// same keys.
     ThirdCluster(String),
     Unclear(String),
-    /// No name server says whether its name still exists.
+    /// DNS failed, so it is unknown whether the member's host name still exists.
     Unresolved(String),
 }
 
-/// Probes the addresses of all old members at once. `new` is the restored cluster, whose nodes may
+/// Probes the addresses of all old members at once. `new_cluster` is the restored cluster, whose nodes may
 /// have taken over the old addresses.
 pub async fn ask_old_members(
     members: &BTreeSet<OldMember>,
-    new: ClusterId,
+    new_cluster: ClusterId,
     tls: &Arc<ClientConfig>,
 ) -> Result<(), Error> {
-    let probes = members.iter().map(|member| ask(member, new, tls));
+    let probes = members.iter().map(|member| ask(member, new_cluster, tls));
 
-    let mut old = Vec::new();
-    let mut unclear = Vec::new();
-    for found in futures::future::join_all(probes).await {
-        match found {
+    let mut old_nodes = Vec::new();
+    let mut unidentified = Vec::new();
+    for probe_result in futures::future::join_all(probes).await {
+        match probe_result {
             ProbeResult::Nobody => {}
-            ProbeResult::OldCluster(description) => old.push(description),
+            ProbeResult::OldCluster(description) => old_nodes.push(description),
             ProbeResult::ThirdCluster(description) => bail!(
                 "a node of another cluster runs in the place of {description}. If it comes from \
                  an earlier restore, it holds the same keys: stop that cluster for good, and name \
                  its newest backup or disk as the source. If it has other keys, keep this machine \
                  from reaching that address. Then retry"
             ),
-            ProbeResult::Unclear(description) => unclear.push(description),
+            ProbeResult::Unclear(description) => unidentified.push(description),
             ProbeResult::Unresolved(description) => bail!(
                 "cannot check that the old cluster has stopped: {description}. Repair DNS, or \
                  put that name with its last address into /etc/hosts; then retry"
@@ -69,27 +70,27 @@ pub async fn ask_old_members(
         }
     }
 
-    if !old.is_empty() {
+    if !old_nodes.is_empty() {
         bail!(
             "the old cluster still runs: {}. It holds the same keys: stop it for good, revoke \
              its access to the sealer, and retry",
-            old.join(", ")
+            old_nodes.join(", ")
         );
     }
 
-    if !unclear.is_empty() {
+    if !unidentified.is_empty() {
         bail!(
             "something answers at an address of the old cluster, and cannot be identified: {}. \
              If it is a node of the old cluster, stop it for good; if it is something else, keep \
              this machine from reaching that address; then retry",
-            unclear.join(", ")
+            unidentified.join(", ")
         );
     }
 
     Ok(())
 }
 
-async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> ProbeResult {
+async fn ask(member: &OldMember, new_cluster: ClusterId, tls: &Arc<ClientConfig>) -> ProbeResult {
     let OldMember {
         cluster,
         node,
@@ -100,7 +101,7 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Pro
     let Ok(channel) = channel_to(peer_addr, tls) else {
         return ProbeResult::Nobody;
     };
-    let Ok(own_cluster) = HeaderValue::from_str(&new.to_string()) else {
+    let Ok(own_cluster) = HeaderValue::from_str(&new_cluster.to_string()) else {
         return ProbeResult::Nobody;
     };
 
@@ -113,8 +114,8 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Pro
     ];
     let body = Bytes::from(codec::encode(&()));
 
-    // The old nodes remember each other's addresses, so they keep signing while DNS is slow or
-    // down.
+    // A DNS failure does not prove that the old cluster is down: its nodes cache each other's
+    // addresses and keep signing.
     match dial::prepare(peer_addr).await {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => return ProbeResult::Nobody,
@@ -137,8 +138,8 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Pro
     }
 }
 
-/// Whether anything accepts connections there. A listener that says nothing may be frozen, admit
-/// only its own members, or trust another CA.
+/// Whether anything accepts TCP connections at this address. An old node may still be running there
+/// without answering our call: it may be frozen, admit only its own members, or trust another CA.
 async fn is_anybody_at(address: &str) -> bool {
     connect(address).await.is_some()
 }
@@ -156,9 +157,10 @@ async fn connect(address: &str) -> Option<TcpStream> {
 }
 
 impl Cluster {
-    /// Checks the restore's note for reasons not to sign yet. Call it before proposing the floor.
+    /// Checks the record that the restore left (the file `restored`) for reasons not to sign yet.
+    /// Call this before proposing the floor.
     pub async fn may_resume(&self, now_ms: u64) -> Result<(), Error> {
-        // A cluster that an older binary restored has no note.
+        // A cluster that was restored by an older release has no such record.
         let Some(restored) = self.restored().await? else {
             return Ok(());
         };
@@ -168,17 +170,20 @@ impl Cluster {
         ask_old_members(&restored.old_members, links.me().cluster_id, links.tls()).await
     }
 
-    /// Checks that every member accepts a floor below a history. Versions that do not report their
-    /// network refuse one, and their state would diverge.
+    /// Checks that every member accepts a floor that is lower than some validator's history. Older
+    /// releases, recognisable by not reporting their network, reject such a floor, so their state
+    /// would diverge.
     pub async fn may_resume_below_histories(&self) -> Result<(), Error> {
         let mut members = self.cluster_status().await.into_iter();
-        let old = members.find(|(_, status)| {
+        let incompatible = members.find(|(_, status)| {
             !status
                 .as_ref()
                 .is_ok_and(|status| status.description.network.is_some())
         });
 
-        let Some((node, _)) = old else { return Ok(()) };
+        let Some((node, _)) = incompatible else {
+            return Ok(());
+        };
         bail!(
             "some validators have records above the floor, and node {node} does not answer or \
              runs a version that cannot resume in that case: start it, upgrade it or remove it, \
@@ -186,7 +191,7 @@ impl Cluster {
         )
     }
 
-    /// The restore's note on this node's disk.
+    /// Reads the restore's record from this node's data directory.
     pub(crate) async fn restored_here(&self) -> io::Result<Option<Restored>> {
         let recovered = self.recovered.lock().ok();
         let dir =
@@ -197,7 +202,8 @@ impl Cluster {
         tokio::task::spawn_blocking(move || Restored::read(&dir)).await?
     }
 
-    /// The restore's note, from the node that the restore created: this one or another member.
+    /// Fetches the restore's record. Only the node that the restore created has it, which may be
+    /// this node or another member.
     async fn restored(&self) -> Result<Option<Restored>, Error> {
         let local = self.restored_here().await;
         if let Some(restored) =
@@ -218,21 +224,21 @@ impl Cluster {
             )
         });
 
-        let mut silent = None;
+        let mut unreachable_member = None;
         for (node, answer) in futures::future::join_all(calls).await {
             match answer {
                 Ok(Some(restored)) => return Ok(Some(restored)),
-                // An older binary does not know the call, and has no note.
+                // An older release answers 404 to this call, and never has the record.
                 Ok(None)
                 | Err(CallError::Refused {
                     status: StatusCode::NOT_FOUND,
                     ..
                 }) => {}
-                Err(error) => silent = Some((node, error)),
+                Err(error) => unreachable_member = Some((node, error)),
             }
         }
 
-        let Some((node, error)) = silent else {
+        let Some((node, error)) = unreachable_member else {
             return Ok(None);
         };
         Err(error).with_context(|| {
