@@ -10,8 +10,8 @@ use crate::primitives::LogPosition;
 /// Why a leader must not be followed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Conflict {
-    /// The append names this entry, which is newer than its vote: the sender's log already follows
-    /// its successor's.
+    /// The append refers to this entry, which was written under a later vote than the sender's: the
+    /// sender was deposed, and its log already follows the new leader's.
     Deposed(LogPosition),
     /// The leader's log ends before this entry, which it sent under the same vote.
     LostOwnEntry(LogPosition),
@@ -21,7 +21,7 @@ pub enum Conflict {
     Rewritten(LogPosition),
 }
 
-/// The ends of a follower's log.
+/// The last and the last committed position of a follower's log.
 #[derive(Debug, Clone, Copy)]
 pub struct FollowerLog {
     /// The last entry.
@@ -99,6 +99,8 @@ impl<C: PartialEq> Append<'_, C> {
             return Err(Conflict::Deposed(newest));
         }
 
+        // An overtaken append may predate the follower's newest entries, so it is only compared
+        // with the committed ones.
         let received = if is_overtaken {
             log.committed
         } else {
@@ -157,8 +159,8 @@ impl FollowerLog {
     }
 }
 
-/// Whether installing a snapshot keeps a follower's committed entries. Each is given by its end and
-/// its lineage.
+/// Whether installing a snapshot keeps a follower's committed entries. The first argument is the
+/// snapshot's last position and lineage; the second is the follower's commit position and lineage.
 pub fn snapshot_keeps(
     (end, lineage): (LogPosition, &Lineage),
     (committed, own): (LogPosition, &Lineage),

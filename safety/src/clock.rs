@@ -4,7 +4,7 @@ use crate::primitives::{Epoch, Slot};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Nodes whose clocks differ by more than this do not work together.
+/// Nodes whose clocks differ by more than this refuse to work together.
 pub const CLOCKS_APART_MAX_MS: u64 = 4_000;
 
 /// Whether two readings could come from correct clocks at one moment.

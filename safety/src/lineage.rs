@@ -58,17 +58,20 @@ impl Lineage {
             .branches
             .iter()
             .rfind(|(entry, _)| *entry <= earlier.entries);
+        // The branch point to compare may have been dropped from the list. The logs then cannot be
+        // checked, and are assumed to match.
         let is_forgotten = branch.is_none() && self.branches.len() == BRANCHES_MAX;
         self.entries >= earlier.entries && (branch == earlier.branches.last() || is_forgotten)
     }
 }
 
-/// Whether a node must believe a peer which says that it was rolled back. Logs are given by the
-/// term of their last entry.
+/// Whether a node must trust a peer's claim that the node was rolled back. `own_log` and `peer_log`
+/// are the terms of the last log entries, and `own_vote` is the term of the node's vote.
 ///
-/// A peer whose log ends earlier may speak for a branch that the cluster has left. The same holds
-/// from the moment that this node has voted in a branch term: the leader may hold the first entry
-/// of the branch already. A peer that is only behind says the same again once it has caught up.
+/// A peer whose log ends in an earlier term may be on a branch that the cluster has abandoned, so
+/// it is not trusted. The same applies as soon as this node has voted in a branch term, because the
+/// leader may already hold the first entry of the branch. A peer that is merely lagging repeats its
+/// claim once it has caught up.
 pub const fn must_believe(own_log: u64, own_vote: u64, peer_log: u64) -> bool {
     peer_log >= own_log && own_vote.saturating_sub(peer_log) < BRANCH_LEAP_MIN
 }

@@ -6,8 +6,9 @@ use crate::witness::{Report, quiet_since};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long the entry after a gap waits for absent voters. Links heal one by one, and a voter that
-/// ran throughout can save the rest of an epoch.
+/// How long the first entry after a gap waits for absent voters. Links recover one by one, and a
+/// voter that ran throughout can prove that nothing was lost, which saves validators the rest of an
+/// epoch.
 pub const VOTERS_WAIT: Duration = Duration::from_secs(2);
 
 /// What a leader knows when it wants to write an entry.
@@ -46,8 +47,8 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// Returns the note that must go with the entry, if it needs one. `now` is a reading of the
-    /// monotonic clock.
+    /// Returns the [`TimeNote`] that the entry must carry, if it needs one. `now` is a reading of
+    /// the monotonic clock.
     pub fn step(&mut self, now: Duration, view: LeaderView<'_>) -> Result<Option<TimeNote>, Delay> {
         let LeaderView {
             now_ms,

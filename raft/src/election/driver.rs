@@ -38,8 +38,8 @@ const WAKE_MIN: Duration = Duration::from_millis(1);
 /// still elect a leader; the peers' pre-votes prevent a hasty election.
 const EXCUSES_MAX: u32 = 3;
 
-/// The silence allowed to a leader that has just come back, in voters' leases: one heartbeat may be
-/// missed.
+/// How long a leader that has just come back may be silent, in voters' leases. This allows for one
+/// missed heartbeat.
 const PROBATION_LEASES: u32 = 2;
 
 /// How long to wait for the result of a vote, or for a leader after a start. This and the times
@@ -61,8 +61,8 @@ const ELECTION_BACKOFF: Backoff =
 /// second.
 const ROUND_MAX: Duration = Duration::from_millis(200);
 
-/// Minimum age of a suspicion before a node stands: two rounds, so that a better candidate notices
-/// too.
+/// How long a node must have suspected the leader before it stands: two rounds of pre-votes, so
+/// that a better candidate has time to notice the failure too.
 const SETTLE: Duration = Duration::from_millis(20);
 
 /// Answers to older pre-votes are ignored.
@@ -77,7 +77,8 @@ const DEFER: Duration = Duration::from_millis(120);
 /// Election timeout: two fsyncs and two round trips on a busy machine.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// openraft's lease expires strictly after its end, and is sent in microseconds.
+/// Added to openraft's lease, which expires only strictly after its end, and whose remainder is
+/// rounded to microseconds in a pre-vote.
 const LEASE_MARGIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,10 +97,10 @@ pub struct Driver {
     /// When term or leader last changed.
     changed: Now,
     /// Last sign of life of the leader.
-    heard: Now,
-    /// Last call of any leader, known or not.
+    leader_heard_at: Now,
+    /// When any leader last called, even one that this node does not follow.
     called: Option<Now>,
-    /// Last append of the leader that openraft accepted.
+    /// When openraft last accepted an append from the leader.
     accepted: Now,
     /// When the leader was heard again after this node had given up on it.
     returned: Option<Now>,
@@ -107,8 +108,8 @@ pub struct Driver {
     gone: BTreeMap<u64, Now>,
     /// A node that closed its connection, and when.
     dropped: Option<(u64, Now)>,
-    looked: Option<Now>,
-    excuses: u32,
+    last_poll: Option<Now>,
+    excused_late_polls: u32,
     /// [`LEADERLESS`] with jitter.
     time_limit: Duration,
     phase: Phase,
@@ -135,30 +136,31 @@ struct Answered {
     answer: PreVote,
 }
 
-/// An election that this node could win.
-struct Chance {
-    /// When enough voters' leases are over.
+/// An election that this node could win, according to the pre-votes.
+struct Candidacy {
+    /// The earliest time to stand: when the leases of enough voters have expired.
     from: Now,
     /// Whether no agreeing peer would make a better leader.
     is_best: bool,
 }
 
 impl Driver {
-    /// A node that has heard nothing yet; it gives a leader the benefit of the doubt.
+    /// A node that has not heard from a leader yet. Its timeouts start at `now`, so an existing
+    /// leader has time to call.
     pub fn new(settings: Settings, now: Now) -> Self {
         let jitter = settings.seed | 1;
         Self {
             settings,
             view: RaftView::default(),
             changed: now,
-            heard: now,
+            leader_heard_at: now,
             called: None,
             accepted: now,
             returned: None,
             gone: BTreeMap::new(),
             dropped: None,
-            looked: None,
-            excuses: 0,
+            last_poll: None,
+            excused_late_polls: 0,
             time_limit: LEADERLESS,
             phase: Phase::Calm,
             suspected: None,
@@ -177,7 +179,7 @@ impl Driver {
     /// Takes one step. Inputs that only report a message cause no action before the next poll.
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Action> {
         match input {
-            Input::Look(view) => return self.look(now, view),
+            Input::Look(view) => return self.poll(now, view),
             Input::Answered {
                 node,
                 asked,
@@ -193,15 +195,16 @@ impl Driver {
                 );
                 return self.act(now);
             }
-            // Only until answers can have arrived: a pre-vote does not prove that its sender hears
-            // this node.
+            // Count a peer's own pre-vote as its answer, but only just after the leader's
+            // connection dropped, before real answers can have arrived: receiving a pre-vote does
+            // not prove that this node can reach its sender.
             Input::Asked { node, answer }
                 if self
                     .dropped
                     .is_some_and(|(_, since)| now <= since + self.view.pace) =>
             {
-                // No need to wait for its lease: such a peer holds a vote request until the lease
-                // ends.
+                // No need to wait for the peer's lease: a peer that has given up on the leader
+                // delays a vote request until its lease ends, instead of refusing it.
                 let answer = PreVote {
                     lease_left_us: 0,
                     ..answer
@@ -215,14 +218,16 @@ impl Driver {
                     },
                 );
             }
-            Input::Stand if self.may_stand() && !self.view.leads => return self.stand(now),
+            Input::Stand if self.may_stand() && !self.view.leads => {
+                return self.start_election(now);
+            }
             Input::Asked { .. } | Input::Stand => {}
             Input::Heard {
                 leader,
                 term,
                 arrived,
                 accepted,
-            } => self.hear(now, (leader, term), arrived, accepted),
+            } => self.record_leader_call(now, (leader, term), arrived, accepted),
             Input::Dropped(node) => self.dropped = Some((node, now)),
             Input::Reconnected => self.dropped = None,
             Input::Gone(node) => drop(self.gone.insert(node, now)),
@@ -260,9 +265,9 @@ impl Driver {
             }
             None => {
                 self.view.leader.is_some()
-                    && !self.suspects(later)
+                    && !self.suspects_leader(later)
                     && !self.has_relapsed(later)
-                    && !self.doubts()
+                    && !self.leader_disconnected()
             }
         }
     }
@@ -284,7 +289,7 @@ impl Driver {
     pub fn append_delay(&self, now: Now, node: u64) -> Duration {
         let suspected = self
             .suspected
-            .filter(|_| self.view.leader == Some(node) && self.suspects(now));
+            .filter(|_| self.view.leader == Some(node) && self.suspects_leader(now));
         suspected.map_or(Duration::ZERO, |since| {
             (since + ELECTION_TIMEOUT).saturating_sub(now)
         })
@@ -294,14 +299,15 @@ impl Driver {
     pub fn answer(&self, now: Now) -> PreVote {
         self.answer_with(
             now,
-            self.suspects(now) || self.doubts() || self.has_relapsed(now),
+            self.suspects_leader(now) || self.leader_disconnected() || self.has_relapsed(now),
         )
     }
 
-    /// Answers a peer that asks whether anything can be committed without it. A relapse is too
-    /// short to tell.
+    /// Answers a peer that polls whether entries can be committed without it. Unlike
+    /// [`Self::answer`], this ignores a relapse of the leader, because that silence is too short to
+    /// prove anything.
     pub fn answer_poll(&self, now: Now) -> PreVote {
-        self.answer_with(now, self.suspects(now) || self.doubts())
+        self.answer_with(now, self.suspects_leader(now) || self.leader_disconnected())
     }
 
     fn answer_with(&self, now: Now, misses_leader: bool) -> PreVote {
@@ -315,37 +321,38 @@ impl Driver {
     }
 
     fn is_late(&self, now: Now) -> bool {
-        self.looked
+        self.last_poll
             .is_none_or(|looked| now.saturating_sub(looked) > self.poll_interval() + LATE_BY)
     }
 
-    /// The time from which openraft grants a vote here.
+    /// The time from which openraft on this node grants its vote to another candidate.
     fn lease_end(&self) -> Now {
         match self.view.leader {
             Some(_) if !self.view.leads => self.accepted + self.settings.lease + LEASE_MARGIN,
-            // A leader's lease for itself ran out soon after its election; a vote without a result
-            // binds nobody.
+            // This node leads. Its lease for itself runs from its election and is never extended.
+            // With no leader (below), there is no lease.
             Some(_) => self.changed + self.settings.lease + LEASE_MARGIN,
             None => Now::ZERO,
         }
     }
 
-    fn look(&mut self, now: Now, view: RaftView) -> Vec<Action> {
-        let since_last_poll = now.saturating_sub(self.looked.unwrap_or(now));
-        let is_late = self.looked.is_some() && self.is_late(now);
-        self.looked = Some(now);
+    fn poll(&mut self, now: Now, view: RaftView) -> Vec<Action> {
+        let since_last_poll = now.saturating_sub(self.last_poll.unwrap_or(now));
+        let is_late = self.last_poll.is_some() && self.is_late(now);
+        self.last_poll = Some(now);
 
-        if is_late && self.excuses < EXCUSES_MAX {
-            // Discount only the time away; silence that this node did observe still counts.
-            self.excuses += 1;
-            self.heard = now.min(self.heard + since_last_poll);
+        if is_late && self.excused_late_polls < EXCUSES_MAX {
+            // Discount only the time since the last poll, when this process was not running.
+            // Silence that it did observe still counts.
+            self.excused_late_polls += 1;
+            self.leader_heard_at = now.min(self.leader_heard_at + since_last_poll);
             self.changed = now.min(self.changed + since_last_poll);
         }
 
-        // Missed deadlines raise the pace, so a leader that fell silent resumes on an answer, not
-        // on a longer timeout.
+        // Timeouts raise the pace, and with it the time limit below. So a leader that has stopped
+        // its heartbeats resumes them only when a quorum answers, not because the limit grew.
         let may_lead = self.heartbeats || view.quorum_silence < self.view.quorum_silence;
-        self.follow(now, view);
+        self.update_view(now, view);
 
         // With slow disks or links a quorum answers late: one round is in flight, and the next
         // waits for it.
@@ -363,7 +370,7 @@ impl Driver {
         actions
     }
 
-    fn follow(&mut self, now: Now, view: RaftView) {
+    fn update_view(&mut self, now: Now, view: RaftView) {
         let before = std::mem::replace(&mut self.view, view);
         let term = self.view.term;
         let leader = self.view.leader;
@@ -373,7 +380,7 @@ impl Driver {
         }
 
         self.changed = now;
-        self.heard = now;
+        self.leader_heard_at = now;
         self.accepted = now;
         self.returned = None;
         self.time_limit = LEADERLESS + self.jitter(LEADERLESS / 3) + self.view.pace * 2;
@@ -397,24 +404,30 @@ impl Driver {
         }
     }
 
-    fn hear(&mut self, now: Now, (leader, term): (u64, u64), arrived: Now, accepted: bool) {
+    fn record_leader_call(
+        &mut self,
+        now: Now,
+        (leader, term): (u64, u64),
+        arrived: Now,
+        accepted: bool,
+    ) {
         self.called = Some(now);
 
-        let is_ours = self.view.leader == Some(leader) && self.view.term == term;
+        let is_current_leader = self.view.leader == Some(leader) && self.view.term == term;
         // openraft may know a newer leader than the last poll showed.
         let is_newer = accepted && term >= self.view.term;
-        if !is_ours && !is_newer {
+        if !is_current_leader && !is_newer {
             return;
         }
 
-        let was_silent =
-            arrived.saturating_sub(self.heard) > self.settings.silence && !self.is_late(now);
-        if is_ours && (was_silent || self.gone.contains_key(&leader)) {
+        let was_silent = arrived.saturating_sub(self.leader_heard_at) > self.settings.silence
+            && !self.is_late(now);
+        if is_current_leader && (was_silent || self.gone.contains_key(&leader)) {
             self.returned = Some(arrived);
         }
 
-        self.heard = self.heard.max(arrived);
-        self.excuses = 0;
+        self.leader_heard_at = self.leader_heard_at.max(arrived);
+        self.excused_late_polls = 0;
         if accepted {
             self.accepted = now;
         }
@@ -424,25 +437,26 @@ impl Driver {
         }
     }
 
-    /// Whether this node hears no leader.
-    fn suspects(&self, now: Now) -> bool {
+    /// Whether this node considers the leader lost, or has waited long enough for one.
+    fn suspects_leader(&self, now: Now) -> bool {
         match self.view.leader {
             Some(_) if self.view.leads => self.lacks_quorum(),
             Some(leader) => {
-                let time_limit = if self.doubts() {
+                let time_limit = if self.leader_disconnected() {
                     self.append_gap_max()
                 } else {
                     self.settings.silence
                 };
-                self.gone.contains_key(&leader) || now.saturating_sub(self.heard) > time_limit
+                self.gone.contains_key(&leader)
+                    || now.saturating_sub(self.leader_heard_at) > time_limit
             }
-            None => now.saturating_sub(self.changed) > self.time_limit || self.is_alone(),
+            None => now.saturating_sub(self.changed) > self.time_limit || self.is_sole_voter(),
         }
     }
 
-    /// The longest pause between two appends of a live leader. A nearby one may be stable, and send
-    /// only renewals. Waiting for those delays no failover: if its process has died, a refused
-    /// connection shows that sooner.
+    /// The longest pause between two appends of a live leader. A nearby leader may be in stable
+    /// mode, in which it sends only lease renewals. Waiting for those does not delay a failover: if
+    /// its process has died, a refused connection shows that sooner.
     fn append_gap_max(&self) -> Duration {
         let is_near = self.view.pace <= self.settings.lease;
         if is_near {
@@ -456,27 +470,29 @@ impl Driver {
         self.settings.silence / RENEWALS_PER_LEASE
     }
 
-    /// Whether a leader that this node had given up on came back only briefly. Appends that waited
-    /// for a connection arrive even after their sender has lost its quorum, so it gets its full
-    /// timeout only once it was heard for as long.
+    /// Whether a leader that this node had given up on came back, and fell silent again. Queued
+    /// appends can arrive even after their sender has lost its quorum, so a returning leader is on
+    /// probation: it gets the full timeout only after it has been heard for that long.
     fn has_relapsed(&self, now: Now) -> bool {
         let is_on_probation = self
             .returned
-            .is_some_and(|returned| self.heard < returned + self.settings.silence);
-        is_on_probation && now.saturating_sub(self.heard) > self.settings.lease * PROBATION_LEASES
+            .is_some_and(|returned| self.leader_heard_at < returned + self.settings.silence);
+        is_on_probation
+            && now.saturating_sub(self.leader_heard_at) > self.settings.lease * PROBATION_LEASES
     }
 
     /// Whether the leader has closed its connection and sent nothing since. If a quorum sees that,
-    /// nobody waits a round trip for a refused connection to prove the death.
-    fn doubts(&self) -> bool {
+    /// the election need not wait a round trip for a refused connection to prove that the leader is
+    /// dead.
+    fn leader_disconnected(&self) -> bool {
         // Its last appends travel on another connection, and may arrive a little later.
         let is_dropped = |(node, since)| {
-            self.view.leader == Some(node) && since + self.view.pace / 4 >= self.heard
+            self.view.leader == Some(node) && since + self.view.pace / 4 >= self.leader_heard_at
         };
         !self.view.leads && self.dropped.is_some_and(is_dropped)
     }
 
-    fn is_alone(&self) -> bool {
+    fn is_sole_voter(&self) -> bool {
         is_quorum(&self.view.voters, &BTreeSet::from([self.settings.me]))
     }
 
@@ -494,7 +510,7 @@ impl Driver {
     fn act(&mut self, now: Now) -> Vec<Action> {
         self.wake = None;
         if !self.settings.campaigns || self.view.leads || !self.may_stand() {
-            self.calm();
+            self.reset_campaign();
             return Vec::new();
         }
 
@@ -504,38 +520,42 @@ impl Driver {
                 return Vec::new();
             }
             Phase::Standing { .. } => {
-                let until = now + self.rest();
+                let until = now + self.next_election_backoff();
                 self.phase = Phase::Resting { until };
                 self.wake = Some(until);
                 return Vec::new();
             }
-            Phase::Resting { .. } => self.calm(),
+            Phase::Resting { .. } => self.reset_campaign(),
             Phase::Calm | Phase::Deferring { .. } => {}
         }
 
-        if self.suspects(now) || self.has_relapsed(now) {
+        if self.suspects_leader(now) || self.has_relapsed(now) {
             return self.campaign(now);
         }
-        if self.doubts() {
+        if self.leader_disconnected() {
             self.suspected.get_or_insert(now);
-            return self.ask(now);
+            return self.send_pre_votes(now);
         }
-        self.calm();
+        self.reset_campaign();
         Vec::new()
     }
 
     fn campaign(&mut self, now: Now) -> Vec<Action> {
         self.suspected.get_or_insert(now);
-        let settled = match self.suspected {
-            Some(suspected) if !self.is_alone() => suspected + SETTLE,
+        let settled_at = match self.suspected {
+            Some(suspected) if !self.is_sole_voter() => suspected + SETTLE,
             Some(_) | None => now,
         };
-        match (self.chance(now), self.phase) {
-            (Some(chance), _) if chance.from.max(settled) > now => {
-                self.wake_at(chance.from.max(settled))
+        // Stand once the leases have expired. If a better candidate exists, first give it a head
+        // start. Until then, keep sending pre-votes.
+        match (self.candidacy(now), self.phase) {
+            (Some(candidacy), _) if candidacy.from.max(settled_at) > now => {
+                self.wake_at(candidacy.from.max(settled_at))
             }
-            (Some(chance), _) if chance.is_best => return self.stand(now),
-            (Some(_), Phase::Deferring { until }) if now >= until => return self.stand(now),
+            (Some(candidacy), _) if candidacy.is_best => return self.start_election(now),
+            (Some(_), Phase::Deferring { until }) if now >= until => {
+                return self.start_election(now);
+            }
             (Some(_), Phase::Deferring { until }) => self.wake_at(until),
             (Some(_), _) => {
                 let until = now + DEFER + self.jitter(DEFER) + self.view.pace * 3;
@@ -544,10 +564,10 @@ impl Driver {
             }
             (None, _) => {}
         }
-        self.ask(now)
+        self.send_pre_votes(now)
     }
 
-    fn ask(&mut self, now: Now) -> Vec<Action> {
+    fn send_pre_votes(&mut self, now: Now) -> Vec<Action> {
         let pause = PRE_VOTE_BACKOFF.pause_after(self.rounds.saturating_sub(QUICK_ROUNDS) + 1);
         // On a long link a burst of pre-votes fills the TCP window and delays the vote request.
         let pause = pause.max(self.view.pace / 3).min(ROUND_MAX);
@@ -559,7 +579,7 @@ impl Driver {
         }
 
         let voters: BTreeSet<u64> = self.view.voters.iter().flatten().copied().collect();
-        let to: Vec<u64> = voters
+        let other_voters: Vec<u64> = voters
             .into_iter()
             .filter(|node| *node != self.settings.me)
             .collect();
@@ -567,15 +587,19 @@ impl Driver {
         self.asked = Some(now);
         self.rounds += 1;
         self.wake_at(now + pause);
-        vec![Action::Ask { asked: now, to }]
+        vec![Action::Ask {
+            asked: now,
+            to: other_voters,
+        }]
     }
 
-    /// Whether, and when, a quorum would vote for this node by the rules of openraft.
-    fn chance(&self, now: Now) -> Option<Chance> {
+    /// Whether, and from when, a quorum would vote for this node under openraft's rules.
+    fn candidacy(&self, now: Now) -> Option<Candidacy> {
         let is_voter = |node: &u64| self.view.voters.iter().any(|set| set.contains(node));
 
-        let counts = |node: &u64, response: &Answered| {
-            // The nearest quorum may be the one that was just lost.
+        let is_recent_agreement = |node: &u64, response: &Answered| {
+            // The pace describes the nearest quorum, which may have included the lost leader, so
+            // also allow for this peer's own response time.
             let pace = self.view.pace.max(
                 response
                     .received
@@ -591,7 +615,7 @@ impl Driver {
         let agreeing: Vec<_> = self
             .answers
             .iter()
-            .filter(|(node, response)| counts(node, response))
+            .filter(|(node, response)| is_recent_agreement(node, response))
             .collect();
 
         let own_rank = (self.view.last, self.view.term, self.settings.me);
@@ -604,7 +628,7 @@ impl Driver {
         });
 
         // openraft grants a vote only to a log that ends no earlier than the voter's.
-        let mut willing: Vec<(Now, u64)> = agreeing
+        let mut willing_voters: Vec<(Now, u64)> = agreeing
             .iter()
             .filter(|(_, response)| response.answer.last <= self.view.last)
             .map(|(node, response)| {
@@ -614,12 +638,12 @@ impl Driver {
                 )
             })
             .collect();
-        willing.sort_unstable();
+        willing_voters.sort_unstable();
 
         let mut granted = BTreeSet::from([self.settings.me]);
-        // A live leader is heard again within the lease.
+        // Also wait for this node's own lease: a live leader would be heard again before it ends.
         let mut from = self.lease_end();
-        for (lease_end, node) in willing {
+        for (lease_end, node) in willing_voters {
             if is_quorum(&self.view.voters, &granted) {
                 break;
             }
@@ -627,10 +651,10 @@ impl Driver {
             from = from.max(lease_end);
         }
 
-        is_quorum(&self.view.voters, &granted).then_some(Chance { from, is_best })
+        is_quorum(&self.view.voters, &granted).then_some(Candidacy { from, is_best })
     }
 
-    fn stand(&mut self, now: Now) -> Vec<Action> {
+    fn start_election(&mut self, now: Now) -> Vec<Action> {
         let until = now + ELECTION_TIMEOUT + self.view.pace * 3;
         self.phase = Phase::Standing { until };
         self.wake = Some(until);
@@ -645,13 +669,13 @@ impl Driver {
     }
 
     /// How long this node waits after a failed election.
-    fn rest(&mut self) -> Duration {
+    fn next_election_backoff(&mut self) -> Duration {
         self.failures = self.failures.saturating_add(1);
         let longest = ELECTION_BACKOFF.pause_after(self.failures);
         longest / 2 + self.jitter(longest / 2)
     }
 
-    fn calm(&mut self) {
+    fn reset_campaign(&mut self) {
         self.phase = Phase::Calm;
         self.suspected = None;
         self.rounds = 0;
@@ -665,6 +689,7 @@ impl Driver {
 
     /// A duration from zero to `max`, just random enough to desynchronize two nodes.
     fn jitter(&mut self, max: Duration) -> Duration {
+        // One step of xorshift64.
         self.jitter ^= self.jitter << 13;
         self.jitter ^= self.jitter >> 7;
         self.jitter ^= self.jitter << 17;

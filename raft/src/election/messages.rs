@@ -31,7 +31,7 @@ pub struct RaftView {
     pub term: u64,
     /// The node that the stored vote is for.
     pub voted_for: u64,
-    /// That node, if a quorum granted it.
+    /// The same node, once a quorum has elected it.
     pub leader: Option<u64>,
     /// Whether this node leads.
     pub leads: bool,
@@ -39,8 +39,8 @@ pub struct RaftView {
     pub voters: Vec<BTreeSet<u64>>,
     /// End of this node's log.
     pub last: Option<LogPosition>,
-    /// Whether this node may campaign and vote at all: its peers know that its disk is the newest
-    /// of its id.
+    /// Whether this node may campaign and vote at all: its peers have confirmed that its disk was
+    /// not rolled back or replaced.
     pub may_vote: bool,
     /// Whether its log must catch up first. If so, it votes only for nodes that have the entries,
     /// and does not stand.
@@ -70,18 +70,20 @@ pub enum Input {
     },
     /// The given node closed its connection. It may have died; finding out takes a round trip.
     Dropped(u64),
-    /// That node answers on a new connection, and still leads.
+    /// The node whose connection dropped answers on a new one, and still leads.
     Reconnected,
-    /// The connection to this node dropped and a new one is refused, or it said goodbye.
+    /// The given node is down: its connection dropped and a new one is refused, or it announced
+    /// that it is stopping.
     Gone(u64),
     /// A peer answered a pre-vote.
     Answered {
         node: u64,
-        /// When it was asked.
+        /// When the pre-vote was sent.
         asked: Now,
         answer: PreVote,
     },
-    /// A peer sent a pre-vote with its own answer in it, which spares this node half a round trip.
+    /// A peer sent a pre-vote that includes its own answer, which saves this node half a round
+    /// trip.
     Asked {
         node: u64,
         /// The answer that it would give to a pre-vote.
@@ -98,9 +100,9 @@ pub enum Input {
 /// An action that the driver requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Ask these nodes whether they, too, hear no leader.
+    /// Send a pre-vote to these nodes, asking whether they have lost the leader too.
     Ask {
-        /// To be handed back with the answers.
+        /// When the pre-votes were sent; to be passed back in [`Input::Answered`].
         asked: Now,
         /// The other voters.
         to: Vec<u64>,

@@ -27,7 +27,8 @@ const GAIN_MIN: Duration = Duration::from_millis(10);
 #[derive(Debug, Clone, Copy)]
 struct Suitability {
     is_preferred: bool,
-    /// `None` while it has no sound links to a quorum.
+    /// The round trip to the node's nearest quorum; `None` while it has no healthy links to a
+    /// quorum.
     distance: Option<Duration>,
 }
 
@@ -62,10 +63,12 @@ impl Suitability {
         match (self.is_preferred, other.is_preferred) {
             (true, false) => true,
             (false, true) => false,
-            _ => self.distance.is_some_and(|own| {
-                other
-                    .distance
-                    .is_none_or(|others| own + GAIN_MIN.max(others / 4) < others)
+            // With equal preference, the quorum must be nearer by a quarter, and by at least
+            // `GAIN_MIN`.
+            _ => self.distance.is_some_and(|own_distance| {
+                other.distance.is_none_or(|other_distance| {
+                    own_distance + GAIN_MIN.max(other_distance / 4) < other_distance
+                })
             }),
         }
     }
@@ -99,6 +102,7 @@ fn better_leader(me: u64, statuses: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
 /// Moves leadership to a better node while this node leads. Runs until it is cancelled.
 pub async fn place_leader(cluster: Cluster) {
     let mut tick = Ticker::new(CHECK_INTERVAL);
+    // The best candidate, and the number of consecutive checks that it has won.
     let mut streak = (None, 0);
 
     loop {

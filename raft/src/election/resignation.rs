@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Members call each other several times in this period, through a tunnel if necessary. A node that
-/// no quorum calls is refusing them, for example because its clock or trust settings are wrong.
+/// How long a leader may go without calls from a quorum. Members call each other several times in
+/// this period, through a tunnel if necessary, so a longer silence means that this node is refusing
+/// them, for example because its clock or trust settings are wrong.
 const INBOUND_SILENCE_MAX: Duration = Duration::from_millis(1_200);
 
 /// How often a leader checks its links.
@@ -21,8 +22,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// A leader's links flap if it is cut off twice within this time.
 const FLAP_WINDOW: Duration = Duration::from_secs(5);
 
-/// How long a leader with flapping links waits for a successor, in leases. The others need at most
-/// one to miss it.
+/// How long a leader with flapping links waits for a successor, in leases. The other nodes need at
+/// most one lease to notice its silence.
 const SUCCESSION_LEASES: u32 = 2;
 
 /// The starts of the last two periods in which this leader was cut off.
@@ -81,8 +82,8 @@ pub async fn resign_if_unfit(cluster: Cluster) {
             && cluster.others_have_a_quorum().await
             && cluster.leads_in_raft()
         {
-            // Each short return would otherwise restart the followers' timeouts, and some would
-            // rarely get through.
+            // Otherwise each brief reconnection would restart the followers' timeouts, and some
+            // followers would rarely reach this leader.
             tracing::warn!(
                 "this leader's links to the other members keep failing, so it resigns: check the network"
             );
@@ -95,11 +96,11 @@ pub async fn resign_if_unfit(cluster: Cluster) {
     }
 }
 
-/// Whether a voter other than `me` has sound links to a quorum that does not need `me`.
+/// Whether a voter other than `me` has healthy links to a quorum that does not include `me`.
 ///
-/// `links` has an entry for each voter that has just answered and can vote: the peers to which it
-/// has such a link. A peer without an entry does not count, because a link is called sound for
-/// seconds after the peer has died.
+/// `links` maps each voter that has just answered and can vote to the peers to which it has a
+/// healthy link. A peer without its own entry does not count, because a link is still reported as
+/// healthy for seconds after the peer has died.
 fn has_quorum_without(
     me: u64,
     voters: &[BTreeSet<u64>],
@@ -124,8 +125,9 @@ impl Cluster {
         self.leadership_in_raft() == Leadership::This
     }
 
-    /// Whether this node leads and reaches a quorum. After a cut in both directions, the others
-    /// need as long to find a way to it as it needed to find one to them.
+    /// Whether this node leads and reaches a quorum, so that its followers should be calling it.
+    /// Silence counts only from then: after a partition in both directions, the followers need as
+    /// long to find a route to the leader as it needed to find one to them.
     fn expects_calls(&self) -> bool {
         self.leads_in_raft() && !self.liveness.elections.lacks_quorum()
     }
@@ -173,7 +175,8 @@ impl Cluster {
         !is_quorum(membership.get_joint_config(), &answering)
     }
 
-    /// Where all links are bad, another leader would do no better.
+    /// Whether the other voters could form a quorum over healthy links. If all links are bad,
+    /// another leader would do no better.
     async fn others_have_a_quorum(&self) -> bool {
         let membership = self.consensus.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
@@ -192,16 +195,17 @@ impl Cluster {
     }
 
     async fn resign_while(&self, time_limit: Duration, is_unfit: impl Fn() -> bool) {
-        let resigned = Instant::now();
+        let resigned_at = Instant::now();
         self.liveness.elections.resign(true);
-        while is_unfit() && resigned.elapsed() < time_limit {
+        while is_unfit() && resigned_at.elapsed() < time_limit {
             // Gives the others time to miss this leader and elect another.
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
         self.liveness.elections.resign(false);
 
-        if resigned.elapsed() >= time_limit {
-            // If nobody took over, this node is better than none for a while.
+        if resigned_at.elapsed() >= time_limit {
+            // Nobody took over, so keep leading for a while before resigning again: a poor leader
+            // is better than none.
             tokio::time::sleep(TRANSFER_TIMEOUT).await;
         }
     }

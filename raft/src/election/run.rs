@@ -17,11 +17,11 @@ use tokio::time::Instant;
 /// Minimum timeout for a pre-vote.
 const PRE_VOTE_TIMEOUT_MIN: Duration = Duration::from_millis(60);
 
-/// How long to reconnect after a connection drops: the kernel closes connections before the
-/// listener.
+/// How long to keep probing the leader after its connection drops. One attempt is not enough: when
+/// a process dies, the kernel closes its connections before its listener.
 const PROBE: Duration = Duration::from_millis(100);
 
-/// Timeout for one attempt.
+/// Timeout for one probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(40);
 
 /// Pause between attempts.
@@ -33,7 +33,7 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
     /// Stands at once, at the request of a departing leader, even if that leader is still heard.
-    pub(crate) fn stand_for_election(&self, is_wanted: bool) -> bool {
+    pub(crate) fn stand_for_election(&self, is_operator_choice: bool) -> bool {
         let actions = self.liveness.elections.step(Input::Stand);
         let stands = actions.contains(&Action::Elect);
         tracing::info!(stands, "asked to stand for election");
@@ -42,7 +42,7 @@ impl Cluster {
         self.liveness
             .elections
             .is_wanted
-            .store(is_wanted, Ordering::Relaxed);
+            .store(is_operator_choice, Ordering::Relaxed);
         stands
     }
 
@@ -70,18 +70,18 @@ impl Cluster {
 
     /// Runs the election driver until it is cancelled.
     pub(crate) async fn drive_elections(self) {
-        let mut server = self.consensus.raft.server_metrics();
-        let mut linked = None;
-        let mut disk = self.consensus.wal.stats();
+        let mut server_metrics = self.consensus.raft.server_metrics();
+        let mut connected_leader = None;
+        let mut wal_stats = self.consensus.wal.stats();
 
         loop {
-            disk = self.note_disk(disk);
+            wal_stats = self.note_disk(wal_stats);
             let (view, leader) = self.view();
             self.perform(self.liveness.elections.step(Input::Look(view)));
-            linked = self.watch_link(linked, leader);
+            connected_leader = self.watch_link(connected_leader, leader);
 
             let link_closed = async {
-                match linked {
+                match connected_leader {
                     Some(leader) => self.peers.links.closed(leader).await,
                     None => std::future::pending().await,
                 }
@@ -91,7 +91,7 @@ impl Cluster {
                 () = tokio::time::sleep(self.until_next_poll()) => {}
                 () = link_closed => {}
                 () = self.liveness.elections.news.notified() => {}
-                changed = server.changed() => if changed.is_err() { return },
+                changed = server_metrics.changed() => if changed.is_err() { return },
             }
         }
     }
@@ -247,15 +247,19 @@ impl Cluster {
         }
     }
 
-    /// Detects a dropped connection to the leader. Returns the leader that this node is connected
-    /// to.
-    fn watch_link(&self, linked: Option<u64>, leader: Option<(u64, Member)>) -> Option<u64> {
+    /// Detects a dropped connection to the leader. `connected_leader` is the result of the previous
+    /// call. Returns the leader if this node is connected to it.
+    fn watch_link(
+        &self,
+        connected_leader: Option<u64>,
+        leader: Option<(u64, Member)>,
+    ) -> Option<u64> {
         let (id, member) = leader?;
         if self.peers.links.is_connected(id) {
             return Some(id);
         }
 
-        if linked == Some(id)
+        if connected_leader == Some(id)
             && !self
                 .liveness
                 .elections
@@ -282,7 +286,8 @@ impl Cluster {
         None
     }
 
-    /// Checks whether a dropped connection means a dead process, whose port is closed too.
+    /// Checks whether a dropped connection means that the leader's process died, in which case its
+    /// port refuses new connections.
     async fn probe(&self, id: u64, member: &Member) {
         let until = Instant::now() + PROBE + self.pace();
         while Instant::now() < until {
@@ -361,9 +366,9 @@ impl Cluster {
         }
     }
 
-    /// A term's first entry is proposed after the leader stood for election, and applied once a
-    /// quorum has acknowledged it. That equals a quorum confirmation requested at the time it
-    /// stood.
+    /// Starts a new leader's lease from the time at which it stood for election. The term's first
+    /// entry was proposed after that time, and applied once a quorum acknowledged it, so it serves
+    /// as a quorum confirmation requested at that time.
     fn begin_lease(&self) {
         let stood = *self.liveness.elections.stood();
         if let Some(stood) = stood {

@@ -72,8 +72,8 @@ impl Elections {
         self.origin.elapsed()
     }
 
-    /// Whether a leader here must not propose or vouch: it has no quorum, or is transferring
-    /// leadership.
+    /// Whether this node, if it leads, must neither propose entries nor confirm its leadership: it
+    /// has no quorum, or is transferring leadership.
     pub fn is_suspended(&self) -> bool {
         self.lacks_quorum() || self.is_handing_over()
     }
@@ -131,7 +131,8 @@ impl Elections {
         quorum_acked.get_or_insert_with(clock::Instant::now).age()
     }
 
-    /// This node does not lead: [`Elections::quorum_silence`] starts over when it does.
+    /// Called while this node does not lead, so that [`Elections::quorum_silence`] starts from zero
+    /// when it next does.
     pub(super) fn forget_quorum(&self) {
         *self
             .quorum_acked
@@ -155,8 +156,8 @@ impl Elections {
         });
     }
 
-    /// Answers a peer's pre-vote, which carries that peer's own answer, or its poll, which does
-    /// not.
+    /// Answers a peer's pre-vote. Without `peer_answer`, the call is only a poll of this voter's
+    /// state.
     pub fn pre_vote(&self, node: u64, peer_answer: Option<PreVote>) -> PreVote {
         let Some(answer) = peer_answer else {
             return self.lock().answer_poll(self.now());
@@ -199,7 +200,7 @@ impl Elections {
         self.note(Input::Retire);
     }
 
-    /// The peer has gone: its port is closed, or it said so.
+    /// Records that a peer is down: its port is closed, or it announced that it is stopping.
     pub fn gone(&self, node: u64) {
         self.note(Input::Gone(node));
         self.news.notify_one();

@@ -25,7 +25,7 @@ const TAKE_OVER_TIMEOUT: Duration = Duration::from_millis(400);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Added to the voters' lease, which runs from when each accepted the last append.
+/// Added to the voters' lease, which each voter counts from when it accepted the last append.
 const LEASE_MARGIN: Duration = Duration::from_millis(5);
 
 /// Timeout for notifying a peer that this node is stopping.
@@ -59,7 +59,7 @@ struct TransferGuard<'c>(&'c Cluster);
 
 impl<'c> TransferGuard<'c> {
     fn take(cluster: &'c Cluster) -> Result<Self, TransferError> {
-        let is_taken = cluster
+        let was_in_progress = cluster
             .liveness
             .elections
             .handing_over
@@ -67,7 +67,7 @@ impl<'c> TransferGuard<'c> {
         // Renewals stop now, so the next poll must restart the heartbeats.
         cluster.liveness.elections.news.notify_one();
 
-        if is_taken {
+        if was_in_progress {
             Err(TransferError::InProgress)
         } else {
             Ok(Self(cluster))
@@ -109,10 +109,11 @@ impl Cluster {
         self.transfer_leadership(false, to, deadline).await
     }
 
-    /// Like [`Cluster::hand_over`]; a leader that an operator chose stays the leader.
+    /// Like [`Cluster::hand_over`]. `is_operator_choice` keeps automatic placement from moving
+    /// leadership away from the new leader.
     pub(crate) async fn transfer_leadership(
         &self,
-        is_wanted: bool,
+        is_operator_choice: bool,
         to: Option<u64>,
         deadline: Duration,
     ) -> Result<u64, TransferError> {
@@ -123,20 +124,25 @@ impl Cluster {
             return Err(TransferError::NotLeader);
         }
 
-        self.move_leadership(is_wanted, to, deadline).await
+        self.move_leadership(is_operator_choice, to, deadline).await
     }
 
-    /// As [`Cluster::hand_over`], for a node that stops and may be refusing requests already.
+    /// Like [`Cluster::hand_over`], but without checking that this node is the established leader,
+    /// because a stopping node may already be refusing requests.
     pub(crate) async fn move_leadership(
         &self,
-        is_wanted: bool,
+        is_operator_choice: bool,
         to: Option<u64>,
         deadline: Duration,
     ) -> Result<u64, TransferError> {
         let successors = self.successors(to)?;
 
         let guard = TransferGuard::take(self)?;
-        let result = timeout(deadline, self.until_succeeded(is_wanted, successors)).await;
+        let result = timeout(
+            deadline,
+            self.until_succeeded(is_operator_choice, successors),
+        )
+        .await;
         drop(guard);
 
         match result {
@@ -194,8 +200,13 @@ impl Cluster {
         futures::future::join_all(goodbyes).await;
     }
 
-    /// Returns `None` if all successors refuse.
-    async fn until_succeeded(&self, is_wanted: bool, successors: Vec<Successor>) -> Option<u64> {
+    /// Asks the successors in turn to stand, and returns the new leader; `None` if all of them
+    /// refuse or are disconnected.
+    async fn until_succeeded(
+        &self,
+        is_operator_choice: bool,
+        successors: Vec<Successor>,
+    ) -> Option<u64> {
         // With no entry in flight and no new one proposed, the end of the log stays where it is.
         let _pause = self.proposals.batcher.pause().await;
         self.consensus.raft.runtime_config().elect(false);
@@ -221,7 +232,8 @@ impl Cluster {
 
             self.consensus.raft.runtime_config().heartbeat(false);
             if !self.is_quorum_with(id) {
-                // A third voter must agree, and none does while it heard a leader within its lease.
+                // The successor needs a third voter, which refuses its vote until the lease from
+                // this leader's last append has expired.
                 tokio::time::sleep(self.liveness.timing.voter_lease() + LEASE_MARGIN).await;
             }
 
@@ -231,7 +243,7 @@ impl Cluster {
                 .call(
                     (id, &member),
                     wire::ELECT,
-                    &is_wanted,
+                    &is_operator_choice,
                     ELECT_CALL_TIMEOUT + self.pace(),
                 )
                 .await;
@@ -260,8 +272,8 @@ impl Cluster {
         None
     }
 
-    /// The first voter that holds this leader's whole log, preferring those not yet tried. `None`
-    /// if this node no longer leads, because it then knows no other log.
+    /// Waits for a voter that holds this leader's whole log, preferring those not yet tried. `None`
+    /// if this node no longer leads, because only a leader knows how far the other logs reach.
     async fn caught_up_successor(
         &self,
         successors: &[Successor],

@@ -1,8 +1,8 @@
 //! The serving lease: how long a node may release signatures without hearing of a quorum.
 //!
-//! It never decides whether a slashable message may be signed. But no signature of any type leaves
-//! a node without a live lease, because a deletion that could not reach the node relies on that
-//! (S6).
+//! The lease never decides whether a slashable message may be signed. But a node releases no
+//! signature of any type without a live lease, so that a node which missed a key deletion stops
+//! signing with that key (S6).
 
 use crate::clock::Instant;
 use std::sync::{Mutex, PoisonError};
@@ -18,15 +18,14 @@ pub struct Lease {
 
 #[derive(Debug, Default)]
 struct Renewal {
-    /// Last instant at which a quorum was known to stand behind the leader this node follows (or
-    /// is).
+    /// The last instant at which a quorum was known to support the leader, which may be this node.
     renewed: Option<Instant>,
     /// The leader of the last renewal.
     leader: Option<u64>,
 }
 
 impl Lease {
-    /// A lease of length X that was never renewed.
+    /// A lease that was never renewed, and so is not alive.
     pub fn new(length: Duration) -> Self {
         Self {
             length,
@@ -35,7 +34,6 @@ impl Lease {
         }
     }
 
-    /// Length X.
     pub const fn length(&self) -> Duration {
         self.length
     }
@@ -80,8 +78,8 @@ impl Lease {
         self.overdue(leader) == Some(Duration::ZERO)
     }
 
-    /// How far the age of the last renewal under `leader` exceeds X/2; `None` if there is no such
-    /// renewal.
+    /// How far the age of the last renewal exceeds half the lease length; `None` if there was no
+    /// renewal, or the last one was not under `leader`.
     pub fn overdue(&self, leader: u64) -> Option<Duration> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let renewed = state.renewed.filter(|_| state.leader == Some(leader))?;

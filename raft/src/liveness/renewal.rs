@@ -20,8 +20,9 @@ const RENEWALS_PER_FAR_LEASE: u32 = 10;
 /// after an election.
 const RENEWALS_PER_DEAD_LEASE: u32 = 50;
 
-/// The age, in tenths of the lease, from which a leader also reads the votes. Appends renew it at
-/// two tenths unless a disk holds them up, and redirects end at five.
+/// The lease age, in tenths of its length, at which a leader also confirms its quorum by reading
+/// the voters' votes. Appends normally renew the lease at two tenths, unless a slow disk delays
+/// them; at five tenths, clients are no longer redirected to the leader.
 const VOTES_FROM_TENTHS: u32 = 3;
 
 /// Renewals in flight at once.
@@ -36,7 +37,7 @@ const RENEWALS_MAX: usize = 8;
 pub async fn keep_lease(cluster: Cluster) {
     let lease = cluster.liveness.lease.length();
     let mut leader = cluster.liveness.elections.watch_leader();
-    let mut next = Instant::now();
+    let mut next_renewal = Instant::now();
     // On a long link the next request is sent before the last is answered.
     let mut renewals = FuturesUnordered::new();
 
@@ -45,7 +46,7 @@ pub async fn keep_lease(cluster: Cluster) {
         // answered.
         tokio::select! {
             Some(()) = renewals.next() => continue,
-            () = tokio::time::sleep_until(next) => {}
+            () = tokio::time::sleep_until(next_renewal) => {}
             Ok(()) = leader.changed() => {}
         }
 
@@ -67,23 +68,28 @@ pub async fn keep_lease(cluster: Cluster) {
         } else {
             until_next_multiple(cluster.liveness.timing.renewal_interval())
         };
-        next = Instant::now() + pause;
+        next_renewal = Instant::now() + pause;
     }
 }
 
 async fn renew_lease(cluster: &Cluster) {
     let lease = cluster.liveness.lease.length();
-    let until = Instant::now() + lease;
+    let deadline = Instant::now() + lease;
     let sent_at = clock::Instant::now();
     let renew = async |leader, index, since| {
-        if cluster.consensus.await_applied(index, until).await.is_ok() {
+        if cluster
+            .consensus
+            .await_applied(index, deadline)
+            .await
+            .is_ok()
+        {
             cluster.liveness.lease.renew(leader, since);
             cluster.rejoin.completeness.complete(since);
         }
     };
 
     match cluster.leadership_in_raft() {
-        // A renewal would let the voters keep hearing this leader, so they would elect no other.
+        // A renewal sends appends, which would keep the voters from electing another leader.
         Leadership::This if cluster.liveness.elections.has_resigned() => {}
         Leadership::This
             if cluster.liveness.elections.lacks_quorum()
@@ -93,7 +99,7 @@ async fn renew_lease(cluster: &Cluster) {
             let renewed_by_appends = Notify::new();
             let by_appends = async {
                 let confirmed =
-                    tokio::time::timeout_at(until, cluster.confirm_commit_index()).await;
+                    tokio::time::timeout_at(deadline, cluster.confirm_commit_index()).await;
                 if let Ok(Ok(index)) = confirmed {
                     cluster.liveness.elections.quorum_acked(sent_at);
                     renew(cluster.node_id(), index, sent_at).await;
@@ -116,7 +122,7 @@ async fn renew_lease(cluster: &Cluster) {
                 if !is_renewed()
                     && !cluster.liveness.elections.lacks_quorum()
                     && let Ok(Some(index)) =
-                        tokio::time::timeout_at(until, cluster.confirm_by_votes()).await
+                        tokio::time::timeout_at(deadline, cluster.confirm_by_votes()).await
                 {
                     renew(cluster.node_id(), index, sent_at).await;
                 }

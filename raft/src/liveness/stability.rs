@@ -16,11 +16,12 @@ use tokio::sync::watch;
 /// How long everything must have been in order before the cluster counts as stable.
 const STABLE_AFTER: Duration = Duration::from_secs(3);
 
-/// A voter calls every other at least once in two renewal intervals. The third is a margin.
+/// A voter calls every other voter at least once in two renewal intervals. The third interval is a
+/// margin.
 const SILENT_INTERVALS_MAX: u32 = 3;
 
-/// Followers that are further away than the voters' lease count on heartbeats to notice a dead
-/// leader early. This many round trips must fit into that lease, which leaves room for their disks.
+/// The cluster is stable only if this many round trips fit into the voters' lease, which leaves
+/// time for disk writes. More distant followers need heartbeats to notice a dead leader early.
 const ROUND_TRIPS_PER_VOTER_LEASE: u32 = 4;
 
 /// Tracks whether this node considers the cluster stable.

@@ -47,9 +47,10 @@ pub struct Clocks {
 
 struct State {
     witness: Witness,
-    /// Each with this node's time at its arrival.
+    /// Each peer's latest stamp, with this node's time when it arrived.
     stamps: BTreeMap<u64, (Stamp, u64)>,
-    /// From answers to Raft calls, which only a peer that takes part gives.
+    /// Taken only from answers to Raft calls, because only a peer that takes part in Raft answers
+    /// those.
     reports: BTreeMap<u64, Report>,
 }
 

@@ -25,14 +25,14 @@ pub enum CallError {
         /// The peer's reason.
         reason: String,
     },
-    /// The peer knows that this node must stop.
+    /// The peer rejected this node permanently, so this node must stop.
     #[error("node {node} permanently rejected this node: {reason}")]
     Expelled {
         node: u64,
         /// The peer's reason.
         reason: String,
     },
-    /// The answer is not from an admitted start of the peer, and is discarded.
+    /// The answer is not from an admitted boot of the peer, and is discarded.
     #[error("discarded the answer of node {node}")]
     Stranger {
         node: u64,
@@ -49,7 +49,7 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// The refusal that an answer holds.
+    /// Builds [`Self::Refused`] from a response with an error status.
     pub fn refused(node: u64, answer: &Response<Bytes>) -> Self {
         Self::Refused {
             node,

@@ -41,7 +41,7 @@ pub struct PeerGuard {
 pub struct Admitted {
     /// Its node id.
     pub node: u64,
-    /// The caller's start.
+    /// The caller's boot.
     pub boot: Boot,
     /// Number of the call within its process.
     pub sequence: u64,
@@ -92,7 +92,7 @@ impl PeerGuard {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
-        let is_gone = |node: u64| {
+        let is_retired = |node: u64| {
             self.shared
                 .read(|state| state.node_record(node).is_some_and(|record| record.retired))
         };
@@ -100,7 +100,7 @@ impl PeerGuard {
         gossip
             .into_values()
             .flatten()
-            .filter(|(node, _)| !is_gone(*node))
+            .filter(|(node, _)| !is_retired(*node))
             .collect()
     }
 
@@ -113,7 +113,7 @@ impl PeerGuard {
     }
 
     /// Admits or refuses a caller of `path`. `certificate` is the name in its certificate. The
-    /// first start seen of a member is stored, which blocks for a disk write.
+    /// first boot seen of a member is stored, which blocks for a disk write.
     pub fn admit(
         &self,
         certificate: &str,
@@ -145,7 +145,7 @@ impl PeerGuard {
         }
 
         let node = number(headers, wire::HEADER_FROM)?;
-        // A node calls its own id only to see which start of this disk serves at its address.
+        // A node calls its own id only to see which boot of this disk serves at its address.
         if node == self.me.node_id && path != wire::WHO {
             return Err(Refusal::OwnId(node));
         }
@@ -186,8 +186,9 @@ impl PeerGuard {
         })
     }
 
-    /// If the caller knows this node by another disk, this one was wiped. A fresh node cannot
-    /// verify that, and refuses such a caller.
+    /// Refuses a caller that expects this node to have a different disk. If this node's own
+    /// membership confirms that, the disk was wiped and the refusal is fatal here. A fresh node has
+    /// no membership to check against, so it only refuses the caller.
     fn check_disk(&self, headers: &HeaderMap) -> Result<(), Refusal> {
         let Some(expected_disk) = headers.get(wire::HEADER_TO_INCARNATION) else {
             return Ok(());
@@ -212,8 +213,9 @@ impl PeerGuard {
         })
     }
 
-    /// Returns the caller's incarnation in the membership. A fresh node has no membership, accepts
-    /// one from any certificate of the peer CA, and returns `None`.
+    /// Checks that the caller is a member, and returns its incarnation in the membership. Returns
+    /// `None` for a caller that is accepted without being a known member. For example, a fresh node
+    /// has no membership yet, and accepts any certificate from the peer CA.
     fn check_member(
         &self,
         node: u64,
@@ -256,29 +258,29 @@ impl PeerGuard {
                 return check_certificate(&member);
             }
 
-            // Only a leader sends these. A removed member may not know that it was removed, but it
-            // does not lead; and only members know this disk.
-            let leads = matches!(path, wire::APPEND | wire::SNAPSHOT) && names_this_disk;
-            // A node that joins replays memberships from before its leader's time.
-            if leads
+            // Only a leader sends appends and snapshots, and only members know this disk's
+            // incarnation. A removed member may know it too, but does not lead.
+            let caller_is_leader = matches!(path, wire::APPEND | wire::SNAPSHOT) && names_this_disk;
+            // A joining node replays old memberships, which may not include its current leader yet.
+            if caller_is_leader
                 && self.is_joining.load(Ordering::Relaxed)
                 && record.is_none_or(|record| !record.retired)
             {
                 return Ok(None);
             }
 
-            let is_alone = membership.voter_ids().eq([own_id]);
-            if leads && is_alone && record.is_none() {
+            let is_sole_voter = membership.voter_ids().eq([own_id]);
+            if caller_is_leader && is_sole_voter && record.is_none() {
                 return Err(Refusal::Outgrown {
                     leader: node,
                     here: own_id,
                 });
             }
 
-            // It may have joined while this node was down, and is announcing that.
+            // The caller may have joined while this node was down, and be announcing that.
             if path == wire::MEMBERS
                 && names_this_disk
-                && !is_alone
+                && !is_sole_voter
                 && record.is_none_or(|record| !record.retired)
             {
                 return Ok(None);
@@ -326,7 +328,7 @@ impl PeerGuard {
     /// Refuses a snapshot from another branch of the log. openraft would install it over committed
     /// records.
     pub fn check_snapshot(&self, part: &InstallRequest) -> Result<(), Refusal> {
-        // Read first: whatever is applied by then is also committed.
+        // Read the lineage before the commit position, so that everything it covers is committed.
         let own_lineage = self.shared.read(|state| state.timeline().lineage().clone());
         let end = part.meta.last_log_id.as_ref().map(raft_types::position);
         let Some((end, committed)) = end.zip(self.wal.committed()) else {
@@ -334,16 +336,20 @@ impl PeerGuard {
         };
 
         if part.offset > 0 {
-            // Later parts follow a checked one.
+            // Only the first chunk needs checking.
             return Ok(());
         }
 
         // A record that cannot be read stops the installation later, with a better message.
-        let Ok(start) = State::from_records(snapshot_body::first_record(&part.data)) else {
+        let Ok(snapshot_state) = State::from_records(snapshot_body::first_record(&part.data))
+        else {
             return Ok(());
         };
 
-        if snapshot_keeps((end, start.timeline().lineage()), (committed, &own_lineage)) {
+        if snapshot_keeps(
+            (end, snapshot_state.timeline().lineage()),
+            (committed, &own_lineage),
+        ) {
             return Ok(());
         }
         Err(Refusal::AgreedIsLost { committed })
@@ -366,12 +372,13 @@ impl PeerGuard {
 /// Entries of this node's log; `None` for one that this binary cannot read.
 type StoredEntries = Vec<(LogPosition, Option<raft_types::Entry>)>;
 
-/// For each node, the start that last sent an append and the sequence number of its newest.
+/// For each node, the boot that last sent an append, and the highest sequence number of its
+/// appends.
 #[derive(Default)]
 pub struct Appends(Mutex<BTreeMap<u64, (Boot, u64)>>);
 
 impl Appends {
-    /// [`PeerGuard::check_append`] against any log.
+    /// Like [`PeerGuard::check_append`], with the log passed in.
     pub fn check(
         &self,
         me: u64,
@@ -426,7 +433,8 @@ impl Appends {
             }))
     }
 
-    /// Only the newest append of a process shows where its log ends now. An overtaken one comes
+    /// Records the append's sequence number, and returns whether it is the highest from this boot.
+    /// Only that append shows where the sender's log ends now. One that arrives out of order comes
     /// from the same process, and so from the same log; openraft handles it.
     fn is_newest(&self, from: Admitted) -> bool {
         let mut appends = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -11,7 +11,7 @@ use std::time::Duration;
 pub struct LocalIdentity {
     pub node_id: u64,
     pub cluster_id: ClusterId,
-    /// The incarnation of its disk, and this start.
+    /// The incarnation of its disk, and this boot.
     pub boot: Boot,
     /// Its serving lease.
     pub lease: Duration,
@@ -42,7 +42,7 @@ impl LocalIdentity {
     }
 }
 
-/// The start that an answer names.
+/// The sender's boot, from the headers of an answer.
 pub fn named(headers: &HeaderMap) -> Option<Boot> {
     let text = |name| headers.get(name)?.to_str().ok();
     Boot::parse(text(wire::HEADER_INCARNATION)?, text(wire::HEADER_BOOT)?)

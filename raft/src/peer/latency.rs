@@ -27,8 +27,8 @@ pub enum Work {
 }
 
 impl Work {
-    /// The work behind a call, if that call is measured. Appends are measured by their sender: only
-    /// some write anything.
+    /// The kind of work behind a call, if its latency is measured here. Appends are measured where
+    /// they are sent, because only those with entries cause a write.
     pub fn of(path: &str) -> Option<Self> {
         match path {
             wire::PING | wire::PRE_VOTE | wire::VOTED | wire::HOLDINGS => Some(Self::None),
@@ -39,8 +39,8 @@ impl Work {
     }
 }
 
-/// How long a batch in flight delays the next. Between nearby nodes, whatever waits meanwhile is
-/// sent together; on a long link four batches share a round trip.
+/// How long a batch in flight delays the next one. Between nearby nodes, everything that queues up
+/// meanwhile is sent as one batch; on a long link, four batches are sent per round trip.
 pub fn turn(round_trip: Duration) -> Duration {
     (round_trip / 4).max(TURN_MIN)
 }
@@ -86,14 +86,14 @@ impl Latencies {
         // A peer with no measured write yet, as before an election, is assumed to write as slowly
         // as the others.
         let is_unknown = work == Work::Write && !latencies.contains_key(&(node, Work::Write));
-        // More work never takes less time.
-        let counts = |(peer, measured): (u64, Work)| {
+        // Include this peer's latencies for lighter work, because more work never takes less time.
+        let is_relevant = |(peer, measured): (u64, Work)| {
             (peer == node && measured <= work) || (is_unknown && measured == Work::Write)
         };
 
         let usual = latencies
             .iter()
-            .filter(|(key, _)| counts(**key))
+            .filter(|(key, _)| is_relevant(**key))
             .map(|(_, latency)| latency.mean + latency.deviation * 4)
             .max();
         (usual.unwrap_or_default() * 2)
@@ -106,19 +106,21 @@ impl Latencies {
         self.lock().get(&(node, work)).map(|latency| latency.mean)
     }
 
-    /// How many appends may follow an unanswered one; the more of its latency is distance, the
-    /// more. On a slow disk each would queue for its own write, where one larger append needs only
-    /// one.
+    /// How many appends may be pipelined behind an unanswered one: the larger the network's share
+    /// of the write latency, the more. On a slow disk, each pipelined append would queue for its
+    /// own write, whereas one larger append needs only one.
     pub fn appends_ahead(&self, node: u64) -> usize {
-        let Some((trip, write)) = self
+        let Some((round_trip, write)) = self
             .usual(node, Work::None)
             .zip(self.usual(node, Work::Write))
         else {
             return AHEAD_MAX;
         };
 
-        let eighths = trip.as_micros() * 8 / write.as_micros().max(1);
-        usize::try_from(eighths).unwrap_or(AHEAD_MAX).min(AHEAD_MAX)
+        let network_share_in_eighths = round_trip.as_micros() * 8 / write.as_micros().max(1);
+        usize::try_from(network_share_in_eighths)
+            .unwrap_or(AHEAD_MAX)
+            .min(AHEAD_MAX)
     }
 
     /// The round trip to the nearest quorum of Raft's current membership.

@@ -1,7 +1,7 @@
 //! Outgoing calls, over one pooled connection for each peer.
 //!
-//! An answer is used only if it comes from an admitted start of that member. A peer that refuses
-//! this node for good stops it.
+//! An answer is used only if it comes from an admitted boot of that member. If a peer rejects this
+//! node permanently, this node stops.
 
 use crate::peer::clocks::Clocks;
 use crate::peer::error::CallError;
@@ -51,21 +51,21 @@ pub struct Links {
     on_fatal: OnFatal,
     tls: Arc<ClientConfig>,
     channels: Mutex<BTreeMap<u64, (Member, Arc<PeerChannel>)>>,
-    /// Members that are called elsewhere than the membership says.
+    /// Members that are reached at a different address from the one in the membership.
     pub moved: Arc<Moved>,
     /// Tunnels to members that cannot be connected to directly.
     pub tunnels: Tunnels,
-    /// Lets channels open detours.
+    /// Lets channels open tunnels through this pool when a direct connection fails.
     myself: Weak<Self>,
     /// How long the peers take to answer.
     pub latencies: Latencies,
-    /// The time here and at the peers.
+    /// This node's clock report and those of its peers.
     pub clocks: Arc<Clocks>,
     /// Link quality.
     pub probes: Probes,
     /// Number of the next call.
     sequence: AtomicU64,
-    /// The calls of each node.
+    /// The calls received from each node.
     seen: Mutex<BTreeMap<u64, Calls>>,
 }
 
@@ -110,7 +110,7 @@ impl Links {
         &self.me
     }
 
-    /// The identity and trust of this process.
+    /// The TLS client configuration for calls to peers.
     pub const fn tls(&self) -> &Arc<ClientConfig> {
         &self.tls
     }
@@ -144,7 +144,7 @@ impl Links {
             .is_some_and(|(_, channel)| channel.fell_silent())
     }
 
-    /// The other members with an open connection. A node that was alone also has one to itself,
+    /// The other members with an open connection. A sole voter also has a connection to itself,
     /// which is left out.
     pub fn connected(&self) -> Vec<(u64, Member, Arc<PeerChannel>)> {
         let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
@@ -191,7 +191,7 @@ impl Links {
         response.map(|(answer, _server)| answer)
     }
 
-    /// The number of a call that is still to be made, for [`Links::call_numbered`].
+    /// Reserves a sequence number for [`Links::call_numbered`].
     pub fn next_number(&self) -> u64 {
         self.sequence.fetch_add(1, Ordering::Relaxed)
     }
@@ -246,8 +246,8 @@ impl Links {
         if answer.status() != StatusCode::OK {
             let status = answer.status();
             let reason = String::from_utf8_lossy(answer.body()).into_owned();
-            // A node that is only being identified may not be a member, and may belong to an
-            // earlier cluster.
+            // Only a member can expel this node. The target of an `IDENTIFY` call may not be a
+            // member, and may belong to an earlier cluster.
             let is_member = path != wire::IDENTIFY && sender(answer.headers()) == Some(node);
             let is_credible =
                 is_member && named(answer.headers()).is_some() && self.clocks.believes(node);
@@ -272,22 +272,22 @@ impl Links {
         let Ok(channel) = channel_to(&member.peer_addr, &self.tls) else {
             return false;
         };
-        self.start_behind(&channel, (node, member), deadline)
+        self.request_boot(&channel, (node, member), deadline)
             .await
             .is_ok()
     }
 
-    /// The start that serves at a member's address, admitted or not.
+    /// Asks which boot is serving at a member's address, whether or not that boot is admitted.
     pub async fn who(
         &self,
         (node, member): (u64, &Member),
         deadline: Duration,
     ) -> Result<Boot, CallError> {
-        self.start_behind(&*self.channel(node, member)?, (node, member), deadline)
+        self.request_boot(&*self.channel(node, member)?, (node, member), deadline)
             .await
     }
 
-    async fn start_behind(
+    async fn request_boot(
         &self,
         channel: &PeerChannel,
         to: (u64, &Member),
@@ -301,19 +301,19 @@ impl Links {
 
         let (answer, _server) =
             response.map_err(|source| CallError::Channel { node: to.0, source })?;
-        let start = named(answer.headers()).filter(|_| answer.status() == StatusCode::OK);
-        start.ok_or_else(|| CallError::refused(to.0, &answer))
+        let boot = named(answer.headers()).filter(|_| answer.status() == StatusCode::OK);
+        boot.ok_or_else(|| CallError::refused(to.0, &answer))
     }
 
-    /// Handles a peer's verdict that this node must not continue under its id.
+    /// Stops this node, because peer `by` has found that it must not continue under its id.
     pub fn expelled(&self, by: u64, reason: &str) {
         let reason = format!("node {by} does not let this node take part: {reason}");
         self.rejoin_guard.expel_for_good(&reason);
         (self.on_fatal)(&reason);
     }
 
-    /// Handles a rollback of this process. It stops taking part at once, and exits after the others
-    /// have had time to see the rollback in its answers, because an operator reads their logs.
+    /// Handles a rollback of this process. It stops taking part at once, but delays its exit so
+    /// that the other nodes see the rollback in its answers and log it for the operator.
     pub fn stop_after_rollback(self: &Arc<Self>, by: u64, reason: String) {
         self.rejoin_guard.expel_for_good(&reason);
         let links = Arc::clone(self);
@@ -364,8 +364,8 @@ impl Links {
         response.map_err(|source| CallError::Channel { node, source })
     }
 
-    /// Discards answers from another disk, an older start or a copy. Raft answers must come from an
-    /// admitted start. The first start seen of a member is stored.
+    /// Discards answers from another disk, an older boot or a copy. Raft answers must come from an
+    /// admitted boot. The first boot seen of a member is stored.
     fn check_answer(
         &self,
         (node, member): (u64, &Member),
@@ -398,20 +398,20 @@ impl Links {
             });
         };
 
-        let checked = if wire::requires_admitted_start(path) {
+        let boot_check = if wire::requires_admitted_start(path) {
             self.incarnations.check(node, &boot, &member.incarnation)
         } else {
             self.incarnations
                 .judge(node, &boot, &member.incarnation)
                 .map(drop)
         };
-        checked.map_err(reject)
+        boot_check.map_err(reject)
     }
 
     /// Records a member's call, and checks the sequence numbers that it reports for both nodes.
     ///
     /// # Errors
-    /// Why this node must stop.
+    /// The reason why this node must stop, if the headers show that it was rolled back.
     pub fn note_call(
         &self,
         from: u64,
@@ -487,7 +487,7 @@ impl Links {
         ))
     }
 
-    /// Fails if a peer has seen more calls from this start than it has made: then this process was
+    /// Fails if a peer has seen more calls from this boot than it has made: then this process was
     /// rolled back together with its memory.
     fn check_own_time(&self, peer: u64, headers: &HeaderMap) -> Result<(), String> {
         let header = headers
@@ -512,8 +512,9 @@ impl Links {
         Ok(())
     }
 
-    /// Stops this node if it was rolled back, and refuses the answer of a peer that was.
-    /// `seen_before` is what had been seen of the peer before the call.
+    /// Stops this node if the answer shows that it was rolled back, and discards the answer if the
+    /// peer was. `seen_before` is the peer's boot and highest call number as known before this
+    /// call.
     fn check_time(
         self: &Arc<Self>,
         (node, member): (u64, &Member),
@@ -608,16 +609,16 @@ fn detour(links: &Weak<Links>, node: u64) -> Detour {
         let links = links.upgrade();
         Box::pin(async move {
             let links = links.ok_or(io::ErrorKind::NotConnected)?;
-            if let Some(lent) = links.tunnels.take(node) {
-                return Ok(lent);
+            if let Some(lent_tunnel) = links.tunnels.take(node) {
+                return Ok(lent_tunnel);
             }
 
-            let helpers = links
+            let relays = links
                 .connected()
                 .into_iter()
-                .filter(|(helper, ..)| *helper != node);
-            let attempts: Vec<_> = helpers
-                .map(|helper| Box::pin(links.tunnel(helper, node, None)))
+                .filter(|(relay, ..)| *relay != node);
+            let attempts: Vec<_> = relays
+                .map(|relay| Box::pin(links.tunnel(relay, node, None)))
                 .collect();
             if attempts.is_empty() {
                 return Err(io::ErrorKind::HostUnreachable.into());

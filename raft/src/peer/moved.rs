@@ -8,10 +8,10 @@ use tokio::sync::Notify;
 /// The members that have moved.
 #[derive(Debug, Default)]
 pub struct Moved {
-    /// By node id: what the membership said when the node was found elsewhere, and how it is
-    /// reached.
+    /// By node id: the member as the membership listed it when the move was detected, and the
+    /// member as it is reached now.
     found: Mutex<BTreeMap<u64, (Member, Member)>>,
-    /// Notified when another is found.
+    /// Notified when a move is detected.
     pub news: Notify,
 }
 
@@ -33,7 +33,8 @@ impl Moved {
         self.news.notify_one();
     }
 
-    /// How a member is reached, if that differs from `known`. A later membership takes precedence.
+    /// The member's current address and name, if it has moved from `known`. Once the membership
+    /// lists anything else than it did at the move, the membership takes precedence.
     pub fn now(&self, node: u64, known: &Member) -> Option<Member> {
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         found

@@ -112,7 +112,7 @@ struct Peer {
     wal: Arc<Wal>,
     acked: Arc<AckedPositions>,
     ends: Arc<Ends>,
-    /// The index at which its log ended when it was first asked.
+    /// The index at which the peer's log ended when this leader first asked.
     end: AtomicU64,
     target: u64,
     member: Member,
@@ -165,8 +165,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 impl Peer {
-    /// The peer's disk holds this node's log up to `matched`, of which `committed` was agreed when
-    /// it was sent.
+    /// Records that the peer's disk holds this node's log up to `matched`. `committed` is this
+    /// node's commit position when the append was sent.
     fn acknowledged(&self, vote: &Vote, matched: Option<LogId>, committed: Option<LogPosition>) {
         let matched = matched.as_ref().map(raft_types::position);
         self.acked
@@ -187,8 +187,8 @@ impl Peer {
             .is_ok_and(|stored| stored.is_some_and(|stored| stored.leader_id() == vote.leader_id()))
     }
 
-    /// Stops this leader if the follower holds more of its own entries than it does: the leader was
-    /// rolled back.
+    /// Stops this leader if the follower holds entries that this leader wrote but no longer has,
+    /// which means that the leader was rolled back.
     async fn stop_if_rolled_back(&self, vote: &Vote) {
         let time_limit =
             self.links
@@ -252,7 +252,8 @@ impl Peer {
     }
 }
 
-/// A refusal (another cluster, two processes of one id) is not worth an immediate retry either.
+/// Maps a failed call to openraft's error. Refusals (another cluster, two processes with one id)
+/// count as `Unreachable`, so that openraft backs off instead of retrying at once.
 fn transport_error<E: std::error::Error>(error: &CallError) -> RpcError<E> {
     match error {
         // The peer or this node is starting, or has a wrong clock. That is logged elsewhere if it
@@ -293,10 +294,10 @@ impl Peer {
         };
         metrics::counter!("consigner_raft_append_rpcs_total", "kind" => kind).increment(1);
 
-        // Before the call: the answer to a later append may come first.
-        let had_previous =
+        // Read this before the call, because the answer to a later append may arrive first.
+        let had_acked_previous =
             request.prev_log_id.is_some() && self.has_taken(&request.vote, request.prev_log_id);
-        if !had_previous {
+        if !had_acked_previous {
             let follower = (self.target, self.end.load(Ordering::Relaxed));
             overlap::extend(&mut request, follower, |indexes| {
                 overlap::read(&self.wal, indexes)
@@ -304,8 +305,8 @@ impl Peer {
         }
 
         let committed = self.wal.committed();
-        // The follower compares the end of this log with its own, unless an append with a higher
-        // number has arrived.
+        // Take the sequence number before reading the end of the log: the follower compares that
+        // end with its own only if no append with a higher number has arrived.
         let number = self.links.next_number();
         let append = wire::Append {
             leader_last: self.wal.last(),
@@ -363,7 +364,7 @@ impl Peer {
             }
             // A follower that no longer holds what it acknowledged was rolled back. Passing the
             // conflict on would make openraft stop this leader.
-            AppendResponse::Conflict if had_previous && !is_ahead => {
+            AppendResponse::Conflict if had_acked_previous && !is_ahead => {
                 let rollback = BootRefusal::PutBack { node: self.target };
                 tracing::error!(node = self.target, reason = %rollback, "stopped replicating to a follower that was rolled back");
                 return Err(RPCError::Unreachable(Unreachable::new(&rollback)));
@@ -503,8 +504,8 @@ impl PeerNetwork {
         }
     }
 
-    /// The first append under a vote. openraft finds the end of a follower's log by bisection,
-    /// which takes ten round trips for a thousand entries. Asking the follower takes one.
+    /// Sends the first append under a vote, starting where the follower says that its log ends.
+    /// That takes one round trip, whereas openraft's bisection takes ten for a thousand entries.
     async fn find_log_end(&mut self, vote: Vote) -> Result<(), RpcError> {
         let end = self.peer.common_end(vote).await?;
         self.end_known = Some((vote, end.is_some()));
@@ -548,7 +549,7 @@ impl PeerNetwork {
         self.in_flight.pop_front();
         let answer = match answer {
             Ok(answer) => answer,
-            Err(ended) => Err(RPCError::Network(NetworkError::new(&ended))),
+            Err(join_error) => Err(RPCError::Network(NetworkError::new(&join_error))),
         };
 
         match &answer {
@@ -559,7 +560,8 @@ impl PeerNetwork {
                 self.held = None;
                 self.end_known = Some((vote, false));
             }
-            // It may only have queued behind a large append.
+            // The heartbeat may only have queued behind a large append, so keep the appends in
+            // flight.
             Err(_) if is_heartbeat => return answer,
             Ok(AppendResponse::PartialSuccess(_) | AppendResponse::HigherVote(_)) | Err(_) => {}
         }
@@ -578,21 +580,21 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
         _: RPCOption,
     ) -> Result<AppendResponse, RpcError> {
         let vote = request.vote;
-        let wanted = request.entries.last().map(|entry| entry.log_id);
+        let last_requested = request.entries.last().map(|entry| entry.log_id);
 
         self.in_flight
             .retain(|sent| sent.vote == vote && !sent.is_heartbeat());
 
-        if wanted.is_some()
+        if last_requested.is_some()
             && self.held_under(vote).is_none()
             && self.end_known.is_none_or(|(under, _)| under != vote)
         {
             self.find_log_end(vote).await?;
         }
 
-        while wanted.is_some() {
+        while last_requested.is_some() {
             match self.held_under(vote) {
-                held if held >= wanted => return Ok(AppendResponse::Success),
+                held if held >= last_requested => return Ok(AppendResponse::Success),
                 held if held > request.prev_log_id => {
                     return Ok(AppendResponse::PartialSuccess(held));
                 }
@@ -602,13 +604,13 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
             let Some(sent) = self.in_flight.pop_front() else {
                 break;
             };
-            let is_asked_for = sent.previous == request.prev_log_id;
+            let is_requested_append = sent.previous == request.prev_log_id;
             match self.answer(sent).await {
                 higher @ Ok(AppendResponse::HigherVote(_)) => return higher,
                 // The conflict is spurious if the peer has accepted the previous entry since: this
                 // append overtook that one.
                 Ok(AppendResponse::Conflict)
-                    if is_asked_for && !self.peer.has_taken(&vote, request.prev_log_id) =>
+                    if is_requested_append && !self.peer.has_taken(&vote, request.prev_log_id) =>
                 {
                     return Ok(AppendResponse::Conflict);
                 }

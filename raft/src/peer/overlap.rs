@@ -9,19 +9,20 @@ use crate::consensus::raft_types::{self, AppendRequest, Entry};
 use consigner_storage::log::Wal;
 use std::ops::RangeInclusive;
 
-/// More than are pipelined: a follower may have accepted those after an entry that it refused.
+/// How many entries to resend. More than can be pipelined, because a follower may have accepted
+/// pipelined entries after one that it refused.
 const ENTRIES: u64 = 8;
 
-/// Extends an append backwards if it follows an entry that its sender or `follower` wrote under an
-/// earlier vote. The follower's log ended at index `end` when this leader first asked. `read` may
-/// omit the first entries.
+/// Prepends earlier entries to an append, if its previous entry was written by this leader or by
+/// `follower` under an earlier vote. `end` is the index at which the follower's log ended when this
+/// leader first asked. `read` may omit entries at the start of the range.
 pub fn extend(
     request: &mut AppendRequest,
     (follower, end): (u64, u64),
     read: impl FnOnce(RangeInclusive<u64>) -> Vec<Entry>,
 ) {
-    // Past that end the append must conflict: an earlier start could match an entry that was never
-    // compared.
+    // An append that starts past the follower's end must be left to conflict: starting it earlier
+    // could make it match an entry whose content was never compared.
     let Some(previous) = request.prev_log_id.filter(|previous| previous.index <= end) else {
         return;
     };
@@ -41,7 +42,7 @@ pub fn extend(
     }
 }
 
-/// The last of these entries that fit into one append, and the one before them.
+/// Reads the newest entries in `indexes` that fit into one append, plus the entry before them.
 pub fn read(wal: &Wal, indexes: RangeInclusive<u64>) -> Vec<Entry> {
     let mut entries = Vec::new();
     let mut size = 0;

@@ -6,7 +6,8 @@ use consigner_net::ChannelError;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-/// Consecutive unanswered probes after which a peer is gone; fewer than mark its link as lossy.
+/// Consecutive unanswered probes after which a peer is reported as gone. This is fewer than it
+/// takes to mark its link as lossy.
 const MISSED_MAX: u32 = 3;
 
 /// Which peers answer.
@@ -15,7 +16,7 @@ pub struct Presence(BTreeMap<u64, ProbeHistory>);
 
 #[derive(Debug)]
 struct ProbeHistory {
-    /// Its last answer, or the first probe.
+    /// When the peer last answered, or else when it was first probed.
     since: Instant,
     missed: u32,
     /// Whether it was logged that the peer is up, but refuses this node or is refused.
@@ -52,7 +53,7 @@ impl Presence {
                 .then(|| PresenceChange::Back(before.since.elapsed().as_secs()));
         };
 
-        // Probes from the time of an outage still fail after its end.
+        // Ignore probes that were sent during an outage and time out after it has ended.
         if sent_at < history.since {
             return None;
         }
@@ -60,7 +61,7 @@ impl Presence {
         history.missed = history.missed.saturating_add(1);
         // A peer that comes back with a wrong certificate or configuration needs another remedy
         // than one that is down.
-        let refuses = matches!(
+        let is_refusal = matches!(
             failure,
             CallError::Refused { .. }
                 | CallError::Channel {
@@ -69,10 +70,10 @@ impl Presence {
                 }
         );
 
-        let is_news = history.missed == MISSED_MAX
-            || (history.missed > MISSED_MAX && refuses && !history.is_refusal_logged);
-        history.is_refusal_logged |= is_news && refuses;
-        is_news.then(|| PresenceChange::Gone(one_line(failure)))
+        let should_log = history.missed == MISSED_MAX
+            || (history.missed > MISSED_MAX && is_refusal && !history.is_refusal_logged);
+        history.is_refusal_logged |= should_log && is_refusal;
+        should_log.then(|| PresenceChange::Gone(one_line(failure)))
     }
 
     /// Whether the peer was last reported as gone.

@@ -1,8 +1,8 @@
 //! The quality of the link to each member, measured by probes that wait for nothing but the
 //! network.
 //!
-//! Other calls cannot tell: they give up early, so that a far member, a lossy link and a dead
-//! machine look alike to them.
+//! Other calls cannot measure this: their timeouts are short, so a distant member, a lossy link and
+//! a dead machine all look the same.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -63,8 +63,8 @@ impl Probes {
         let fastest = answered.first().copied().unwrap_or_default();
         let on_time = answered.partition_point(|sample| *sample < fastest + RESEND);
 
-        // A share of the whole window: one failure right after the start is not a link that loses
-        // everything.
+        // Divide by the whole window, so that one failure just after boot does not count as 100 %
+        // loss.
         let loss_percent = u8::try_from((probes.len() - on_time) * 100 / WINDOW).unwrap_or(100);
         Quality {
             round_trip: answered.get(on_time / 2).copied(),

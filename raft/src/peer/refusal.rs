@@ -31,7 +31,7 @@ pub enum Refusal {
     /// The caller claims this node's own id.
     #[error("two nodes have the id {0}: this node and the caller")]
     OwnId(u64),
-    /// Another start of the caller's id serves at its address.
+    /// Another boot of the caller's id serves at its address.
     #[error(
         "another start of node {node} serves at {address}: two copies of one disk; this process \
          waits until the other one stops"
@@ -41,7 +41,7 @@ pub enum Refusal {
         /// The address at which the other start answers.
         address: String,
     },
-    /// The caller's start is not admitted.
+    /// The caller's boot is not admitted.
     #[error(transparent)]
     Boot(#[from] BootRefusal),
     /// The caller's disk does not hold what it acknowledged.
@@ -58,7 +58,7 @@ pub enum Refusal {
         /// What it acknowledged.
         behind: Behind,
     },
-    /// The caller means another disk than this node has.
+    /// The caller expects this node to have a different disk.
     #[error(
         "node {here} was admitted with disk {meant}, but has a different one: the disk was wiped \
          or exchanged; {}",
@@ -72,7 +72,7 @@ pub enum Refusal {
         /// Whether this node's own membership confirms the caller.
         is_ours: bool,
     },
-    /// A leader calls a node that believes itself to be the only voter.
+    /// A leader calls a node whose own membership lists it as the only voter.
     #[error(
         "node {leader} leads this cluster, but the disk of node {here} knows only itself: it is from before the cluster \
          grew; {}",
@@ -127,7 +127,7 @@ pub enum Refusal {
         /// Whether this node wrote it, when it led.
         is_ours: bool,
     },
-    /// The leader's log contradicts what was agreed.
+    /// The leader's log contradicts entries that this node has committed.
     #[error(
         "the cluster has lost records that were committed and that this disk holds, up to log \
          index {}: keep this disk, it may be the only one that has them. This node no longer \
@@ -194,8 +194,8 @@ impl Refusal {
         )
     }
 
-    /// Whether the caller did not prove to be a member. It is not told which disk this is: only
-    /// members know that.
+    /// Whether the caller has not proved to be a member. The answer then omits this disk's
+    /// incarnation, because knowing it is taken as evidence of membership.
     pub fn is_to_stranger(&self) -> bool {
         matches!(
             self,
@@ -228,8 +228,9 @@ fn describe_loss(last: Option<LogPosition>, term: u64, behind: Behind) -> String
     }
 }
 
-/// Whether a member's answer tells node `me` to stop. Older versions send that status to whichever
-/// node exposes a rewritten entry; only their text names the entry's author.
+/// Whether a member's answer tells node `me` to stop. Older releases send 410 to whichever node
+/// reveals a rewritten entry, even if another node wrote it, so the entry's author is parsed from
+/// the message.
 pub fn expels(me: u64, status: StatusCode, reason: &str) -> bool {
     let author = reason
         .strip_prefix("node ")

@@ -50,7 +50,7 @@ impl Cluster {
         let to = headers
             .get(wire::HEADER_TUNNEL)
             .and_then(|to| to.to_str().ok()?.parse::<u64>().ok());
-        // The relaying member was checked when it connected.
+        // The original address can be trusted: the relaying member was checked when it connected.
         let origin = headers
             .get(wire::HEADER_TUNNEL_FROM)
             .and_then(|from| from.to_str().ok()?.parse().ok());
@@ -77,7 +77,7 @@ impl Cluster {
                 return;
             };
             if let Some(mut onward) = onward {
-                // However it ends, both ends notice.
+                // Errors need no handling: both ends notice when the tunnel closes.
                 drop(tokio::io::copy_bidirectional(&mut tunnel, &mut onward).await);
             } else if to == Some(from) {
                 links.tunnels.keep(from, tunnel);
@@ -112,8 +112,8 @@ pub async fn lend_tunnels(cluster: Cluster) {
             continue;
         };
 
-        // A tunnel serves one connection: a member that has called since, or was gone, may need the
-        // next one.
+        // A tunnel serves only one connection. Forget it once the member has called or
+        // disconnected, so that the member can be lent another.
         let is_unused = |id: u64, age: Duration| {
             links.is_connected(id) && links.silence(id).is_none_or(|silence| silence >= age)
         };

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 /// No call stays in flight for longer.
 const CALL_MAX: Duration = Duration::from_secs(3);
 
-/// The calls of one start of a node.
+/// The calls of one boot of a node.
 #[derive(Debug, Clone, Copy)]
 pub struct Calls {
     pub boot: Boot,
@@ -16,9 +16,9 @@ pub struct Calls {
     settled: u64,
     /// The number that becomes `settled` [`CALL_MAX`] after this instant.
     settles: (Instant, u64),
-    /// When the last one came.
+    /// When the last call arrived.
     pub last: Instant,
-    /// Its serving lease; zero if it did not say.
+    /// The caller's serving lease; zero if it did not send one.
     pub lease: Duration,
 }
 
@@ -34,7 +34,8 @@ impl Calls {
         }
     }
 
-    /// Records a call. Returns whether it can only come from a rollback of the same start.
+    /// Records a call. Returns `true` if its number is too old for a delayed call, which means that
+    /// the process was rolled back.
     pub fn take(&mut self, number: u64, now: Instant) -> bool {
         self.newest = self.newest.max(number);
         self.last = now;

@@ -44,15 +44,16 @@ pub struct PeerService {
 /// How long a body may take: enough for the largest, a snapshot chunk, over a far and lossy link.
 const BODY_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Appends handed to openraft at once. The leader resends what it gave up on, and cancelling a call
-/// does not take the message back out of openraft's queue: a hung disk would fill the memory.
+/// The most appends that openraft is handed at once. The leader resends appends that timed out, and
+/// cancelling a call does not remove its message from openraft's queue, so without a limit a hung
+/// disk would exhaust the memory.
 const APPENDS_MAX: usize = 16;
 
 /// A refusal with its status.
 struct ErrorResponse(StatusCode, String);
 
-/// How often it is logged that a caller knows this node by another disk: a leader calls all the
-/// time.
+/// How often to log that a caller expects this node to have a different disk. Throttled, because a
+/// leader calls constantly.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 impl PeerService {
@@ -153,12 +154,12 @@ impl PeerService {
         body: Incoming,
     ) -> Result<Bytes, ErrorResponse> {
         if from.is_member {
-            let noted =
+            let rollback_check =
                 self.cluster
                     .peers
                     .links
                     .note_call(from.node, from.boot, from.sequence, headers);
-            noted.map_err(|reason| {
+            rollback_check.map_err(|reason| {
                 self.cluster
                     .peers
                     .links
@@ -172,7 +173,7 @@ impl PeerService {
         }
 
         if path == wire::VOTE {
-            // Before the rejoin guard is checked, because it may close during the wait.
+            // Wait before checking the rejoin guard, because the guard may close during the wait.
             self.cluster.liveness.elections.outwait_lease().await;
         } else if path == wire::APPEND {
             self.cluster
@@ -206,11 +207,12 @@ impl PeerService {
         }
     }
 
-    /// A node with a wrong clock can neither lead nor follow, so it counts as one node down.
+    /// Refuses a call if the two clocks differ and the cluster relies on them. A node with a wrong
+    /// clock can then neither lead nor follow, which is no worse than that node being down.
     fn check_clock(&self, headers: &HeaderMap) -> Result<(), ErrorResponse> {
-        let is_apart = Stamp::read(headers)
+        let clocks_differ = Stamp::read(headers)
             .is_some_and(|stamp| !clocks_agree(stamp.report.clock_ms, now_ms()));
-        if is_apart
+        if clocks_differ
             && self
                 .cluster
                 .read(|state| self.cluster.local.time.needs_agreed_time(state))
@@ -381,7 +383,7 @@ impl PeerService {
         self.cluster.tasks.stop_for(refusal);
     }
 
-    /// Off the async threads: the join token is read from its file.
+    /// Runs on a blocking thread, because it reads the join token from its file.
     async fn identify(&self, body: &Bytes) -> Result<Bytes, ErrorResponse> {
         let cluster = self.cluster.clone();
         let request = read(body)?;

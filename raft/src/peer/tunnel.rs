@@ -19,7 +19,7 @@ pub struct Tunnels {
 }
 
 impl Tunnels {
-    /// Sets the entrance once the node serves its peers.
+    /// Sets the acceptor for incoming tunnels, once the peer listener is running.
     pub fn open(&self, tunnel_acceptor: TunnelAcceptor) {
         // A process has only one peer listener.
         drop(self.tunnel_acceptor.set(tunnel_acceptor));

@@ -27,7 +27,7 @@ pub const HEADER_TO: &str = "x-consigner-to";
 /// Header, of calls and of answers: the incarnation of the sender's data directory, 32 hexadecimal
 /// digits.
 pub const HEADER_INCARNATION: &str = "x-consigner-incarnation";
-/// Header, of calls and of answers: counter and nonce of the sender's start
+/// Header, of calls and of answers: counter and nonce of the sender's boot
 /// ([`consigner_storage::Boot::tag`]).
 pub const HEADER_BOOT: &str = "x-consigner-boot";
 /// Header: the incarnation of the node that the sender means to reach; absent when the sender does
@@ -37,15 +37,17 @@ pub const HEADER_TO_INCARNATION: &str = "x-consigner-to-incarnation";
 pub const HEADER_SEQUENCE: &str = "x-consigner-sequence";
 /// The caller's serving lease in milliseconds; older versions do not say it.
 pub const HEADER_LEASE: &str = "x-consigner-lease";
-/// Header, of calls and of answers: the start of the receiver that called the sender last, and the
-/// number of that call: `<tag>/<number>`. A receiver that remembers fewer calls was rolled back.
+/// Header, of calls and of answers: the boot and sequence number of the newest call that the sender
+/// has received from the recipient, as `<tag>/<number>`. A recipient that remembers making fewer
+/// calls was rolled back.
 pub const HEADER_SEEN: &str = "x-consigner-seen";
 /// Header, of calls and of answers: `<clock>/<running since>/<quiet since>/<term of the last
 /// entry>`, the times in milliseconds since the Unix epoch. Every version with rules 5 sends it.
 pub const HEADER_TIME: &str = "x-consigner-time";
 
-/// Header of a CONNECT call: the node at whose end of the tunnel the bytes are to arrive. The
-/// receiver passes them on, or keeps the tunnel for calls of its own if it is the sender's.
+/// Header of a CONNECT call: the id of the tunnel's destination node. The receiver relays the bytes
+/// to that node. If the id is the sender's own, the receiver keeps the tunnel for calling the
+/// sender.
 pub const HEADER_TUNNEL: &str = "x-consigner-tunnel";
 
 /// Header of a relayed CONNECT call: its original address, which the destination checks against its
@@ -82,7 +84,7 @@ pub const AUTHORIZE: &str = "/cluster/authorize";
 pub const PROPOSE: &str = "/cluster/propose";
 /// The leader's commit index, confirmed by a quorum.
 pub const BARRIER: &str = "/cluster/barrier";
-/// Waits, a little, until a node has applied an index and its keyring follows.
+/// Waits briefly until a node has applied an index and its keyring has caught up with it.
 pub const SETTLE: &str = "/cluster/settle";
 /// Renews a follower's serving lease.
 pub const PING: &str = "/cluster/ping";
@@ -97,16 +99,18 @@ pub const MEMBERSHIP: &str = "/cluster/membership";
 pub const HELLO: &str = "/cluster/hello";
 /// The sender's view of the members and their addresses. Unknown to 0.1 before members could move.
 pub const MEMBERS: &str = "/cluster/members";
-/// Nothing but the headers of the answer: which start of a node serves at its address.
+/// Asks which boot of a node serves at its address. The answer is in the headers; the body is
+/// empty.
 pub const WHO: &str = "/cluster/who";
-/// Asks what a node's disk holds, after a start. Unknown to 0.1 before rollback detection.
+/// Asks what a node's disk holds, after a boot. Unknown to 0.1 before rollback detection.
 pub const HOLDINGS: &str = "/cluster/holdings";
 /// Tells a member to raise all histories before it signs as leader.
 pub const FLOOR_DUE: &str = "/cluster/floor-due";
-/// The note left by the restore that created a member's disk. Unknown to 0.1 before such notes.
+/// The record left by the restore that created a member's disk. Unknown to builds of 0.1 that
+/// predate such records.
 pub const RESTORED: &str = "/cluster/restored";
-/// Rows of a member's outbox, for one that misses some. Unknown to 0.1 before there was an archive:
-/// no such call.
+/// Rows of a member's outbox, for a member that lacks some. Unknown to builds of 0.1 that predate
+/// the archive.
 pub const RECORDED: &str = "/cluster/recorded";
 /// A question of one keyholder to another. Unknown to 0.1 before there were keyholders.
 pub const KEYHOLDER: &str = "/cluster/keyholder";
@@ -122,13 +126,14 @@ pub struct Append {
     pub request: AppendRequest,
 }
 
-/// Some earlier versions leave their round trips out of a status unless they are asked with this.
+/// The body of a status request. Some earlier versions omit their round trips unless they receive
+/// this value.
 pub const STATUS_FORM: u32 = 2;
 
 /// Asks for a status with the node's activity. Earlier versions answer without it.
 pub const STATUS_FORM_ACTIVITY: u32 = 3;
 
-/// Whether a path requires an admitted start on both ends.
+/// Whether a path requires an admitted boot on both ends.
 pub fn requires_admitted_start(path: &str) -> bool {
     !matches!(
         path,
@@ -148,7 +153,7 @@ pub struct Hello {
     pub last: Option<LogPosition>,
     /// The term of its stored vote; 0 without one.
     pub term: u64,
-    /// Whether to store this start. The first round only asks, so that a copy that one member
+    /// Whether to store this boot. The first round only asks, so that a copy that one member
     /// refuses has not replaced the original at another.
     pub register: bool,
 }
@@ -173,7 +178,7 @@ pub enum RejoinResponse {
 /// See [`RejoinResponse::Welcome`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The newest starts that this node has admitted, by node id: incarnation and tag.
+    /// The newest boots that this node has admitted, by node id: incarnation and tag.
     pub boots: Vec<(u64, String, String)>,
     /// The members as this node knows them.
     pub members: BTreeMap<u64, Member>,
@@ -184,7 +189,7 @@ pub struct Welcome {
 pub struct LogStatusReply {
     /// The end of its log.
     pub last: Option<LogPosition>,
-    /// Whether it has run without a break and holds every record that was agreed.
+    /// Whether it has run without a break and holds every record that was committed.
     pub is_complete: bool,
     /// Whether records may be lost, and the histories are not raised yet.
     pub is_floor_due: bool,
@@ -202,14 +207,14 @@ pub struct Voted {
 }
 
 impl Voted {
-    /// Whether this voter knows of nothing newer than `leader`. A leader that was rolled back has
-    /// its votes, but lacks entries.
+    /// Whether this voter knows of no newer vote or entry than `leader`. The logs are compared too,
+    /// because a leader that was rolled back still has its voters' votes, but lacks entries.
     pub fn backs(&self, leader: &Self) -> bool {
         self.vote.leader_id() <= leader.vote.leader_id() && self.last <= leader.last
     }
 }
 
-/// Intents that arrived at a follower meanwhile.
+/// A batch of intents that a follower forwards to the leader.
 pub type Authorize = Vec<SignIntent>;
 /// One answer per intent, in order.
 pub type Authorized = Vec<Result<Logged<Verdict>, Failure>>;
@@ -253,7 +258,7 @@ pub enum Failure {
     },
 }
 
-/// Asks whether a node has applied an index and its keyring follows.
+/// Asks whether a node has applied an index and its keyring has caught up with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settle {
     pub index: Option<u64>,
@@ -264,16 +269,16 @@ pub struct Settle {
 /// The answer to [`Settle`]. The text completes "node 2 ..".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Settling {
-    /// Applied, and the keyring follows.
+    /// The index is applied, and the keyring has caught up.
     #[error("has settled")]
     Done,
     /// The index is not applied yet.
     #[error("has not applied the newest commands yet")]
     Applying,
-    /// Applied, but the keyring does not follow yet.
+    /// The index is applied, but the keyring has not caught up yet.
     #[error("has not opened all keys yet, or is still signing with removed keys")]
     Keys,
-    /// Too many wait there already.
+    /// Too many callers are already waiting at that node.
     #[error("has too many callers waiting")]
     Busy,
 }
@@ -287,8 +292,8 @@ pub struct Pong {
     pub term: u64,
     /// Its commit index.
     pub commit_index: Option<u64>,
-    /// If it leads: by how much its acknowledgement is too old for `leads`. One from a distant
-    /// quorum nearly always is.
+    /// If the node leads: by how much its last quorum acknowledgement is too old for `leads` to be
+    /// true. With a distant quorum it is nearly always too old.
     #[serde(default)]
     pub overdue: Option<Duration>,
     /// Whether it cannot sign with all keys, so that no client should be redirected to it.

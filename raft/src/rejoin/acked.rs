@@ -1,4 +1,5 @@
-//! The log positions that each peer has acknowledged. A disk below them was rolled back.
+//! The log positions that each peer has acknowledged. If a peer's log ends before its position, its
+//! disk was rolled back.
 //!
 //! They are kept in memory; the leader makes them durable ([`super::positions`]).
 
@@ -25,8 +26,8 @@ impl AckedPositions {
         }
     }
 
-    /// A follower holds the leader's log up to `matched`. `term` is the leader's, `committed` how
-    /// far it has agreed.
+    /// Records that follower `node` holds this leader's log up to `matched`. `term` is the leader's
+    /// term, and `committed` its commit position.
     pub fn acknowledged(
         &self,
         node: u64,
@@ -40,7 +41,7 @@ impl AckedPositions {
             .acknowledged(term, matched, committed);
     }
 
-    /// A peer gave this node its vote.
+    /// Records that `node` voted for this node in `term`.
     pub fn voted(&self, node: u64, term: u64) {
         self.lock().entry(node).or_default().voted(term);
     }
@@ -57,10 +58,10 @@ impl AckedPositions {
 
     /// The position that a peer's disk must reach, from this process's observations and the
     /// recorded positions.
-    pub fn behind(&self, node: u64, noted: Option<NodePosition>, term: u64) -> Behind {
+    pub fn behind(&self, node: u64, recorded: Option<NodePosition>, term: u64) -> Behind {
         let acked = self.lock().get(&node).copied().unwrap_or_default();
-        let noted = noted.max(self.noted.get(&node).copied());
-        acked.behind(noted.map(position), term)
+        let recorded = recorded.max(self.noted.get(&node).copied());
+        acked.behind(recorded.map(position), term)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Acked>> {
@@ -68,16 +69,16 @@ impl AckedPositions {
     }
 }
 
-/// The log's form of a noted position.
-pub fn position(noted: NodePosition) -> LogPosition {
+/// Converts a position recorded in the replicated state into a log position.
+pub fn position(recorded: NodePosition) -> LogPosition {
     LogPosition {
-        term: noted.term,
-        node: noted.leader,
-        index: noted.index,
+        term: recorded.term,
+        node: recorded.leader,
+        index: recorded.index,
     }
 }
 
-/// The noted form of a position.
+/// Converts a log position into the form that the replicated state records.
 pub fn noted(position: LogPosition) -> NodePosition {
     NodePosition {
         term: position.term,

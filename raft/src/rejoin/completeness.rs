@@ -13,8 +13,8 @@ use std::time::Duration;
 /// Polls of the other voters per lease length.
 pub const POLLS_PER_LEASE: u32 = 3;
 
-/// The state of a voter that answers. One that has lost what it acknowledged takes no more appends
-/// of this node.
+/// Classifies a voter by its answer to a poll. A voter that has lost entries which it acknowledged
+/// counts as `Refused`, because it accepts no more appends from this node.
 pub fn voter_state(node: u64, answer: &PreVote, acked: &AckedPositions) -> VoterState {
     if answer.last.is_some() && answer.last < acked.matched(node, answer.term) {
         return VoterState::Refused;
@@ -31,7 +31,7 @@ pub fn voter_state(node: u64, answer: &PreVote, acked: &AckedPositions) -> Voter
 #[derive(Debug)]
 pub struct Completeness {
     observations: Mutex<Observations>,
-    /// Whether a quorum that can take appends answered the last poll.
+    /// Whether the last poll was answered by a quorum of voters that can accept appends.
     sees_quorum: AtomicBool,
 }
 
@@ -48,12 +48,12 @@ impl Completeness {
         self.lock().complete(since.0);
     }
 
-    /// Whether it holds everything now.
+    /// Whether this node currently holds every committed record.
     pub fn is_complete(&self) -> bool {
         self.lock().is_complete(Instant::now().0)
     }
 
-    /// Whether a quorum can be reached, whoever it follows.
+    /// Whether this node can reach a quorum, regardless of which leader those voters follow.
     pub fn sees_quorum(&self) -> bool {
         self.sees_quorum.load(Ordering::Relaxed)
     }

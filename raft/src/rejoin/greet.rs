@@ -1,4 +1,4 @@
-//! The answering side of the join handshake: judges a peer that has started.
+//! The answering side of the join handshake: decides whether to admit a peer that has just started.
 
 use crate::cluster::Cluster;
 use crate::peer::error::CallError;
@@ -31,22 +31,26 @@ impl Cluster {
             .incarnations
             .judge(node, &from.boot, &member.incarnation)?;
 
-        // Checked for a known start, too: a member that knew less may have reported it.
-        let noted = self.read(|state| state.position_of(node));
-        let behind = self.rejoin.acked.behind(node, noted, hello.term);
-        if behind.holds(hello.last, hello.term) {
+        // Check the log position even if this boot is already known: this node may have learned of
+        // the boot from a member that knew of fewer acknowledgements.
+        let recorded_position = self.read(|state| state.position_of(node));
+        let minimum = self
+            .rejoin
+            .acked
+            .behind(node, recorded_position, hello.term);
+        if minimum.holds(hello.last, hello.term) {
             let reason = Refusal::RolledBack {
                 node,
                 last: hello.last,
                 term: hello.term,
-                behind,
+                behind: minimum,
             }
             .to_string();
-            if boot_order == BootOrder::Same && hello.term >= behind.term {
-                // In a task of its own: the refusal must not wait for it.
+            if boot_order == BootOrder::Same && hello.term >= minimum.term {
+                // Spawned, so that the refusal does not wait for the extra call.
                 tokio::spawn(self.clone().report_unless_overtaken(
                     (node, member),
-                    behind.floor,
+                    minimum.floor,
                     reason.clone(),
                 ));
             } else {
@@ -54,8 +58,8 @@ impl Cluster {
             }
 
             return Ok(RejoinResponse::Behind {
-                floor: behind.floor,
-                term: behind.term,
+                floor: minimum.floor,
+                term: minimum.term,
                 reason,
             });
         }
@@ -65,9 +69,11 @@ impl Cluster {
         }
 
         if !hello.register {
+            // The first round stores nothing. It only checks that no other boot of this node is
+            // serving at the member's address.
             let deadline = WHO_DEADLINE + self.peers.links.probes.round_trip(node);
-            let serving = self.peers.links.who((node, &member), deadline).await.ok();
-            return match serving.filter(|serving| *serving != from.boot) {
+            let serving_boot = self.peers.links.who((node, &member), deadline).await.ok();
+            return match serving_boot.filter(|serving_boot| *serving_boot != from.boot) {
                 Some(_) => Err(Refusal::TwoStarts {
                     node,
                     address: member.peer_addr,
@@ -88,13 +94,14 @@ impl Cluster {
         }
 
         tracing::info!(node, start = boot.counter, "peer admitted");
-        // It may have forgotten this node's start, or never heard of it.
+        // The peer may have forgotten this node's boot, or never have learned of it.
         self.rejoin.guard.reannounce_to(node);
         Ok(RejoinResponse::Welcome(self.welcome()))
     }
 
-    /// A running node's hello may be overtaken by its next acknowledgement. That must not alert an
-    /// operator.
+    /// Reports a rollback only if the peer's log is still behind when it is asked again. The hello
+    /// of a running node may arrive after its next acknowledgement, which looks like a rollback but
+    /// must not alert an operator.
     async fn report_unless_overtaken(
         self,
         (node, member): (u64, Member),
@@ -108,8 +115,8 @@ impl Cluster {
             .await
         {
             Ok(LogStatusReply { last, .. }) => last < floor,
-            // A node that was rolled back ends its process, which closes the connection. This one
-            // is only slow.
+            // A node that was rolled back exits, which closes the connection. A timeout only means
+            // that the peer is slow.
             Err(CallError::Channel {
                 source: ChannelError::Deadline { .. },
                 ..
@@ -129,7 +136,7 @@ impl Cluster {
         }
     }
 
-    /// What this node's disk holds, for a peer that has started.
+    /// This node's log status, for a peer that is rejoining.
     pub(crate) fn holdings(&self) -> LogStatusReply {
         let is_floor_due = self.floor.is_due();
         let is_complete =

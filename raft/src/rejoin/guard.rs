@@ -1,4 +1,4 @@
-//! Keeps a node that has started out of Raft until enough members vouch for its disk.
+//! Keeps a newly started node out of Raft until enough members vouch for its disk.
 
 use crate::clock;
 use crate::consensus::raft_types::LogId;
@@ -10,18 +10,19 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The file that keeps a node from starting once it has been told of its rollback.
+/// The marker file that keeps a node from starting again once a peer has reported its rollback.
 pub const ROLLED_BACK: &str = "rolled-back";
 
-/// Closed at a start, opened by the join handshake or by the operator, and closed for good when
-/// this node is expelled.
+/// Decides whether this node may take part in Raft. The guard is closed at boot, is opened by the
+/// join handshake or by the operator, and closes permanently when this node is expelled.
 #[derive(Default)]
 pub struct RejoinGuard {
-    /// [`ROLLED_BACK`], until it is written.
+    /// The [`ROLLED_BACK`] marker file; `None` once it has been written.
     note: Mutex<Option<Note>>,
     is_open: AtomicBool,
     waiting: Mutex<Waiting>,
-    /// The rejoin guard opened or shut for good, or this start must be announced again.
+    /// Notified when the guard opens or closes permanently, or when this boot must be announced
+    /// again.
     pub(super) news: Notify,
 }
 
@@ -33,23 +34,23 @@ struct Waiting {
     silent: BTreeSet<u64>,
     /// A member answers but does not admit this node yet.
     is_held_back: bool,
-    /// Why it will never open again.
+    /// Why this node was expelled. If set, the guard never opens again.
     expelled: Option<String>,
-    /// Members that may have forgotten this start.
+    /// Members that may have forgotten this boot.
     to_reannounce: BTreeSet<u64>,
     /// See [`RejoinGuard::reannounce`].
     reannounce_all: bool,
-    /// The end of the log of each member that said hello, admitted or not.
+    /// For each member that sent a hello, admitted or not: when it did, and where its log ended.
     heard: BTreeMap<u64, (Duration, Option<LogPosition>)>,
-    /// The membership that a stranger claims.
+    /// The membership claimed by a node that is not in this node's membership.
     claim: Option<MembershipClaim>,
-    /// Until its log reaches this, this node does not stand, and votes for or follows only logs
-    /// that reach it.
+    /// The required position. Until its own log reaches it, this node does not stand for election,
+    /// and only votes for or follows nodes whose logs reach it.
     reach: Option<LogPosition>,
 }
 
-/// The claim of a node that knows this disk but says it joined while this node was down. Only an
-/// operator can confirm it.
+/// A claim by an unknown node that it joined while this node was down. The claimant knows this
+/// disk's incarnation, but only an operator can confirm the claim.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "node {by} (certificate {certificate}) says that it joined while this node was away, and \
@@ -66,23 +67,23 @@ pub struct MembershipClaim {
     pub certificate: String,
     /// The log id of the claimed membership.
     pub since: Option<LogId>,
-    /// The members.
+    /// The members according to the claiming node.
     pub members: BTreeMap<u64, Member>,
 }
 
-/// Why there is nothing to override.
+/// Why `cluster accept-restart` was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AcceptRestartError {
     /// The node is already taking part.
     #[error("this node is not waiting: it has already rejoined")]
     NotWaiting,
-    /// A member answers, and its answer is not to be overridden.
+    /// A running member refuses this node, which the operator cannot override.
     #[error("a running member refuses to admit this node: {0}")]
     Refused(String),
 }
 
 impl RejoinGuard {
-    /// Closed until it is opened, unless there is nobody to ask.
+    /// Pass `is_open` if there are no members to ask for admission.
     pub fn new(is_open: bool) -> Self {
         let guard = Self {
             is_open: AtomicBool::new(is_open),
@@ -103,12 +104,12 @@ impl RejoinGuard {
         }
     }
 
-    /// Whether this node may vote, stand, and take appends.
+    /// Whether this node may vote, stand for election, and accept appends.
     pub fn is_open(&self) -> bool {
         self.is_open.load(Ordering::Acquire)
     }
 
-    /// What it waits for; `None` when it is open.
+    /// What the guard is waiting for; `None` when it is open.
     pub fn waits_for(&self) -> Option<String> {
         if self.is_open() {
             return None;
@@ -122,24 +123,27 @@ impl RejoinGuard {
         Some(waiting.expelled.clone().unwrap_or_else(reason))
     }
 
-    /// Whether it will never open again.
+    /// Whether the guard is closed permanently.
     pub fn is_expelled(&self) -> bool {
         self.lock().expelled.is_some()
     }
 
-    /// Closes it for later starts too: by then the peer that noticed the rollback may be gone.
-    /// Blocks for a disk write.
+    /// Like [`Self::expel`], and also writes the marker file that blocks later boots, because by
+    /// then the peer that noticed the rollback may be gone. Blocks for a disk write.
     pub fn expel_for_good(&self, reason: &str) {
         self.expel(reason);
 
         // The lock keeps a second caller from ending the process during the write.
-        let mut note = self.note.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(Err(error)) = note.take().map(|note| note.write(&format!("{reason}\n"))) {
+        let mut marker_file = self.note.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(Err(error)) = marker_file
+            .take()
+            .map(|marker_file| marker_file.write(&format!("{reason}\n")))
+        {
             tracing::error!(%error, "could not record the rollback on the disk; do not start this node again");
         }
     }
 
-    /// Closes it until the process ends.
+    /// Closes the guard until the process ends.
     pub fn expel(&self, reason: &str) {
         let mut waiting = self.lock();
         waiting.expelled.get_or_insert_with(|| reason.to_owned());
@@ -148,7 +152,7 @@ impl RejoinGuard {
         self.news.notify_one();
     }
 
-    /// Opens it, unless it is closed for good. See
+    /// Opens the guard, unless this node was expelled. See
     /// [`consigner_safety::admission::Admission::Enter`] for `reach`.
     pub fn open(&self, reach: Option<LogPosition>) {
         let mut waiting = self.lock();
@@ -204,7 +208,7 @@ impl RejoinGuard {
         has_reached
     }
 
-    /// Where the logs of the members that said hello end, and when they said so.
+    /// For each member that sent a hello: when it did, and where its log ended.
     pub fn heard(&self) -> BTreeMap<u64, (Duration, Option<LogPosition>)> {
         self.lock().heard.clone()
     }
@@ -225,7 +229,7 @@ impl RejoinGuard {
         !self.lags(last) || !self.lags(other_last)
     }
 
-    /// Keeps a stranger's claim, unless a newer one is held.
+    /// Stores an unknown node's claim, unless a claim to a newer membership is already stored.
     pub fn hear_claim(&self, claim: MembershipClaim) {
         let mut waiting = self.lock();
         if waiting
@@ -250,14 +254,15 @@ impl RejoinGuard {
         self.lock().claim = None;
     }
 
-    /// A member has restarted and may not know this start.
+    /// A member has restarted and may not know this boot.
     pub(super) fn reannounce_to(&self, node: u64) {
         self.lock().to_reannounce.insert(node);
         self.news.notify_one();
     }
 
-    /// Announces this start to all members again, because the membership changed or an unknown node
-    /// called. This waits for the next round, so that a stranger cannot set the pace.
+    /// Schedules announcing this boot to all members again, because the membership changed or an
+    /// unknown node called. It does not wake the announcing task, so that an unknown caller cannot
+    /// make this node announce more often.
     pub fn reannounce(&self) {
         self.lock().reannounce_all = true;
     }

@@ -1,5 +1,5 @@
-//! The asking side of the join handshake: makes the calls that [`Handshake`] decides on, and greets
-//! members that were down when they return.
+//! The calling side of the join handshake: makes the calls that [`Handshake`] decides on, and
+//! announces this boot to members that were down once they return.
 
 use super::quorum::RejoinQuorum;
 use super::wait_reason::wait_reason;
@@ -23,11 +23,11 @@ use http::StatusCode;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Timeout for a hello, which includes a check of the caller's address and a disk write. Distance
-/// is added to it.
+/// Timeout for a hello, which includes a check of the caller's address and a disk write. The
+/// measured round-trip time is added to it.
 pub const HELLO_DEADLINE: Duration = Duration::from_millis(600);
 
-/// Timeout for the process at a member's address to name its start.
+/// Timeout for asking which boot is serving at a member's address.
 pub(super) const WHO_DEADLINE: Duration = Duration::from_millis(200);
 
 /// Longest pause between two rounds.
@@ -36,23 +36,25 @@ pub const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// First pause between two rounds: nodes that start together find each other within milliseconds.
 pub const PAUSE_MIN: Duration = Duration::from_millis(5);
 
-/// How often members that were away are tried.
+/// How often to retry announcing this boot to members that were down.
 pub const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a sole voter listens before it takes part. If its disk predates the growth of the
-/// cluster, the current leader calls it with every heartbeat (see [`Refusal::Outgrown`]).
+/// How long a sole voter waits for incoming calls before it takes part. If its disk is from before
+/// the cluster grew, the current leader's heartbeats arrive in this time and reveal that (see
+/// [`Refusal::Outgrown`]).
 const LISTEN: Duration = Duration::from_millis(500);
 
 /// How long a sole voter waits for silent learners: one of them may have become a voter.
 const LEARNERS_WAIT: Duration = Duration::from_secs(5);
 
-/// Asks to be admitted, then keeps announcing this start to members that were away. Runs until it
+/// Asks to be admitted, then keeps announcing this boot to members that were away. Runs until it
 /// is cancelled.
 pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
     cluster.compare_network_at_start().await;
 
     let mut handshake = Handshake::new(cluster.node_id(), cluster.floor.is_due());
     if !cluster.rejoin.guard.is_open() {
+        // A sole voter is a quorum by itself, so no other voter can vouch for its disk.
         if rejoin_quorum.is_enough(&BTreeSet::new()) {
             tokio::time::sleep(LISTEN).await;
             if cluster.nobody_objects(&rejoin_quorum).await && cluster.is_alone().await {
@@ -123,7 +125,7 @@ impl Cluster {
         }
     }
 
-    /// Says hello to all other members, and asks what their disks hold.
+    /// Sends a hello to all other members, and asks each for its log status.
     async fn ask_to_enter(&self, rejoin_quorum: &RejoinQuorum, register: bool) -> Round {
         let calls = rejoin_quorum.others().map(|(id, member)| async move {
             (
@@ -136,8 +138,8 @@ impl Cluster {
         });
 
         let mut round = Round::default();
-        for (id, (answer, holdings)) in futures::future::join_all(calls).await {
-            let answer = match (answer, holdings) {
+        for (id, (answer, log_status)) in futures::future::join_all(calls).await {
+            let answer = match (answer, log_status) {
                 (Answer::Welcome, None) => {
                     Answer::Silent("it did not report its log position".to_owned())
                 }
@@ -146,12 +148,13 @@ impl Cluster {
             round.add(id, answer);
             round
                 .holdings
-                .extend(holdings.map(|holdings| (id, holdings)));
+                .extend(log_status.map(|log_status| (id, log_status)));
         }
         round
     }
 
-    /// Opens the rejoin guard, unless the terms demand a floor that no quorum accepts.
+    /// Opens the rejoin guard and returns `true`, unless the terms require a floor and no quorum
+    /// stores it as due.
     async fn enter(&self, rejoin_quorum: &RejoinQuorum, round: &Round, terms: Terms) -> bool {
         if let Some(eligible) = &terms.floor_with
             && !self.demand_floor_with(rejoin_quorum, eligible).await
@@ -179,7 +182,8 @@ impl Cluster {
         true
     }
 
-    /// See [`Terms::floor_with`].
+    /// Stores a floor as due on this node and on the `eligible` members, and returns whether a
+    /// quorum did so. See [`Terms::floor_with`].
     async fn demand_floor_with(
         &self,
         rejoin_quorum: &RejoinQuorum,
@@ -202,7 +206,7 @@ impl Cluster {
         rejoin_quorum.is_enough(&announced)
     }
 
-    /// What a member's disk holds; `None` if it does not say.
+    /// Requests a member's log status; `None` if the request fails.
     async fn ask_holdings(&self, node: u64, member: &Member) -> Option<LogStatus> {
         let response = self
             .peers
@@ -227,8 +231,8 @@ impl Cluster {
                     ahead_ms,
                 })
             }
-            // An older version. It is ready only under a live lease, and then it holds every
-            // record.
+            // The peer runs an older release without this call, so use its readiness instead: it is
+            // ready only while its lease is alive, and then it holds every record.
             Err(CallError::Refused {
                 status: StatusCode::NOT_FOUND | StatusCode::TOO_EARLY,
                 ..
@@ -247,10 +251,10 @@ impl Cluster {
         }
     }
 
-    /// Whether no other member objects to a sole voter. If its disk is old, its learners may be
-    /// voters by now.
+    /// Whether no other member objects to this sole voter. Learners are asked because, if this disk
+    /// is old, they may have become voters since.
     async fn nobody_objects(&self, rejoin_quorum: &RejoinQuorum) -> bool {
-        let until = tokio::time::Instant::now() + LEARNERS_WAIT;
+        let deadline = tokio::time::Instant::now() + LEARNERS_WAIT;
 
         loop {
             let round = self.round(rejoin_quorum, true).await;
@@ -258,8 +262,8 @@ impl Cluster {
                 return false;
             }
 
-            let is_late = tokio::time::Instant::now() >= until;
-            if round.held_back.is_empty() && (round.silent.is_empty() || is_late) {
+            let has_timed_out = tokio::time::Instant::now() >= deadline;
+            if round.held_back.is_empty() && (round.silent.is_empty() || has_timed_out) {
                 return true;
             }
 
@@ -274,7 +278,7 @@ impl Cluster {
         }
     }
 
-    /// Asks all other members at once.
+    /// Sends a hello to all other members concurrently.
     async fn round(&self, rejoin_quorum: &RejoinQuorum, register: bool) -> Round {
         let calls = rejoin_quorum
             .others()
@@ -304,6 +308,7 @@ impl Cluster {
 
         match response {
             Ok(RejoinResponse::Welcome(welcome)) => self.learn(node, welcome).await,
+            // The peer may be on an abandoned branch of the log, so its objection does not count.
             Ok(RejoinResponse::Behind { reason, .. })
                 if !self.peers.links.clocks.believes(node) =>
             {
@@ -334,15 +339,15 @@ impl Cluster {
                 status: StatusCode::FORBIDDEN,
                 ..
             }) => {
-                // It may have been down when this node joined. An unresponsive member must not
-                // delay the round.
+                // The peer may have been down when this node joined, so send it the membership.
+                // Spawned, because an unresponsive member must not delay the round.
                 let cluster = self.clone();
                 let member = member.clone();
                 tokio::spawn(async move { cluster.send_membership(node, &member).await });
                 Answer::Silent(reason)
             }
-            // Only these statuses judge this start. A member that does not know this node, or
-            // cannot answer, has no opinion.
+            // Only 503 and 425 mean that the peer is holding this node back. A member that does not
+            // know this node, or cannot answer, counts as silent.
             Err(CallError::Refused {
                 reason,
                 status: StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY,
@@ -352,7 +357,7 @@ impl Cluster {
         }
     }
 
-    /// Stores the starts that a member reports.
+    /// Stores the members and boots that a peer reports in its welcome.
     async fn learn(&self, from: u64, welcome: Welcome) -> Answer {
         let me = self.node_id();
         self.peers.guard.learn_members(from, welcome.members);
@@ -361,7 +366,7 @@ impl Cluster {
         }
 
         let members: BTreeSet<u64> = self.consensus.members().into_keys().collect();
-        let incarnations: Vec<(u64, Boot)> = welcome
+        let reported_boots: Vec<(u64, Boot)> = welcome
             .boots
             .iter()
             .filter(|(node, ..)| *node != me && members.contains(node))
@@ -369,7 +374,7 @@ impl Cluster {
             .collect();
 
         let store = std::sync::Arc::clone(&self.rejoin.incarnations);
-        match tokio::task::spawn_blocking(move || store.learn(incarnations)).await {
+        match tokio::task::spawn_blocking(move || store.learn(reported_boots)).await {
             Ok(Ok(())) => Answer::Welcome,
             Ok(Err(error)) => {
                 self.tasks.stop_for(&error);
@@ -381,7 +386,7 @@ impl Cluster {
         }
     }
 
-    /// Announces this start to members that were away, joined later or restarted. Runs until it is
+    /// Announces this boot to members that were away, joined later or restarted. Runs until it is
     /// cancelled.
     async fn keep_announcing(&self, handshake: &mut Handshake) {
         let mut announced = BTreeSet::new();
@@ -397,7 +402,8 @@ impl Cluster {
             }
 
             if self.liveness.lease.is_alive() {
-                // A leader has delivered its log, which supersedes claims and gossip.
+                // A leader has replicated its log to this node, and the membership in that log
+                // supersedes claims and gossip.
                 self.rejoin.guard.forget_claim();
                 self.peers.guard.forget_gossip();
             }
@@ -419,15 +425,16 @@ impl Cluster {
         }
     }
 
-    /// Lets this node stand once its log has reached the required position, or gives that position
-    /// up.
+    /// Lets this node stand for election once its log has reached the required position. If no
+    /// leader has supplied the missing entries for too long, tries to continue without them.
     async fn check_required_position(&self, handshake: &mut Handshake) {
         let last = self.consensus.wal.last();
         if self.rejoin.guard.reaches(last) {
             self.entered();
         }
 
-        // Catching up may take long, and there is no lease before it ends.
+        // Check for a leader's calls rather than for a lease: catching up may take long, and this
+        // node has no lease until it has caught up.
         let lags_without_leader =
             self.rejoin.guard.lags(last) && !self.liveness.elections.hears_leader();
         if !handshake.is_stranded(clock::since_boot(), lags_without_leader) {
@@ -472,7 +479,8 @@ impl Cluster {
     ) -> Result<(BTreeSet<u64>, Option<MembershipClaim>), AcceptRestartError> {
         let (silent, claim) = self.rejoin.guard.accept()?;
         if let Some(MembershipClaim { by, members, .. }) = &claim {
-            // This disk lacks what was agreed while the node was away.
+            // This disk lacks what was committed while the node was down, so it is not marked as
+            // complete.
             self.peers.guard.learn_members(*by, members.clone());
         } else {
             // The next node to start may rely on this disk.

@@ -1,4 +1,4 @@
-//! Remembers the newest admitted start of each peer, and refuses other disks, older starts and
+//! Remembers the newest admitted boot of each peer, and refuses other disks, older boots and
 //! copies.
 
 use consigner_storage::{Boot, PeerBook};
@@ -6,28 +6,28 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, PoisonError, RwLock};
 
-/// The newest admitted start of each peer.
+/// The newest admitted boot of each peer.
 pub struct PeerIncarnations {
-    /// A copy of the book for readers: a fsync must not hold up calls.
+    /// A copy of the boots in `book`, so that readers are not blocked while it is fsynced.
     known: RwLock<BTreeMap<u64, Boot>>,
     book: Mutex<PeerBook>,
 }
 
-/// How an acceptable start compares with the known start of its node.
+/// How an acceptable boot compares with the known boot of its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BootOrder {
     /// Nothing was known of the node.
     First,
-    /// It is the admitted start.
+    /// It is the admitted boot.
     Same,
-    /// It is a later one.
+    /// A later boot than the admitted one.
     Newer,
 }
 
-/// Why a start is refused.
+/// Why a boot is refused.
 #[derive(Debug, thiserror::Error)]
 pub enum BootRefusal {
-    /// Another disk.
+    /// The node presents a different disk from the one that was admitted.
     #[error(
         "node {node} presents disk {claimed}, but disk {known} was admitted: it was wiped or \
          exchanged; {}",
@@ -35,12 +35,12 @@ pub enum BootRefusal {
     )]
     Wiped {
         node: u64,
-        /// The incarnation that it named.
+        /// The incarnation that the node presented.
         claimed: String,
-        /// The one that was admitted.
+        /// The incarnation that was admitted.
         known: String,
     },
-    /// An older start.
+    /// An older boot.
     #[error(
         "start {claimed} of node {node} is older than the admitted start {known}: an older copy \
          of its disk, or a process that slept while its successor started; if no successor runs, \
@@ -49,29 +49,29 @@ pub enum BootRefusal {
     )]
     Older {
         node: u64,
-        /// Its counter.
+        /// The boot counter that the node presented.
         claimed: u64,
         /// The admitted counter.
         known: u64,
     },
-    /// Another start of the same number.
+    /// A different boot with the same counter as the admitted one.
     #[error(
         "two starts of node {node} have the number {counter}: copies of one disk; if the other one does not run, {}",
         replacement_advice(*node)
     )]
     Copied {
         node: u64,
-        /// The counter of both.
+        /// The counter that both boots have.
         counter: u64,
     },
-    /// A later start that has not asked yet.
+    /// A newer boot that has not completed the join handshake yet.
     #[error("start {claimed} of node {node} has not been admitted yet")]
     NotLetIn {
         node: u64,
-        /// Its counter.
+        /// The boot counter that the node presented.
         claimed: u64,
     },
-    /// It remembers fewer of its own calls than this node has seen.
+    /// The node remembers making fewer calls than this node has received from it.
     #[error(
         "node {node} resumed from an earlier point of the same start: its machine was rolled \
          back to a snapshot with its memory; {}",
@@ -109,7 +109,7 @@ impl BootRefusal {
 }
 
 impl PeerIncarnations {
-    /// Loads the starts from the peer book.
+    /// Loads the boots from the peer book.
     pub fn new(book: PeerBook) -> Self {
         Self {
             known: RwLock::new(book.boots().clone()),
@@ -117,8 +117,8 @@ impl PeerIncarnations {
         }
     }
 
-    /// Compares a start with what is known. `admitted` is the incarnation in the membership; empty
-    /// when there is none.
+    /// Compares the `claimed` boot with the node's known boot. `admitted` is the node's incarnation
+    /// in the membership; empty if the membership has none.
     ///
     /// # Errors
     /// [`BootRefusal`], never `NotLetIn` or `Memory`.
@@ -132,7 +132,7 @@ impl PeerIncarnations {
         judge(node, claimed, admitted, known.get(&node))
     }
 
-    /// Checks that a start is admitted. The first start seen of a node is stored.
+    /// Checks that a boot is admitted. The first boot seen of a node is stored.
     pub fn check(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<(), BootRefusal> {
         match self.judge(node, claimed, admitted)? {
             BootOrder::Same => Ok(()),
@@ -144,7 +144,7 @@ impl PeerIncarnations {
         }
     }
 
-    /// Durably replaces the known start of a node. Fails if another start was admitted meanwhile.
+    /// Durably replaces the known boot of a node. Fails if another boot was admitted meanwhile.
     /// Blocks for a disk write.
     pub fn let_in(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<(), BootRefusal> {
         let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
@@ -156,7 +156,7 @@ impl PeerIncarnations {
         Ok(())
     }
 
-    /// Stores the starts that another node reports, where they are newer. Blocks for a disk write.
+    /// Stores the boots that another node reports, where they are newer. Blocks for a disk write.
     pub fn learn(&self, claimed: impl IntoIterator<Item = (u64, Boot)>) -> Result<(), BootRefusal> {
         let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
         let newer: Vec<_> = claimed
@@ -169,7 +169,7 @@ impl PeerIncarnations {
         Ok(())
     }
 
-    /// Every node's newest start, for others to learn.
+    /// Every node's newest boot, for others to learn.
     pub fn all(&self) -> Vec<(u64, String, String)> {
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
         known
@@ -183,7 +183,7 @@ impl PeerIncarnations {
     }
 }
 
-/// [`PeerIncarnations::judge`] against any book.
+/// Like [`PeerIncarnations::judge`], with the known boot passed in.
 pub fn judge(
     node: u64,
     claimed: &Boot,
@@ -205,7 +205,8 @@ pub fn judge(
     };
 
     if known.incarnation != claimed.incarnation {
-        // The membership takes precedence over what was heard before there was one.
+        // The incarnation in the membership takes precedence over one that was stored before the
+        // membership was known.
         return if admitted.is_empty() {
             Err(wiped(known.incarnation_hex()))
         } else {
@@ -235,8 +236,8 @@ pub fn judge(
     }
 }
 
-/// Whether a start is later than the known one. Of two starts with the same number, each is
-/// rejected by the nodes that know the other.
+/// Whether `claimed` is a later boot than `known`. If two different boots have the same counter,
+/// neither is later: each is rejected by the nodes that know the other.
 pub fn is_newer_start(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
     let Some(known) = known else { return true };
     if known.incarnation == claimed.incarnation
@@ -253,10 +254,10 @@ pub fn is_newer_start(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
     known.incarnation == claimed.incarnation && known.counter < claimed.counter
 }
 
-/// Whether a start was seen to make a call that it has yet to make, which means that its machine
-/// was rolled back with its memory.
-pub fn is_rolled_back<S: PartialEq>((seen_start, seen): (S, u64), (start, next): (S, u64)) -> bool {
-    seen >= next && seen_start == start
+/// Whether a peer has already `seen` a call number that the same boot has not used yet (`next` or
+/// higher). That means that the machine was rolled back together with its memory.
+pub fn is_rolled_back<S: PartialEq>((seen_boot, seen): (S, u64), (boot, next): (S, u64)) -> bool {
+    seen >= next && seen_boot == boot
 }
 
 /// How to replace a node that must not continue under its old id.

@@ -1,19 +1,19 @@
 //! Decides whether a node that has started may take part under its old id (S5).
 //!
 //! ```text
-//! this node starts -> hello to all members: my start, my newest position, my vote's term
-//!   a member       -> refuses: another disk, an older start, a copy, a position below what was acknowledged
-//!                  -> admits: remembers the start on its disk, and answers with the starts that it knows
+//! this node starts -> hello to all members: my boot, my newest position, my vote's term
+//!   a member       -> refuses: another disk, an older boot, a copy, a position below what was acknowledged
+//!                  -> admits: remembers the boot on its disk, and answers with the boots that it knows
 //! a quorum with this node has admitted it, and no member that answers has refused
 //!   -> one of them holds every committed record, or all voters were heard -> the guard opens
 //!   -> nobody can know -> after a while the guard opens, and a floor is set first ([`crate::due_floor`])
 //! ```
-//! Until then this node grants no vote, does not stand, and takes no append or snapshot. A refused
-//! node stops with the reason and the remedy. Nothing here needs a leader: all nodes may start at
-//! once.
+//! Until the guard opens, this node grants no vote, does not stand for election, and accepts no
+//! append or snapshot. A refused node stops and logs the reason and the remedy. Nothing here needs
+//! a leader, so all nodes may start at once.
 //!
-//! No peer can notice that every disk with a record was rolled back, or that a single node was. The
-//! gap rule ([`consigner_safety::timeline`]) covers those.
+//! Peers cannot detect a rollback of every disk that held a record, nor the rollback of a
+//! single-node cluster. The gap rule ([`consigner_safety::timeline`]) covers those cases.
 
 pub mod acked;
 pub mod completeness;
@@ -36,7 +36,7 @@ use consigner_storage::Note;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What decides whether this node and its peers may vote after a start.
+/// What decides whether this node and its peers may vote after a boot.
 pub struct Rejoin {
     pub guard: Arc<RejoinGuard>,
     pub incarnations: Arc<PeerIncarnations>,

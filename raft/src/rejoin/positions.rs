@@ -1,8 +1,8 @@
 //! The leader records every member's acknowledged position in the replicated state, so that all
 //! peers know it durably.
 //!
-//! Under the gap rule these entries are also the pulse of an idle cluster. Without it, an idle
-//! cluster writes nothing.
+//! When the gap rule is on, these entries are also written while the cluster is idle, so that idle
+//! time does not look like a gap. Otherwise an idle cluster writes nothing.
 
 use super::acked;
 use crate::cluster::Cluster;
@@ -15,11 +15,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often the leader checks. A shorter rollback may go unnoticed if every node that saw the
-/// entries is gone.
+/// How often the leader records positions. A rollback by less than this may go unnoticed if every
+/// node that saw the lost entries is gone.
 const NOTE_EVERY: Duration = Duration::from_secs(2);
 
-/// How soon an entry follows an outage: nodes are not ready before it.
+/// How often to check for a gap. Short, because after an outage nodes are not ready until the next
+/// entry is written.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Timeout for recording positions; another attempt follows anyway.
@@ -29,15 +30,15 @@ type Positions = BTreeMap<u64, NodePosition>;
 
 /// Records positions while this node leads. Runs until it is cancelled.
 pub async fn note_positions(cluster: Cluster) {
-    let needed = Command::NotePositions(Positions::new()).rules_needed();
+    let required_rules_version = Command::NotePositions(Positions::new()).rules_needed();
     let mut tick = Ticker::new(POLL_INTERVAL);
     let mut due = Instant::now();
-    let mut last_note = 0;
+    let mut last_record_index = 0;
     let mut awaited = None;
 
     loop {
         tick.tick().await;
-        // No gap is open in a stable cluster.
+        // A stable cluster has no gap to close, so sleep until the next record is due.
         let _is_due =
             tokio::time::timeout_at(due, cluster.liveness.stability.until_unstable()).await;
 
@@ -48,32 +49,36 @@ pub async fn note_positions(cluster: Cluster) {
 
         due = now + NOTE_EVERY;
         if cluster.leadership() != Leadership::This
-            || cluster.read(|state| state.rules_version()) < needed
+            || cluster.read(|state| state.rules_version()) < required_rules_version
         {
             continue;
         }
 
         let acknowledged = cluster.acknowledged_positions();
-        let (noted, needs_pulse) = cluster.read(|state| {
+        let (recorded, is_gap_rule_on) = cluster.read(|state| {
             (
                 state.positions().clone(),
                 cluster.local.time.rules(state).is_some(),
             )
         });
 
-        let news = news(&acknowledged, &noted, last_note);
-        let returned = cluster.voters_returned(&mut awaited);
-        if news.is_empty() && returned.is_none() && !needs_pulse {
+        let news = news(&acknowledged, &recorded, last_record_index);
+        let voters_returned_command = cluster.voters_returned(&mut awaited);
+        if news.is_empty() && voters_returned_command.is_none() && !is_gap_rule_on {
             continue;
         }
 
         let commands = [Command::NotePositions(news)]
             .into_iter()
-            .chain(returned)
+            .chain(voters_returned_command)
             .collect();
 
         match cluster.propose_logged(commands, NOTE_DEADLINE).await {
-            Ok(outcomes) => last_note = outcomes.first().map_or(last_note, |outcome| outcome.index),
+            Ok(outcomes) => {
+                last_record_index = outcomes
+                    .first()
+                    .map_or(last_record_index, |outcome| outcome.index)
+            }
             Err(error) => tracing::debug!(
                 error = one_line(&error),
                 "the members' log positions were not recorded"
@@ -82,10 +87,13 @@ pub async fn note_positions(cluster: Cluster) {
     }
 }
 
-/// The positions worth recording. Having received the last such record is not worth another.
-fn news(acknowledged: &Positions, noted: &Positions, last_note: u64) -> Positions {
+/// The positions worth recording. Empty if members have only advanced by receiving the previous
+/// record, at index `last_record_index`: otherwise each record would cause another.
+fn news(acknowledged: &Positions, recorded: &Positions, last_record_index: u64) -> Positions {
     let has_advanced = |(node, position): &(&u64, &NodePosition)| {
-        noted.get(node).is_none_or(|noted| noted < position)
+        recorded
+            .get(node)
+            .is_none_or(|recorded| recorded < position)
     };
 
     let advanced: Positions = acknowledged
@@ -94,12 +102,14 @@ fn news(acknowledged: &Positions, noted: &Positions, last_note: u64) -> Position
         .map(|(node, position)| (*node, *position))
         .collect();
 
-    let highest = noted.values().map(|position| position.index).max();
-    let is_worth_it = advanced.iter().any(|(node, position)| {
-        // Beyond the last note, or still behind what that note said of the others.
-        position.index > last_note || noted.get(node).map(|noted| noted.index) < highest
+    let highest = recorded.values().map(|position| position.index).max();
+    let is_worth_recording = advanced.iter().any(|(node, position)| {
+        // The member is past the previous record, or was recorded as lagging behind the others and
+        // has caught up since.
+        position.index > last_record_index
+            || recorded.get(node).map(|recorded| recorded.index) < highest
     });
-    if is_worth_it {
+    if is_worth_recording {
         advanced
     } else {
         Positions::new()
@@ -107,27 +117,29 @@ fn news(acknowledged: &Positions, noted: &Positions, last_note: u64) -> Position
 }
 
 impl Cluster {
-    /// The command that ends a floor's bound on the source, if it is due. `awaited` keeps the gap
-    /// and an index after it.
+    /// Returns the command that lifts the floor's bound on the source epoch, once every voter has
+    /// acknowledged an index after the gap. `awaited` remembers the gap and that index between
+    /// calls.
     ///
     /// A voter with a committed record that this log lacks refuses the log, and so never reaches
     /// that index.
     fn voters_returned(&self, awaited: &mut Option<(u64, u64)>) -> Option<Command> {
-        let (gap, applied, needed) = self.consensus.applied.read_with_meta(|state, meta| {
-            let membership = meta.membership.membership();
-            // A node that is being removed has a position until its id is retired.
-            let leaving = state
-                .positions()
-                .keys()
-                .copied()
-                .filter(|node| membership.get_node(node).is_none());
-            let needed: Vec<u64> = membership.voter_ids().chain(leaving).collect();
-            Some((
-                state.timeline().awaited_return()?,
-                meta.applied?.index,
-                needed,
-            ))
-        })?;
+        let (gap, applied, required_nodes) =
+            self.consensus.applied.read_with_meta(|state, meta| {
+                let membership = meta.membership.membership();
+                // A node that is being removed has a position until its id is retired.
+                let leaving = state
+                    .positions()
+                    .keys()
+                    .copied()
+                    .filter(|node| membership.get_node(node).is_none());
+                let required_nodes: Vec<u64> = membership.voter_ids().chain(leaving).collect();
+                Some((
+                    state.timeline().awaited_return()?,
+                    meta.applied?.index,
+                    required_nodes,
+                ))
+            })?;
         awaited.take_if(|(earlier, _)| *earlier != gap);
         let (_, index) = *awaited.get_or_insert((gap, applied));
 
@@ -138,14 +150,14 @@ impl Cluster {
                 .is_some_and(|position| position.index >= index)
         };
 
-        needed
+        required_nodes
             .iter()
             .all(has_returned)
             .then_some(Command::VotersReturned { gap })
     }
 
-    /// Every member's newest committed position, as far as it was acknowledged to this leader; its
-    /// own too.
+    /// The newest committed position that each member has acknowledged to this leader, and the
+    /// leader's own.
     fn acknowledged_positions(&self) -> Positions {
         let me = self.node_id();
         let members = self.consensus.applied_members();

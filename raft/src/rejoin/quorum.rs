@@ -22,15 +22,16 @@ pub struct RejoinQuorum {
 impl RejoinQuorum {
     /// Built from the newest membership in state and log, committed or not, as Raft uses it.
     pub fn of(me: u64, applied: &StoredMembership, wal: &Wal) -> Result<Self, WalError> {
-        let next = applied.log_id().map_or(0, |log_id| log_id.index + 1);
+        let next_index = applied.log_id().map_or(0, |log_id| log_id.index + 1);
         let mut newest = Self::from_membership(me, applied.membership());
         let mut noted = BTreeMap::new();
 
         for (position, bytes) in wal.read(
-            next.max(wal.first().map_or(0, |first| first.index))..,
+            next_index.max(wal.first().map_or(0, |first| first.index))..,
             usize::MAX,
         )? {
-            // An unreadable entry stops this binary later, when it is applied.
+            // Unreadable entries can be skipped here: they stop this node later, when they are
+            // applied.
             match raft_types::decode_entry(&position, &bytes).map(|entry| entry.payload) {
                 Ok(EntryPayload::Membership(membership)) => {
                     newest = Self::from_membership(me, &membership)
@@ -73,14 +74,14 @@ impl RejoinQuorum {
         &self.noted
     }
 
-    /// The disk under which a member was admitted; empty if the membership does not say.
+    /// The incarnation with which a member was admitted; empty if the membership has none.
     pub fn incarnation(&self, node: u64) -> Option<&str> {
         self.members
             .get(&node)
             .map(|member| member.incarnation.as_str())
     }
 
-    /// Whether these form a quorum with this node. Learners among them do not count.
+    /// Whether the `welcomed` nodes form a quorum together with this node. Learners do not count.
     pub fn is_enough(&self, welcomed: &BTreeSet<u64>) -> bool {
         is_quorum_with(&self.configs, self.me, welcomed)
     }

@@ -1,4 +1,4 @@
-//! The start of a single node: nobody else can tell whether its disk is a copy.
+//! Startup checks for a single-node cluster, which has no peers to detect that its disk is a copy.
 
 use super::handshake::{ANNOUNCE_EVERY, WHO_DEADLINE};
 use crate::cluster::Cluster;
@@ -12,32 +12,36 @@ use tokio::time::Instant;
 /// How long the original of a copied disk may take to start again.
 const RESTART_MAX: Duration = Duration::from_secs(3);
 
-/// As [`WHO_DEADLINE`], of a machine that may be at another site.
+/// Timeout for asking which boot serves at the address stored on this disk, which may be at another
+/// site.
 const FAR_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The observed state of the node from which a single node's disk may have been copied.
 #[derive(Debug, PartialEq, Eq)]
 enum Original {
     Silent,
-    /// Something accepts connections at its address.
-    May(String),
-    Serves(String),
+    /// Something accepts connections at the original's address, but does not identify itself.
+    PossiblyRunning(String),
+    Serving(String),
 }
 
 impl Cluster {
-    /// Whether this disk is the only one of a single node; no peer can detect a copy. Once the
-    /// original has been seen it may return, and only the operator can rule that out. Its
-    /// signatures are unknown here, so all histories are raised first.
+    /// Waits until this node may run as the only instance of a single-node cluster; `false` if it
+    /// was expelled instead.
+    ///
+    /// If the node that this disk was copied from (the original) is seen even once, it may come
+    /// back, and only the operator can rule that out. What the original signed is unknown here, so
+    /// a floor is made due first.
     pub(super) async fn is_alone(&self) -> bool {
         let node = self.node_id();
         let own_address = &self.local.member.peer_addr;
-        // On a machine with another address the disk may be a copy, whose original is just starting
-        // again.
-        let known = self
+        // If the membership has another address for this node, the disk may be a copy whose
+        // original is just restarting.
+        let member_at_old_address = self
             .peers
             .guard
             .member(node)
-            .filter(|known| known.peer_addr != *own_address);
+            .filter(|member_at_old_address| member_at_old_address.peer_addr != *own_address);
         let remedy = format!(
             "once that node is gone for good, run `consigner cluster accept-restart --id {node}`"
         );
@@ -45,19 +49,20 @@ impl Cluster {
         let started = Instant::now();
         let mut is_copy = self.floor.is_due();
         while !self.rejoin.guard.is_expelled() && !self.rejoin.guard.is_open() {
-            let original = self.find_original(known.as_ref()).await;
+            let original = self.find_original(member_at_old_address.as_ref()).await;
             is_copy |= original != Original::Silent;
-            if !is_copy && (known.is_none() || started.elapsed() >= RESTART_MAX) {
+            if !is_copy && (member_at_old_address.is_none() || started.elapsed() >= RESTART_MAX) {
                 return true;
             }
 
             if is_copy {
-                // In each round: the original may sign until its last moment.
+                // Demand the floor again in each round, because the original may sign until it
+                // stops.
                 let is_held_back =
-                    !self.demand_floor().await || matches!(original, Original::Serves(_));
+                    !self.demand_floor().await || matches!(original, Original::Serving(_));
                 let reason = match original {
-                    Original::Serves(address) => Refusal::TwoStarts { node, address }.to_string(),
-                    Original::May(address) => {
+                    Original::Serving(address) => Refusal::TwoStarts { node, address }.to_string(),
+                    Original::PossiblyRunning(address) => {
                         format!(
                             "this disk comes from the node at {address}, where something still \
                              answers; {remedy}"
@@ -83,34 +88,34 @@ impl Cluster {
     }
 
     /// Probes this node's own address, and the one stored on its disk.
-    async fn find_original(&self, known: Option<&Member>) -> Original {
+    async fn find_original(&self, member_at_old_address: Option<&Member>) -> Original {
         let me = self.peers.links.me();
         let member = &self.local.member;
-        let serving = self
+        let boot = self
             .peers
             .links
             .who((me.node_id, member), WHO_DEADLINE)
             .await
             .ok();
-        if serving.is_some_and(|serving| serving != me.boot) {
-            return Original::Serves(member.peer_addr.clone());
+        if boot.is_some_and(|boot| boot != me.boot) {
+            return Original::Serving(member.peer_addr.clone());
         }
 
-        let Some(known) = known else {
+        let Some(member_at_old_address) = member_at_old_address else {
             return Original::Silent;
         };
         match self
             .peers
             .links
-            .who((me.node_id, known), FAR_DEADLINE)
+            .who((me.node_id, member_at_old_address), FAR_DEADLINE)
             .await
             .ok()
         {
-            Some(serving) if serving == me.boot => Original::Silent,
-            Some(_) => Original::Serves(known.peer_addr.clone()),
-            // It may be frozen, or not know this machine's certificate.
-            None if is_other_machine_at(&known.peer_addr).await => {
-                Original::May(known.peer_addr.clone())
+            Some(boot) if boot == me.boot => Original::Silent,
+            Some(_) => Original::Serving(member_at_old_address.peer_addr.clone()),
+            // The original may be frozen, or may not trust this machine's certificate.
+            None if is_other_machine_at(&member_at_old_address.peer_addr).await => {
+                Original::PossiblyRunning(member_at_old_address.peer_addr.clone())
             }
             None => Original::Silent,
         }

@@ -1,9 +1,9 @@
-//! Tells the operator why a node that has started takes no part yet.
+//! Explains to the operator why a newly started node is not taking part yet.
 
 use consigner_safety::admission::handshake::{Round, Wait};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Who has answered what, and how the wait ends.
+/// Describes each member's answer in `round`, and what will end the wait.
 pub fn wait_reason(round: &Round, wait: &Wait) -> String {
     let welcomed = if round.welcomed.is_empty() {
         "none".to_owned()
@@ -25,7 +25,7 @@ pub fn wait_reason(round: &Round, wait: &Wait) -> String {
     parts.join("; ")
 }
 
-/// How a wait for a floor ends.
+/// What ends a wait that involves a floor; `None` for any other wait.
 fn way_out(wait: &Wait) -> Option<String> {
     const MANUALLY: &str = "start the silent members or, if no disk was restored, run `consigner cluster accept-restart`";
 

@@ -1,4 +1,4 @@
-//! Polls the other voters, to know whether they could agree on anything without this node.
+//! Polls the other voters, to know whether they could commit entries without this node.
 
 use crate::clock::Instant;
 use crate::cluster::Cluster;
@@ -19,8 +19,8 @@ pub async fn watch_voters(cluster: Cluster) {
     let pause = cluster.liveness.lease.length() / POLLS_PER_LEASE;
     loop {
         if !cluster.rejoin.guard.is_open() {
-            // Until it is admitted, a start sends only hellos: a member would take any other call
-            // for an admitted start.
+            // Until it is admitted, this node sends only hellos: on any other call, a member could
+            // store this boot as admitted.
             tokio::time::sleep(pause).await;
             continue;
         }
@@ -41,7 +41,7 @@ pub async fn watch_voters(cluster: Cluster) {
             .completeness
             .look(membership.get_joint_config(), me, started, &voter_states);
 
-        // What another voter hears raises no event here, so it must be polled.
+        // No event tells this node when another voter loses or finds a leader, so keep polling.
         if cluster.is_stable() {
             cluster
                 .liveness
@@ -56,8 +56,8 @@ pub async fn watch_voters(cluster: Cluster) {
 
 impl Cluster {
     async fn poll_voter(&self, node: u64, member: &Member, min_timeout: Duration) -> VoterState {
-        // Leader and follower call each other anyway. `Active` is the safe answer: it proves
-        // nothing.
+        // Skip the poll between leader and follower, which call each other anyway. `Active` is the
+        // safe result, because it never counts as proof that nothing was committed.
         let leader = self.consensus.raft.metrics().borrow().current_leader;
         if self.is_stable()
             && leader.is_some_and(|leader| leader == node || leader == self.node_id())
@@ -65,7 +65,8 @@ impl Cluster {
             return VoterState::Active;
         }
 
-        // Two polls must fit into the time that this node may go without news.
+        // Cap the timeout, so that two polls fit into the time for which this node counts as
+        // complete without an answer.
         let timeout = self
             .peers
             .links

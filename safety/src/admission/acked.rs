@@ -59,15 +59,15 @@ impl Acked {
         self.in_term.filter(|_| self.term == term)
     }
 
-    /// What the peer's disk must hold if its vote is of `term`. `noted` is its position in the
-    /// replicated state.
+    /// The minimum that the peer's disk must hold, given that its vote is in `term`. `recorded` is
+    /// the peer's position in the replicated state.
     ///
     /// In the newest term in which the peer followed this node, only this node could have truncated
     /// its log. So if its vote is still of that term, its log must reach the exact entry that it
     /// acknowledged.
-    pub fn behind(&self, noted: Option<LogPosition>, term: u64) -> Behind {
+    pub fn behind(&self, recorded: Option<LogPosition>, term: u64) -> Behind {
         Behind {
-            floor: self.committed.max(noted).max(self.matched(term)),
+            floor: self.committed.max(recorded).max(self.matched(term)),
             term: self.term,
         }
     }
@@ -76,9 +76,9 @@ impl Acked {
 /// The minimum that a peer's disk must hold. A disk below it was rolled back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Behind {
-    /// Its log must reach this.
+    /// The position that the peer's log must reach.
     pub floor: Option<LogPosition>,
-    /// Its vote must be of this term, at least.
+    /// The lowest term that the peer's vote may have.
     pub term: u64,
 }
 
@@ -88,8 +88,8 @@ impl Behind {
         last < self.floor || term < self.term
     }
 
-    /// Judges the claim of `peer` that this node's disk is behind. The claim answers a hello that
-    /// was sent in `request_term`. That hello may be out of date, so the disk's current state
+    /// Evaluates the claim of `peer` that this node's disk is behind. The claim answers a hello
+    /// that was sent in `request_term`. That hello may be out of date, so the disk's current state
     /// decides: the end of its log, and the term and candidate of its vote.
     pub fn judge(
         &self,

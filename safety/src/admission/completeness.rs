@@ -1,9 +1,10 @@
 //! Tracks whether this node holds every committed record.
 //!
-//! Under a live lease it does. When the lease ends it still does, as long as enough of the others
-//! answer that they have just started or hear no leader. A closed port or a long silence proves
-//! nothing, because a firewall looks the same. It is tolerated only for the length of a gap, so
-//! that a quick restart is free while another voter is down.
+//! A node with a live lease holds every committed record. After the lease ends it still does, as
+//! long as enough other voters answer that they have just started or hear no leader, because then
+//! nothing can be committed. A closed port or a long silence proves nothing, because a firewall
+//! looks the same. Those are tolerated only for the length of a gap, so that a quick restart needs
+//! no floor while another voter is down.
 
 use crate::clock::Moment;
 use crate::quorum::is_quorum;
@@ -38,7 +39,8 @@ pub struct Observations {
     unseen_max: Duration,
     /// The last time at which this node held every committed record.
     complete: Option<Moment>,
-    /// The last time at which that was proved by answers alone.
+    /// Like `complete`, but proved only by answers, without assuming that closed or silent voters
+    /// are down.
     proved: Option<Moment>,
     /// When each voter last answered, by the monotonic clock.
     answered: BTreeMap<u64, Duration>,
@@ -84,7 +86,8 @@ impl Observations {
             return;
         };
 
-        // A voter that was silent long before this node was last complete is down, and must rejoin.
+        // A voter that fell silent long before this node was last complete is assumed to be down.
+        // It cannot commit anything until it has rejoined.
         let long_before = complete.since_boot.saturating_sub(self.unseen_max);
         let may_commit = |node: &u64| match states.get(node) {
             Some(VoterState::Idle | VoterState::Starting | VoterState::Closed) => false,
@@ -100,7 +103,7 @@ impl Observations {
             self.complete = Some(complete.max(started));
         }
 
-        let unproved = others.filter(|node| {
+        let not_proved_idle = others.filter(|node| {
             !matches!(
                 states.get(node),
                 Some(VoterState::Idle | VoterState::Starting)
@@ -108,7 +111,7 @@ impl Observations {
         });
 
         if recent(self.proved, now, self.unseen_max).is_some()
-            && !is_quorum(voters, &unproved.collect())
+            && !is_quorum(voters, &not_proved_idle.collect())
         {
             self.proved = self.proved.max(Some(started));
         }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct LogStatus {
     /// The end of its log.
     pub last: Option<LogPosition>,
-    /// Whether it has run without a break and holds every record that was agreed.
+    /// Whether it has run without a break and holds every record that was committed.
     pub is_complete: bool,
     /// Whether records may be lost, and the floor is not set yet.
     pub is_floor_due: bool,
@@ -55,8 +55,8 @@ impl Responses {
 pub enum Admission {
     /// Too few voters answer, or one of them objects.
     Wait,
-    /// It may vote. It may have lost entries, though, so until its own log is at `reach` it votes
-    /// only for candidates whose logs are.
+    /// The node may vote. It may have lost entries, though, so until its own log reaches `reach`,
+    /// it votes only for candidates whose logs reach that position.
     Enter {
         /// The newest position that another voter reported.
         reach: Option<LogPosition>,
@@ -70,8 +70,8 @@ pub fn is_quorum_with(configs: &[BTreeSet<u64>], me: u64, others: &BTreeSet<u64>
     is_quorum(configs, &others.iter().copied().chain([me]).collect())
 }
 
-/// Judges the start of node `me`. `configs` are the sets of voters that decide; more than one while
-/// they change.
+/// Decides whether the newly started node `me` may take part. `configs` are the sets of voters;
+/// there is more than one during a membership change.
 pub fn judge(configs: &[BTreeSet<u64>], me: u64, responses: &Responses) -> Admission {
     if responses.is_refused || !is_quorum_with(configs, me, &responses.welcomed) {
         return Admission::Wait;

@@ -10,11 +10,11 @@ use std::fmt;
 /// The highest slot, source and target that may have been signed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Floor {
-    /// Nothing at or below this slot is signed.
+    /// No block at or below this slot may be signed.
     pub slot: Slot,
-    /// Nothing with a source below this epoch is signed.
+    /// No attestation with a source below this epoch may be signed.
     pub source: Epoch,
-    /// Nothing with a target at or below this epoch is signed.
+    /// No attestation with a target at or below this epoch may be signed.
     pub target: Epoch,
 }
 
@@ -31,8 +31,9 @@ impl Floor {
         }
     }
 
-    /// Covers every ceiling up to this time. An earlier leader's clock may have been ahead of a
-    /// voter's by as much as this one is behind it.
+    /// A floor that covers every ceiling up to this time. It adds twice the tolerated clock skew:
+    /// an earlier leader's clock may have been ahead of a voter's, and this node's clock behind
+    /// that voter's.
     pub fn covering(clock: SlotClock, now_ms: u64) -> Self {
         Self::ceiling(clock, now_ms.saturating_add(2 * CLOCKS_APART_MAX_MS))
     }
@@ -131,16 +132,16 @@ impl ActiveFloor {
         }
     }
 
-    /// Whether the floor came from a clock that was ahead of this one. The operator may choose a
-    /// later one on purpose.
+    /// Whether the floor was set by a clock that was ahead of this node's. A future floor that the
+    /// operator chose on purpose with `cluster resume` does not count.
     pub fn is_ahead(&self, clock: SlotClock, now_ms: u64) -> bool {
         let chosen_ms = now_ms.saturating_add(clock.margin_ms());
         let is_chosen = self.cause == FloorCause::Resume && self.set_at_ms <= chosen_ms;
         !is_chosen && self.marks.target > Floor::covering(clock, now_ms).target.saturating_add(1)
     }
 
-    /// Lowers the floor to `limit`. No vote had a source above the `justified` epoch, so that
-    /// replaces the source.
+    /// Lowers the floor to `limit`. If `justified` is given, it becomes the source, because no
+    /// attestation can have had a higher one.
     pub fn corrected(self, limit: Floor, justified: Option<Epoch>) -> Self {
         let target = self.marks.target.min(limit.target);
         let source = justified.unwrap_or(self.marks.source).min(target);

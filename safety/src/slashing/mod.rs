@@ -234,8 +234,8 @@ impl History {
         *self != before
     }
 
-    /// Whether an import covers everything signed here, as the history of a signer that took over
-    /// from this one does.
+    /// Whether an import reaches the newest block and attestation that this cluster signed. That is
+    /// true of the history of a signer that took over from this one.
     #[must_use]
     pub fn is_covered_by(&self, import: &HistoryImport) -> bool {
         let block = self.block.filter(|mark| mark.signed_root.is_some());
@@ -296,8 +296,8 @@ pub struct HighWatermark {
     pub slot: Slot,
 }
 
-/// The decision on one intent, echoing the committed record. Permits for agreed duties come only
-/// from this.
+/// The decision on one intent, with the fields of the committed record. A permit for an
+/// [`AgreedDuty`] can only be made from a verdict.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
     /// The request that is answered.

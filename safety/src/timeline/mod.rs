@@ -1,8 +1,8 @@
-//! The rule for lost time.
+//! The gap rule, which protects against records lost in time that the log does not account for.
 //!
 //! Every log entry carries its leader's time, and a running cluster writes one every few seconds. A
-//! log that lacks records therefore has a gap in its time, whatever lost them. After a gap,
-//! everything up to the ceiling counts as signed.
+//! log that has lost records therefore has a gap in its timestamps, whatever the cause. After a
+//! gap, everything up to the ceiling counts as signed.
 
 #[cfg(test)]
 mod tests;
@@ -104,11 +104,11 @@ impl Timeline {
         let marks = Floor::covering(rules.clock, latest_ms);
         let is_gap = self.is_gap(now_ms, note.and_then(|note| note.quiet_since_ms));
 
-        // No gap would show until the clocks have caught up with the log, so that time is covered
-        // in advance.
-        let is_behind = latest_ms - now_ms > GAP_MS
+        // If the clock is far behind the log's newest time, no gap can be detected until it has
+        // caught up. So raise the floor over that period in advance.
+        let is_clock_behind_log = latest_ms - now_ms > GAP_MS
             && !self.floor.is_some_and(|floor| floor.marks.reaches(&marks));
-        if is_gap || is_behind {
+        if is_gap || is_clock_behind_log {
             let stalled_at = stalled_at(Floor::ceiling(rules.clock, newest_ms.min(now_ms)).target);
             self.raise(
                 ActiveFloor {
@@ -141,7 +141,8 @@ impl Timeline {
             .fallback_source
             .or(self.floor.map(|before| before.marks.source));
 
-        // A key whose own record is older may have lost a vote with the source of the stall.
+        // The fallback is never below the source of the stall: a key whose own record is older may
+        // have lost an attestation with that source.
         self.fallback_source =
             stalled_at.map(|justified| justified.max(settled_source.unwrap_or(0)));
 
@@ -164,13 +165,14 @@ impl Timeline {
             return Ruling::AwaitingFloor;
         }
 
-        // A conflict with a real record tells the operator more than a floor does.
-        let mut recorded = *history;
-        let result = recorded
+        // Judge a copy of the history before checking the bounds, because a conflict with a real
+        // record is a more useful error than a floor. The copy is stored only if both checks pass.
+        let mut updated_history = *history;
+        let result = updated_history
             .judge(duty, signing_root, limit)
             .and_then(|allowed| {
                 self.check_bounds(now_ms, key_floor, duty)?;
-                *history = recorded;
+                *history = updated_history;
                 Ok(allowed)
             });
         result.into()
@@ -209,7 +211,8 @@ impl Timeline {
                 })
             }
             AgreedDuty::Attestation { target_epoch, .. } => {
-                // A validator that is still blocked is refused again in every epoch.
+                // A validator that is still blocked is refused again in every epoch, so the last
+                // refusal can be forgotten after a whole epoch without another.
                 self.blocked_vote
                     .take_if(|(_, blocked)| target_epoch.saturating_sub(*blocked) > 1);
                 Ok(())
@@ -262,8 +265,8 @@ impl Timeline {
         self.fallback_source.and(self.lineage.last_branch())
     }
 
-    /// Every voter has followed this log past the `gap`, so none of them had a committed record
-    /// that it lacks.
+    /// Lowers the floor's source to its fallback. Called once every voter has followed this log
+    /// past the `gap`, which shows that no voter had a committed record that the log lacks.
     pub fn voters_returned(&mut self, gap: u64) {
         if self.awaited_return() == Some(gap)
             && let Some((floor, source)) = self.floor.as_mut().zip(self.fallback_source.take())
@@ -273,7 +276,8 @@ impl Timeline {
         }
     }
 
-    /// A member has left, and can no longer show whether records are lost.
+    /// Drops the fallback source, because a member that has left can no longer show whether records
+    /// were lost.
     pub const fn member_left(&mut self) {
         self.fallback_source = None;
     }

@@ -2,7 +2,7 @@
 //! [`Handshake::step`], and does what that returns.
 //!
 //! The first round is read-only, so that a cloned node that one member refuses does not replace the
-//! original on any other. Members store the start in a second round. No leader is needed.
+//! original on any other. Members store the boot in a second round. No leader is needed.
 
 #[cfg(test)]
 mod tests;
@@ -12,8 +12,8 @@ use crate::primitives::LogPosition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a quorum that cannot know whether it holds every record waits for the others. A
-/// validator loses at most this time plus the rest of an epoch.
+/// How long a quorum that cannot know whether it holds every record waits for the absent voters. A
+/// validator misses duties for at most this time plus the rest of an epoch.
 pub const UNKNOWN_MAX: Duration = Duration::from_secs(30);
 
 /// A due floor is computed this far ahead of the clock. Nodes whose clocks differ by more cannot
@@ -88,7 +88,7 @@ pub struct LocalView {
 pub enum Action {
     /// Ask again after a pause.
     Wait(Wait),
-    /// Ask again now, and have the members store this start.
+    /// Ask again now, and have the members store this boot.
     Register,
     /// Take part.
     Enter(Terms),
@@ -99,7 +99,7 @@ pub enum Action {
 pub enum Wait {
     /// More members must answer, or stop objecting.
     Members,
-    /// Records may be lost. After this time it goes on with a floor.
+    /// Records may be lost. After this time, the node continues with a floor.
     Countdown(Duration),
     /// A floor is needed, but the clocks of these members are too far from this node's.
     Clocks(BTreeSet<u64>),
@@ -112,8 +112,9 @@ pub enum Wait {
 /// The terms on which a node takes part.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Terms {
-    /// If set, the node must first store a floor as due on its own disk and with a quorum out of
-    /// these members. Any of them may lead, even one that never restarted.
+    /// If set, the node must first record that a floor is due, on its own disk and on a quorum
+    /// drawn from these members. A quorum must know, because any member may become leader, even one
+    /// that never restarted.
     pub floor_with: Option<BTreeSet<u64>>,
     /// Whether it must take a [`branch_term`](crate::lineage::Lineage::branch_term), because an
     /// absent voter may hold more.
@@ -124,7 +125,7 @@ pub struct Terms {
     pub is_complete: bool,
 }
 
-/// The state of one start.
+/// The state of one boot.
 #[derive(Debug, Default)]
 pub struct Handshake {
     me: u64,
@@ -140,7 +141,7 @@ pub struct Handshake {
 }
 
 impl Handshake {
-    /// For node `me`, whose previous start may have left a floor due.
+    /// For node `me`, whose previous boot may have left a floor due.
     pub fn new(me: u64, was_floor_due: bool) -> Self {
         Self {
             me,
@@ -152,7 +153,7 @@ impl Handshake {
     /// Processes one round of answers while this node is not admitted yet.
     pub fn step(&mut self, local: &LocalView, round: &Round) -> Action {
         let is_registered = std::mem::take(&mut self.is_registering);
-        // A slow member may be the one that objects, so it is asked twice before this start is
+        // A slow member may be the one that objects, so it is asked twice before this boot is
         // stored anywhere.
         let silent_were_retried = round.silent.keys().all(|node| self.silent.contains(node));
         self.silent = round.silent.keys().copied().collect();
@@ -177,7 +178,8 @@ impl Handshake {
             .is_some_and(|since| now.saturating_sub(since) >= UNKNOWN_MAX)
     }
 
-    /// The terms on which a stranded node continues as if no node had known more.
+    /// The terms on which a stranded node continues without the entries that it was waiting for: it
+    /// sets a floor and starts a branch.
     pub fn give_up_reach(&mut self, local: &LocalView, round: &Round) -> Result<Terms, Wait> {
         if !is_quorum_with(&local.voters, self.me, &round.welcomed) {
             // This node may be the one that is cut off.
@@ -219,6 +221,8 @@ impl Handshake {
                 let terms = self.branch(local, &responses)?;
 
                 let remaining = (since + UNKNOWN_MAX).saturating_sub(local.now);
+                // A floor that became due during this boot was announced by a peer whose own
+                // countdown has ended.
                 let has_peer_waited = local.is_floor_due && !self.was_floor_due;
                 if remaining.is_zero() || has_peer_waited {
                     Ok(terms)
@@ -237,8 +241,8 @@ impl Handshake {
         })
     }
 
-    /// The members that can set a floor with this node. A wrong clock would make it too low, or
-    /// silence all validators for days, so its member counts as absent.
+    /// The members that can set a floor with this node. A member with a wrong clock counts as
+    /// absent, because its floor would either be too low or block all validators for days.
     fn floor_quorum(
         &self,
         local: &LocalView,
@@ -281,8 +285,8 @@ impl Handshake {
                 .iter()
                 .map(|(node, holdings)| (*node, (local.now, *holdings))),
         );
-        // A member that asked and was refused may be gone by now, but its disk's position is still
-        // known.
+        // Also count the positions from hellos: a member that asked for admission and was refused
+        // may be gone by now, but where its log ends is still known.
         for (node, (at, last)) in &local.hellos {
             self.reports.entry(*node).or_insert((
                 *at,
@@ -301,19 +305,20 @@ impl Handshake {
             // A member whose clock is far off may have been rolled back, and cannot know what
             // happened since. But if another member's clock agrees with it, this node's clock is
             // the wrong one.
-            let others = self
+            let other_offsets_ms = self
                 .reports
                 .iter()
                 .filter(|(other, _)| *other != node)
                 .map(|(_, (_, other))| other.ahead_ms);
-            let is_confirmed = others
+            // The added 0 is the offset of this node's own clock.
+            let is_clock_confirmed = other_offsets_ms
                 .chain([0])
                 .any(|other| other.abs_diff(report.ahead_ms) <= RUNNING_CLOCKS_APART_MS);
 
             holdings.insert(
                 *node,
                 LogStatus {
-                    is_complete: report.is_complete && is_confirmed,
+                    is_complete: report.is_complete && is_clock_confirmed,
                     ..*report
                 },
             );
