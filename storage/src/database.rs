@@ -1,5 +1,5 @@
-//! Options of a connection to Postgres. Configuration and flags use them also in a build without
-//! Postgres.
+//! Options for connecting to Postgres. Always compiled, because the configuration and the flags use
+//! these types even in a build without Postgres.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -56,8 +56,8 @@ pub enum PasswordSource {
 /// How the server proves who it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ServerProof {
-    /// TLS: a certificate of one of these CAs for the host of the URL, or for any if the URL has
-    /// `sslmode=verify-ca`.
+    /// TLS: the server must present a certificate issued by one of these CAs. The certificate must
+    /// name the URL's host, unless the URL has `sslmode=verify-ca`.
     Tls {
         /// CA certificates, PEM.
         ca: PathBuf,
@@ -78,7 +78,7 @@ pub enum ChannelBinding {
 }
 
 impl ChannelBinding {
-    /// The strictest that can work: binding needs TLS and a password.
+    /// The strictest mode that can work: channel binding needs both TLS and a password.
     #[must_use]
     pub fn strictest(server: &ServerProof, password: &PasswordSource) -> Self {
         if *server == ServerProof::None || *password == PasswordSource::None {

@@ -101,7 +101,8 @@ impl DataDir {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         check_no_unfinished_restore(&*disk, dir)?;
 
-        // Checked before the marker, because a node that starts meanwhile writes the marker first.
+        // Read the boot counter before the marker. A node that boots concurrently writes the marker
+        // first, so this order never sees a counted boot without a marker.
         let has_started = BootFiles::new(&disk, dir).has_started().unwrap_or(false);
         if marker(&disk, dir).exists()? {
             return check_initialized(&disk, dir, identity);
@@ -114,13 +115,13 @@ impl DataDir {
         }
     }
 
-    /// Creates everything that the marker implies, unless the directory holds data. Returns the new
-    /// incarnation.
+    /// Creates everything that must exist before the `initialized` marker is written, and returns
+    /// the new incarnation. Fails if the directory already holds data.
     fn initialize(&self, has_log: bool) -> Result<[u8; 16], Error> {
         self.make_dirs()?;
         let wal = self.wal(WalOptions::default(), true)?;
-        // A crash may have come between the log and the marker: an empty log is still a fresh
-        // start.
+        // A crash may have come after creating the log but before writing the marker, so a
+        // directory with an empty log still counts as fresh.
         if has_log && (wal.vote().is_some() || wal.last().is_some() || wal.committed().is_some()) {
             return Err(marker_missing(&self.dir));
         }
@@ -141,7 +142,8 @@ impl DataDir {
             return Err(marker_missing(&self.dir));
         }
 
-        // Always a new one: leftovers of an earlier incarnation must not pass for this one.
+        // Always generate a new incarnation, so that leftovers of an earlier one are not mistaken
+        // for this one.
         self.boot.initialize()
     }
 
@@ -153,7 +155,7 @@ impl DataDir {
         Ok(())
     }
 
-    /// Whether this open initialized the directory.
+    /// Whether the directory was initialized by this call to [`Self::open`].
     pub fn is_fresh(&self) -> bool {
         self.fresh
     }
@@ -163,13 +165,13 @@ impl DataDir {
         self.incarnation
     }
 
-    /// Counts this start; durable on return. Call it once per start, after the directory's content
-    /// is checked and before a socket opens.
+    /// Increments the boot counter; durable on return. Call this once per process, after checking
+    /// the directory's content and before opening any socket.
     pub fn next_boot(&self) -> Result<Boot, Error> {
         self.boot.next(self.incarnation)
     }
 
-    /// The latest known starts of the other nodes.
+    /// The latest known boots of the other nodes.
     pub fn peers(&self) -> Result<PeerBook, Error> {
         self.boot.peers()
     }
@@ -227,8 +229,8 @@ impl DataDir {
 
 /// Records, outside the log, whether this node ever voted or accepted an entry (S5).
 ///
-/// Without it, an emptied log beside a state that has applied nothing looks fresh. The node could
-/// then vote twice in a term, and acknowledge again what it had acknowledged and lost.
+/// Without this marker, a node that lost its log before applying any entry would look fresh. It
+/// could then vote twice in a term, and acknowledge again what it had acknowledged and lost.
 pub struct PastMarker {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -241,8 +243,8 @@ impl PastMarker {
         self.written.load(Ordering::Acquire)
     }
 
-    /// Records durably that the log holds a record; free after the first call. On an error the
-    /// record must not be acknowledged.
+    /// Records durably that the log holds a record; does no I/O after the first success. On an
+    /// error the log record must not be acknowledged.
     pub fn write(&self) -> io::Result<()> {
         if !self.is_written() {
             disk::write_file_durably(&*self.disk, &self.path, PAST_TEXT)?;
@@ -252,9 +254,11 @@ impl PastMarker {
     }
 }
 
-/// Fails if `cluster restore` was interrupted in `dir`. Leftovers of a finished restore in
-/// [`RESTORING`] hold no marker and have snapshots beside them; such a directory must not be
-/// emptied even if it has lost its own marker.
+/// Fails if `cluster restore` was interrupted in `dir`.
+///
+/// A finished restore may also leave [`RESTORING`] behind, but then that subdirectory holds no
+/// marker and `dir` has snapshots. Such a directory is not reported here, even if it has lost its
+/// own marker, because the error tells the operator to empty it.
 pub fn check_no_unfinished_restore(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     let exists = |path: &Path| {
         disk.exists(path)
@@ -294,15 +298,15 @@ fn check_initialized(
     expected: NodeIdentity,
 ) -> Result<(), Error> {
     let found = read_marker(disk, dir)?;
-    let shown = dir.display();
+    let dir_name = dir.display();
 
     if found.cluster_id != expected.cluster_id {
         let [found, expected] = [found, expected].map(|identity| hex::encode(identity.cluster_id));
-        bail!("{shown} holds another cluster's data: cluster {found}, configured {expected}");
+        bail!("{dir_name} holds another cluster's data: cluster {found}, configured {expected}");
     }
     if found.node_id != expected.node_id {
         bail!(
-            "{shown} holds another node's data: node {}, configured {}",
+            "{dir_name} holds another node's data: node {}, configured {}",
             found.node_id,
             expected.node_id
         );
@@ -310,7 +314,7 @@ fn check_initialized(
 
     if !has_log(&**disk, dir)? {
         bail!(
-            "{shown} is initialized but its log is missing: the disk lost data; replace this node"
+            "{dir_name} is initialized but its log is missing: the disk lost data; replace this node"
         );
     }
 

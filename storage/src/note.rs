@@ -124,8 +124,8 @@ impl Note {
         self.unusable(&damaged("it is missing"))
     }
 
-    /// Advises replacing the node only if data was lost, not after a failed system call or for
-    /// another format version.
+    /// Builds the error for a file that cannot be used. The message advises replacing the node only
+    /// if data was lost, not after a failed system call or for an unsupported format version.
     pub(crate) fn unusable(&self, error: &io::Error) -> Error {
         let is_lost = error.kind() == ErrorKind::InvalidData;
         let remedy = if is_lost {

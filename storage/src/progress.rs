@@ -12,7 +12,7 @@ static CURRENT: Mutex<Progress> = Mutex::new(Progress {
     total: None,
 });
 
-/// The phases of a start, in order. None of them waits for a peer or a service.
+/// The phases of startup, in order. None of them waits for a peer or a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
     /// Reads the files that the configuration names.
@@ -23,7 +23,7 @@ pub enum Phase {
     Log,
     /// Checks the snapshots; counts files.
     Snapshots,
-    /// Opens sled, and reads it or rescues its outbox; counts records and rows.
+    /// Opens sled, and either reads the state or rescues the outbox rows; counts records and rows.
     StateStore,
     /// Loads the newest snapshot, after an unclean stop.
     Rebuild,
@@ -57,9 +57,9 @@ impl Phase {
 
     /// Counts a step, if this is the current phase.
     pub fn step(self) {
-        let mut now = lock();
-        if now.phase == self {
-            now.done += 1;
+        let mut current = lock();
+        if current.phase == self {
+            current.done += 1;
         }
     }
 }

@@ -39,7 +39,6 @@ pub struct SnapshotInfo {
 /// A snapshot read back.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Snapshot {
-    /// Its header.
     pub info: SnapshotInfo,
     /// The caller's metadata, opaque.
     pub meta: Vec<u8>,
@@ -63,7 +62,7 @@ pub struct SnapshotStore {
 }
 
 struct Inner {
-    /// Good ones, oldest first.
+    /// The undamaged snapshots, oldest first.
     good: Vec<SnapshotInfo>,
     next: u64,
 }
@@ -210,7 +209,7 @@ impl SnapshotStore {
             Err(reason) => bail!("{} is damaged: {reason}", path.display()),
         }
 
-        // In place: the body may have tens of megabytes.
+        // Reuse the buffer instead of copying the body, which may be tens of megabytes.
         let body_offset = usize::try_from(info.meta_len)
             .unwrap_or(usize::MAX)
             .saturating_add(HEADER)
@@ -312,6 +311,6 @@ const MAGIC: [u8; 8] = *b"CNSGNsnp";
 /// Version of the file layout; the only one that is read or written.
 const VERSION: u32 = 1;
 const SUFFIX: &str = ".snapshot";
-/// The newest, and the one before in case the newest turns out damaged while the log still
-/// continues from there.
+/// How many snapshots to keep: the newest, and the previous one as a fallback in case the newest is
+/// damaged and the log still reaches back to the previous one.
 const KEPT: usize = 2;

@@ -1,7 +1,7 @@
 //! Checks that the positions of a node's log, snapshot and state are consistent.
 //!
-//! A missing or empty log ([`crate::DataDir`]) and damage inside it ([`crate::Wal`]) are refused
-//! earlier.
+//! A missing or empty log ([`crate::DataDir`]) and a damaged log ([`crate::Wal`]) are rejected
+//! before this check runs.
 
 use consigner_base::bail;
 use consigner_base::error::Error;
@@ -33,14 +33,14 @@ pub fn check_start(facts: &StartFacts) -> Result<(), Error> {
     let state = index(facts.state);
     let log = index(facts.log_last);
 
-    let show =
+    let format_index =
         |index: Option<u64>| index.map_or_else(|| "none".to_owned(), |index| index.to_string());
     let summary = format!(
         "last indexes: purged {}, log {}, snapshot {}, state {}",
-        show(purged),
-        show(log),
-        show(snapshot),
-        show(state)
+        format_index(purged),
+        format_index(log),
+        format_index(snapshot),
+        format_index(state)
     );
 
     if let Some(first) = index(facts.log_first)
@@ -71,20 +71,22 @@ pub fn check_start(facts: &StartFacts) -> Result<(), Error> {
 /// snapshot is installed, the log may hold a superseded entry until the purge.
 fn check_agreement(
     what: &'static str,
-    part: Option<LogPosition>,
+    position: Option<LogPosition>,
     facts: &StartFacts,
 ) -> Result<(), Error> {
-    let Some(part) = part else { return Ok(()) };
+    let Some(position) = position else {
+        return Ok(());
+    };
 
     let known = [facts.purged, facts.snapshot, facts.state, facts.committed];
     if known
         .iter()
         .flatten()
-        .any(|known| known.index == part.index && *known != part)
+        .any(|known| known.index == position.index && *known != position)
     {
         bail!(
             "{what} and another part disagree on index {}: they come from different histories",
-            part.index
+            position.index
         );
     }
     Ok(())

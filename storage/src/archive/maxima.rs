@@ -1,6 +1,6 @@
-//! Each validator's signed maxima, from signed rows, imported history, the baselines of gaps, and
-//! the floors that rules 2 to 4 merged into histories. Later floors are left out, because a caller
-//! would make them permanent.
+//! Computes each validator's highest signed slot and epochs from signed rows, imported history, the
+//! baselines of gaps, and the floors that rules versions 2 to 4 merged into histories. Floors of
+//! later versions are left out, because a caller would make them permanent.
 //!
 //! The result is one [`HistoryImport`] per validator, with no watermark below anything that the
 //! archive holds.
@@ -109,7 +109,7 @@ impl Archive {
             .await?;
         let values = [selector];
 
-        // The chain does not matter here: the caller knows it.
+        // A placeholder genesis validators root: only the reduced histories are returned.
         let mut interchange = Interchange::new(Root([0; 32]));
         for row in transaction.query(queries.blocks, &values).await? {
             let block = SignedBlock {
@@ -176,8 +176,8 @@ fn add_attestation(interchange: &mut Interchange, row: &Row) -> Result<(), Archi
 
 /// The validator whose public key is the first column.
 pub(super) fn key(row: &Row) -> Result<PublicKey, ArchiveError> {
-    let known: Option<&[u8]> = column(row, 0)?;
-    if known.is_none() {
+    let public_key: Option<&[u8]> = column(row, 0)?;
+    if public_key.is_none() {
         return Err(ArchiveError::content(
             "a row refers to a validator that is not in the table validators",
         ));

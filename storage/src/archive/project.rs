@@ -1,7 +1,8 @@
 //! Converts a change to table columns and back.
 //!
-//! A signature is stored as columns alone, so that SQL users and the verifier see the same. Every
-//! other change is also kept byte for byte, and its columns are checked against those bytes.
+//! A signature is stored only as columns, so that SQL users and the verifier see the same data.
+//! Every other change is also stored in encoded form, and its columns are checked against those
+//! bytes.
 
 use consigner_rules::codec;
 use consigner_rules::command::{Floor, HighWatermark, HistoryImport};
@@ -9,7 +10,8 @@ use consigner_rules::{AgreedDuty, Change, PublicKey, Root, Violation};
 
 pub use super::text::{escape, unescape};
 
-/// A table of rows. Each is partitioned by log index, with the key (cluster, log index, ordinal).
+/// A table that holds archived rows. Each table is partitioned by log index and has the key
+/// (cluster, log index, ordinal).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Table {
     /// `signed_blocks`.
@@ -40,7 +42,7 @@ impl Table {
         Self::ClusterEvents,
     ];
 
-    /// Its name within the schema `consigner`.
+    /// The table's name within the schema `consigner`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -86,9 +88,9 @@ pub struct SignedColumns {
     pub duty: AgreedDuty,
     /// The root that the signature covers.
     pub signing_root: Root,
-    /// The client that asked; see [`escape`].
+    /// The client that sent the request; see [`escape`].
     pub peer: String,
-    /// The node that it asked; unknown before rules version 3.
+    /// The node that received the request; unknown before rules version 3.
     pub node: Option<u64>,
 }
 
@@ -417,9 +419,9 @@ fn signed_columns(
     }
 }
 
-fn refused(change: &Change, asked: SignedColumns, violation: &Violation) -> Projection {
+fn refused(change: &Change, request: SignedColumns, violation: &Violation) -> Projection {
     let none = Marks::default();
-    let (kind, marks) = match asked.duty {
+    let (kind, marks) = match request.duty {
         AgreedDuty::Block { slot } => (
             "block",
             Marks {
@@ -443,7 +445,7 @@ fn refused(change: &Change, asked: SignedColumns, violation: &Violation) -> Proj
 
     let content = codec::encode(change);
     Projection::Refused(RefusedColumns {
-        asked,
+        asked: request,
         kind: kind.to_owned(),
         marks,
         reason: violation.to_string(),

@@ -1,5 +1,5 @@
-//! Recomputes the chain from batches and rows in log order. A bad batch does not hide the next:
-//! each starts from the chain that it was written with.
+//! Recomputes the hash chain from batches and rows in log order. A bad batch does not hide faults
+//! in the next, because each batch is checked from its own stored starting hash.
 
 use std::fmt;
 
@@ -310,21 +310,22 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Compares with the cluster's cursor, once everything up to it has been `passed`.
-    fn compare_expected(&mut self, passed: u64) {
+    /// Compares the computed chain with the cluster's cursor, if the walk has reached that cursor.
+    /// `verified_upto` is the last log index that has been fully processed.
+    fn compare_expected(&mut self, verified_upto: u64) {
         let ArchiveCursor { rows, chain, .. } = self.computed;
         if let Some(Witness {
             name,
             head: ChainHead { seq, hash },
-        }) = self.verifier.compare(..=passed, (rows, chain))
+        }) = self.verifier.compare(..=verified_upto, (rows, chain))
         {
-            let known = format!(
+            let expected = format!(
                 "at log index {seq} {name} knows {} rows with the chain {}",
                 hash.0, hash.1
             );
             self.fault(
                 RowLocation::default(),
-                format!("{known}, the archive has {rows} with {chain}"),
+                format!("{expected}, the archive has {rows} with {chain}"),
             );
         }
     }

@@ -1,7 +1,7 @@
 //! Writes a batch: its rows and the link that joins it to the batch before, in one transaction.
 //!
-//! Two writers, such as a deposed leader and its successor, are harmless: each takes a lock and
-//! checks the head, so one of them finds that it moved.
+//! Two concurrent writers, such as a deposed leader and its successor, are harmless: each takes a
+//! lock and checks the head of the chain, so the second one finds that the head has moved.
 
 use std::collections::BTreeSet;
 
@@ -147,7 +147,8 @@ async fn insert_missing(
     Ok(inserted)
 }
 
-/// The rows must lead from `before` to `after`: a wrong link would stay in the chain for ever.
+/// Checks that the rows lead from `before` to `after`, because a wrong link would stay in the chain
+/// for ever.
 fn check(
     before: &ArchiveCursor,
     rows: &[ArchiveRow],

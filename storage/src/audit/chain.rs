@@ -1,5 +1,5 @@
-//! The rules by which lines form a chain, whoever signed them. Verification and recovery at startup
-//! both apply them.
+//! The rules by which lines form a chain, regardless of which key signed them. Both verification
+//! and startup recovery apply these rules.
 
 use std::collections::BTreeSet;
 
@@ -14,18 +14,20 @@ const NO_CHECKPOINT: &str = "a file begins with a checkpoint; its first line is 
 const UNSIGNED_DELETION: &str =
     "forged: this line says that a file was deleted, and no signed checkpoint directly follows it";
 
-/// The lines so far. The first fault ends the chain, so the verifier's findings are notices.
+/// The state of the chain after the lines read so far. The first fault is returned as an error, so
+/// the findings that the verifier collects are only notices.
 pub(super) struct LineChain {
     pub(super) verifier: Verifier<Finding<LineLocation>>,
-    /// The last line; it has no `seq` while there is none.
+    /// The location of the last line; its `seq` is `None` until a line has been added.
     pub(super) last: LineLocation,
-    /// The number of the last checkpoint, the key that signed it, and the lines after it.
+    /// The sequence number of the last checkpoint, the key that signed it, and the number of lines
+    /// after it.
     checkpoint: Option<u64>,
     pub(super) signer: Option<[u8; 32]>,
     pub(super) unsigned: u64,
     /// A deletion whose checkpoint has not been seen yet, and the last line of the deleted file.
     pub(super) deletion: Option<(LineLocation, Option<u64>)>,
-    /// The last lines of files with a signed deletion.
+    /// The last sequence number of each file whose deletion was signed.
     pub(super) deleted: BTreeSet<u64>,
 }
 
@@ -47,7 +49,7 @@ impl LineChain {
         self.last.seq.map(|seq| seq + 1)
     }
 
-    /// Checks the next line by itself.
+    /// Parses the next line and checks its own hash, without checking its place in the chain.
     pub(super) fn parse<'a>(
         &self,
         raw: &'a RawLine,
@@ -65,15 +67,16 @@ impl LineChain {
         })
     }
 
-    /// Adds a line. `following` is the number that the line after it claims.
+    /// Adds a line. `next_claimed_seq` is the sequence number that the line after it claims to
+    /// have.
     pub(super) fn add(
         &mut self,
         record: &Record<'_>,
         location: LineLocation,
-        following: Option<u64>,
+        next_claimed_seq: Option<u64>,
     ) -> Result<(), AuditError> {
         let starts_file = location.line == 1 || self.last.seq.is_none();
-        self.follow(record, &location, following)?;
+        self.follow(record, &location, next_claimed_seq)?;
 
         if record.is_checkpoint() {
             let Some(signer) = record.signer() else {
@@ -117,7 +120,7 @@ impl LineChain {
         &mut self,
         record: &Record<'_>,
         location: &LineLocation,
-        following: Option<u64>,
+        next_claimed_seq: Option<u64>,
     ) -> Result<(), AuditError> {
         let Fields {
             seq,
@@ -147,7 +150,7 @@ impl LineChain {
         let has_lines = self.last.seq.is_some();
         match self.verifier.follow(&link) {
             None => Ok(()),
-            Some(Break::Skips) if following == Some(expected) => location.fault(format!(
+            Some(Break::Skips) if next_claimed_seq == Some(expected) => location.fault(format!(
                 "moved: line {expected} belongs here, but comes after this line"
             )),
             Some(Break::Skips) => location.fault(format!(

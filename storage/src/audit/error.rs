@@ -1,4 +1,4 @@
-//! Errors of the audit log, and where they are.
+//! Errors of the audit log, and the locations that they refer to.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ pub enum AuditError {
     /// The file system failed.
     #[error("audit log: {0}")]
     Io(#[from] FileError),
-    /// Another process writes there.
+    /// Another process holds the lock on the audit directory.
     #[error("audit log: {} is in use by another process; two nodes must never share an audit directory", .0.display())]
     InUse(PathBuf),
     /// The directory belongs to another node or cluster.

@@ -13,7 +13,7 @@ pub(super) fn name(number: u64) -> String {
     format!("audit-{number:08}.jsonl")
 }
 
-/// Numbers of the files of lines, ascending.
+/// The numbers of the log files, ascending.
 pub(super) fn list(dir: Directory<'_>) -> Result<Vec<u64>, FileError> {
     dir.list(|file| {
         let number = file

@@ -1,7 +1,7 @@
 //! The head file names the newest checkpoint, so that lines cannot be cut from the end unnoticed.
 //!
-//! It is replaced after the checkpoint is durable: it may be older than the newest checkpoint,
-//! never newer.
+//! The head file is replaced only after the checkpoint is durable, so it may lag behind the newest
+//! checkpoint but is never ahead of it.
 
 use serde::{Deserialize, Serialize};
 

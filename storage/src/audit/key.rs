@@ -1,5 +1,5 @@
-//! The Ed25519 key that signs a node's checkpoints. It is durable before the first line, and the
-//! seed never leaves this module.
+//! The Ed25519 key that signs a node's checkpoints. The key is made durable before the first line
+//! is written, and its seed never leaves this module.
 
 use std::io;
 
@@ -13,7 +13,7 @@ pub(super) const KEY: &str = "key";
 pub(super) const PUBLIC_KEY: &str = "key.pub";
 pub(super) const SIGNATURE_FIELD: &str = r#","signature":""#;
 
-/// Mode of every file but the key: a group may ship lines elsewhere.
+/// Mode of every file except the key: group-readable, so that a log shipper can read the lines.
 pub(super) const GROUP_READABLE: OpenMode = OpenMode::ReplaceWith(0o640);
 const OWNER_ONLY: OpenMode = OpenMode::ReplaceWith(0o600);
 
@@ -26,23 +26,23 @@ pub(super) struct AuditKey {
 }
 
 impl AuditKey {
-    /// Reads the key, or generates one and returns the reason. A damaged file is set aside: a bad
-    /// byte must not stop a node.
+    /// Reads the key, or generates a new one and also returns why that was necessary. A damaged key
+    /// file is set aside, because one bad byte must not stop a node.
     pub(super) fn open(dir: Directory<'_>) -> Result<(Self, Option<String>), FileError> {
         let (key, new_key_reason) = match Self::read(dir) {
             Ok(Some(key)) => (key, None),
             Ok(None) => {
-                let kept = dir
+                let saved_as = dir
                     .free_name((1..=DAMAGED_MAX).map(|number| format!("{KEY}.damaged-{number}")))?;
-                dir.rename(KEY, &kept)?;
+                dir.rename(KEY, &saved_as)?;
                 let why = "64 lower-case hexadecimal digits expected";
                 tracing::error!(
                     why,
-                    kept,
+                    kept = saved_as,
                     "the audit key file is damaged; setting it aside and making a new key"
                 );
                 let why = format!(
-                    "the key file was damaged ({why}) and is kept as {kept}; a new key was made"
+                    "the key file was damaged ({why}) and is kept as {saved_as}; a new key was made"
                 );
                 (Self::generate(dir)?, Some(why))
             }
@@ -109,7 +109,8 @@ pub(super) fn is_signed(
         .is_ok()
 }
 
-/// The purpose comes first, so that a signature for one purpose never passes for another.
+/// Prefixes the text with its purpose, so that a signature made for one purpose is never valid for
+/// another.
 fn message(purpose: &str, text: &str) -> Vec<u8> {
     format!("{purpose}\n{text}").into_bytes()
 }

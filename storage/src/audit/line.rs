@@ -14,10 +14,11 @@ use crate::records::{ChainHead, Link};
 /// Version of the format, named in every checkpoint.
 pub(super) const FORMAT: u32 = 1;
 
-/// The highest line number. Every JSON reader holds it exactly, and adding to it cannot overflow.
+/// The highest sequence number. Every JSON parser can represent it exactly, and adding to it cannot
+/// overflow.
 pub(super) const SEQ_MAX: u64 = 1 << 53;
 
-/// Room for ten fields of 2 KiB with every byte escaped as six.
+/// Room for ten fields of 2 KiB, even if every byte needs a six-byte JSON escape.
 pub(super) const LINE_BYTES_MAX: usize = 256 * 1024;
 
 pub(super) const CHECKPOINT_PURPOSE: &str = "consigner audit checkpoint 1";
@@ -56,8 +57,8 @@ pub(super) enum Body {
         count: u64,
         reason: String,
     },
-    /// The end of a file was cut after a crash, before the line `before`; the bytes are in the file
-    /// `kept`.
+    /// An incomplete write was cut from the end of `file` after a crash, just before line `before`.
+    /// The removed bytes are saved in the file named by `kept`.
     Torn {
         file: String,
         before: u64,
@@ -83,12 +84,13 @@ pub(super) enum CheckpointCause {
     Periodic,
     /// The last line of a full file.
     Full,
-    /// The first line of the file after it.
+    /// The first line of the file that follows a full one.
     File,
     /// Confirms the deletion in the line before.
     Deleted,
     Stop,
-    /// The first line of a fresh file after a failed write: the numbers since `after` are unused.
+    /// The first line of a fresh file after a failed write; the sequence numbers between `after`
+    /// and this line are unused.
     Gap,
     /// The first line of a new segment: the chain before it is broken.
     Break,
@@ -102,12 +104,12 @@ pub(super) struct RawLine {
     pub(super) number: u64,
     /// Offset of the next line.
     pub(super) end: u64,
-    /// The file ends in the middle of it.
+    /// Whether the file ends in the middle of this line.
     pub(super) is_cut: bool,
 }
 
 impl RawLine {
-    /// Checks the line by itself.
+    /// Parses the line and checks its own hash, without checking its place in the chain.
     pub(super) fn parse(&self) -> Result<Record<'_>, String> {
         let damaged = |reason: &str| format!("damaged: this is not an audit log line ({reason})");
         if self.bytes.len() > LINE_BYTES_MAX {
@@ -197,7 +199,8 @@ impl Record<'_> {
         }
     }
 
-    /// The operator's notice for a line that the log wrote about itself.
+    /// The notice to show the operator if this line records an event of the log itself, such as
+    /// dropped lines or a deleted file.
     pub(super) fn notice(&self) -> Option<String> {
         let fields = &self.fields;
         let reason = &fields.reason;
@@ -234,10 +237,10 @@ impl Record<'_> {
         let public = unhex(self.fields.public_key.as_deref()?)?;
         let signature: [u8; 64] = unhex(self.fields.signature.as_deref()?)?;
 
-        let tail = SIGNATURE_FIELD.len() + 2 * signature.len() + 1 + TAIL_BYTES;
+        let unsigned_tail_len = SIGNATURE_FIELD.len() + 2 * signature.len() + 1 + TAIL_BYTES;
         let (signed, rest) = self
             .text
-            .split_at_checked(self.text.len().checked_sub(tail)?)?;
+            .split_at_checked(self.text.len().checked_sub(unsigned_tail_len)?)?;
 
         let is_last_field = rest.starts_with(SIGNATURE_FIELD);
         (is_last_field && is_signed(&public, CHECKPOINT_PURPOSE, signed, &signature))

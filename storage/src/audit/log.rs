@@ -29,8 +29,8 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    /// Opens or creates the log, and reads its newest file. A broken chain is no error: a new
-    /// segment records it.
+    /// Opens or creates the log, and reads its newest file. A broken chain is not an error: the log
+    /// starts a new segment that records the break.
     pub fn open(disk: Arc<dyn Disk>, options: AuditOptions) -> Result<Self, AuditError> {
         options.check()?;
 
@@ -73,8 +73,8 @@ impl AuditLog {
             .submit(Request::Line(Box::new(bounded(entry)), Some(done)));
     }
 
-    /// Starts a new segment numbered above `after`, because the caller knows of lines that are not
-    /// here.
+    /// Starts a new segment numbered above `after`. Used when the caller knows that lines once
+    /// existed which are missing from this directory.
     pub fn begin_segment(&self, after: u64, reason: String, done: Written) {
         self.queue.submit(Request::Segment {
             after,
@@ -124,7 +124,7 @@ impl Drop for AuditLog {
     }
 }
 
-/// Truncates the texts that callers choose.
+/// Truncates the free-text fields, whose length callers control.
 fn bounded(mut entry: AuditEntry) -> AuditEntry {
     for text in [&mut entry.identity, &mut entry.reason]
         .into_iter()

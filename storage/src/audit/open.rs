@@ -1,10 +1,11 @@
 //! Recovery at startup: checks the directory's owner, finds the end of the chain, and decides
 //! whether it can continue.
 //!
-//! Bytes after the head file's checkpoint that do not chain count as torn by a crash: they are cut
-//! and kept aside. Only the cluster's anchor can distinguish them from tampering. Any other damage
-//! starts a new segment whose first line gives the reason. A broken chain never stops a node, or an
-//! attacker could stop it with one byte.
+//! Bytes after the head file's checkpoint that do not continue the chain are treated as a write
+//! torn by a crash: they are cut off and saved in a separate file. Only the cluster's anchor can
+//! distinguish this from tampering. Any other damage starts a new segment whose first line gives
+//! the reason. A broken chain never stops a node; otherwise an attacker could stop the node by
+//! changing one byte.
 
 use super::chain::LineChain;
 use super::error::{AuditError, LineLocation};
@@ -20,7 +21,7 @@ use crate::records::{ChainHead, Directory, FileError, FileWriter, numbered};
 /// The writer's initial state.
 pub(super) struct Recovered {
     pub(super) key: AuditKey,
-    /// Numbers of the files of lines.
+    /// The numbers of the log files, ascending.
     pub(super) numbers: Vec<u64>,
     pub(super) start: Start,
 }
@@ -28,7 +29,8 @@ pub(super) struct Recovered {
 pub(super) enum Start {
     /// Nothing was ever written.
     First,
-    /// The chain continues in the newest file, first with a note for each torn tail.
+    /// The chain continues in the newest file. `torn` holds one record per torn tail, to be written
+    /// first.
     Continue {
         file: FileWriter,
         head: ChainHead,
@@ -43,14 +45,14 @@ pub(super) enum Start {
 #[derive(Default)]
 struct Scan {
     number: u64,
-    /// Its last line; `None` if even the first is damaged.
+    /// The last intact line; `None` if even the first line is damaged.
     head: Option<ChainHead>,
     bytes: u64,
-    /// The key that signed its newest checkpoint, and the lines after that.
+    /// The key that signed the newest checkpoint, and the number of lines after that checkpoint.
     signer: Option<[u8; 32]>,
     unsigned: u64,
     contradicts_head_file: bool,
-    /// The lines in the rest of the file, and the fault that it starts with.
+    /// The number of lines after the intact prefix, and the first fault among them.
     lost: u64,
     damage: Option<AuditError>,
 }
@@ -95,11 +97,11 @@ impl Scan {
         )?;
 
         // The head file may name the last line of the file before this one.
-        let before = chain.verifier.compare(
+        let predecessor_mismatch = chain.verifier.compare(
             seq.saturating_sub(1)..seq,
             record.link().prev.unwrap_or_default(),
         );
-        self.contradicts_head_file |= before
+        self.contradicts_head_file |= predecessor_mismatch
             .or(chain.verifier.compare(seq..=seq, record.hash))
             .is_some();
 
@@ -121,29 +123,33 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
     dir.remove_temporary()?;
     let (key, new_key_reason) = AuditKey::open(dir)?;
     let mut numbers = list(dir)?;
-    let read = head::read(dir)?;
-    let head_file = read.unwrap_or_default();
+    let head_result = head::read(dir)?;
+    let head_file = head_result.unwrap_or_default();
     check_head_owner(options, &key, head_file)?;
 
-    // The newest file with an intact line, and the files after it.
+    // Find the newest file with an intact line, and collect the newer files that have none.
     let mut newest = Scan::default();
-    let mut empty = Vec::new();
+    let mut without_intact_line = Vec::new();
     for number in numbers.iter().rev() {
         let scan = Scan::of(dir, *number, head_file)?;
         if scan.head.is_some() {
             newest = scan;
             break;
         }
-        empty.push(scan);
+        without_intact_line.push(scan);
     }
 
     let last = newest.head.map_or(0, |head| head.seq);
-    let break_reason = match read {
+    let break_reason = match head_result {
         Ok(_) => break_cause(&key, new_key_reason, head_file, &newest),
         Err(why) => Some(format!("the head file cannot be used: {why}")),
     };
     if let Some(reason) = break_reason {
-        let lost = newest.lost + empty.iter().map(|scan| scan.lost).sum::<u64>();
+        let lost = newest.lost
+            + without_intact_line
+                .iter()
+                .map(|scan| scan.lost)
+                .sum::<u64>();
         let after = last
             .max(head_file.map_or(0, |head| head.seq))
             .saturating_add(lost);
@@ -155,11 +161,12 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
     }
 
     let mut torn = Vec::new();
-    for scan in &empty {
+    for scan in &without_intact_line {
         // A crash left even the first line of this file incomplete.
-        let (kept, note) = torn_note(dir, scan.number, last + 1, &dir.read(&name(scan.number))?)?;
-        dir.rename(&name(scan.number), &kept)?;
-        torn.push(note);
+        let (saved_as, torn_record) =
+            torn_note(dir, scan.number, last + 1, &dir.read(&name(scan.number))?)?;
+        dir.rename(&name(scan.number), &saved_as)?;
+        torn.push(torn_record);
         numbers.pop();
     }
 
@@ -177,9 +184,9 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
         newest.bytes,
         2 * BATCH_BYTES as u64,
         |tail| {
-            let (kept, note) = torn_note(dir, newest.number, last + 1, tail)?;
-            torn.push(note);
-            dir.replace(&kept, tail, GROUP_READABLE)
+            let (saved_as, torn_record) = torn_note(dir, newest.number, last + 1, tail)?;
+            torn.push(torn_record);
+            dir.replace(&saved_as, tail, GROUP_READABLE)
         },
     )?;
 
@@ -204,8 +211,9 @@ pub fn check_owner(disk: &dyn Disk, options: &AuditOptions) -> Result<(), AuditE
     }
 }
 
-/// A wrong path in a configuration must not break another node's chain. Only a head file that was
-/// signed with the key beside it proves ownership.
+/// Refuses a directory that belongs to another node, so that a wrong path in a configuration cannot
+/// break that node's chain. Only a head file signed by the key in the same directory proves
+/// ownership.
 fn check_head_owner(
     options: &AuditOptions,
     key: &AuditKey,
@@ -272,33 +280,34 @@ fn break_cause(
         .then(|| format!("line {seq} is not the one that the head file names"))
 }
 
-/// The name under which torn bytes are kept, and the line that says so.
+/// Returns the file name under which to save the torn bytes, and the audit line that records the
+/// cut.
 fn torn_note(
     dir: Directory<'_>,
     number: u64,
     before: u64,
-    torn: &[u8],
+    torn_bytes: &[u8],
 ) -> Result<(String, Body), FileError> {
     let file = name(number);
-    let kept = dir.free_name(numbered(&format!("{file}.torn-{before}"), ""))?;
-    let bytes = torn.len() as u64;
+    let saved_as = dir.free_name(numbered(&format!("{file}.torn-{before}"), ""))?;
+    let bytes = torn_bytes.len() as u64;
 
     tracing::warn!(
         file,
         before,
         bytes,
-        kept,
+        kept = saved_as,
         "cutting a torn tail from the audit log"
     );
 
     Ok((
-        kept.clone(),
+        saved_as.clone(),
         Body::Torn {
             file,
             before,
             bytes,
-            kept,
-            sha256: hex::encode(hash_of(torn)),
+            kept: saved_as,
+            sha256: hex::encode(hash_of(torn_bytes)),
         },
     ))
 }

@@ -18,7 +18,7 @@ pub struct AuditOptions {
     pub dir: PathBuf,
     /// The node that writes.
     pub node_id: u64,
-    /// Its cluster.
+    /// The cluster that the node belongs to.
     pub cluster_id: [u8; 16],
     /// A new file starts once the current one reaches this size.
     pub rotate_bytes: u64,
@@ -26,7 +26,8 @@ pub struct AuditOptions {
     pub files_max: usize,
     /// A checkpoint is signed after this many lines. It costs a signature and two small fsyncs.
     pub checkpoint_lines: u64,
-    /// The longest that a line stays unsigned, and could be cut off unnoticed.
+    /// The longest time that a line stays unsigned. Until it is signed, its removal would go
+    /// unnoticed.
     pub checkpoint_every: Duration,
     /// The first pause before a fresh file is tried after a failed write.
     pub retry_pause: Duration,
@@ -39,7 +40,7 @@ impl AuditOptions {
             dir,
             node_id,
             cluster_id,
-            // About 130,000 lines; a start reads one file.
+            // About 130,000 lines. Startup reads one whole file.
             rotate_bytes: 64 * 1024 * 1024,
             files_max: 0,
             checkpoint_lines: 1000,

@@ -15,10 +15,11 @@ use crate::records::ChainHead;
 /// counted.
 const QUEUE_LINES: usize = 8192;
 
-/// Extra room for entries whose caller waits: a flood of the others must not make an import fail.
+/// Extra room for entries whose caller waits for durability, so that a flood of fire-and-forget
+/// entries cannot make an import fail.
 const QUEUE_RESERVE: usize = 1024;
 
-/// The size of a line without its longest texts.
+/// The estimated size of a line without its `identity` and `reason` fields.
 const LINE_OVERHEAD_BYTES: usize = 640;
 
 /// Called once with the number of the line when it is durable, or with the reason why it is not.
@@ -28,7 +29,7 @@ pub type Written = Box<dyn FnOnce(Result<u64, AuditError>) + Send>;
 /// Counters since open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AuditStats {
-    /// Lines on the disk, checkpoints and notes included.
+    /// Lines written to disk, including checkpoints and the log's records about itself.
     pub lines: u64,
     /// Writes with their fdatasync.
     pub batches: u64,
@@ -81,7 +82,7 @@ pub(super) struct QueueState {
     requests: VecDeque<Request>,
     /// Lines dropped because the queue was full, and not yet reported in the log.
     pub(super) dropped: u64,
-    /// The same for lines lost to a failed disk.
+    /// Lines lost to a disk failure, and not yet reported in the log.
     pub(super) lost: u64,
     /// Why the last write failed, until a fresh file works.
     pub(super) failure: Option<String>,
@@ -212,7 +213,7 @@ impl Queue {
     }
 }
 
-/// As many lines as one write should carry, or a single request for a segment.
+/// Takes as many lines as one write should carry, or a single request to start a segment.
 fn take_batch(requests: &mut VecDeque<Request>) -> Work {
     let mut entries = Vec::new();
     let mut waiters = Vec::new();

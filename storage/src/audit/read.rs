@@ -19,14 +19,14 @@ const CLOCK_SLACK_MS: u64 = 60_000;
 pub enum Lookup {
     /// It is here, with this hash.
     Here(Hash),
-    /// It precedes the oldest retained file, or a recorded break of the chain.
+    /// The line precedes the oldest retained file or a recorded break in the chain.
     Behind,
     /// It should be here and is not.
     Missing,
 }
 
-/// Passes each line to `visit`, parsed and as text, oldest first, until it breaks. Files that end
-/// before `since_ms` are skipped.
+/// Passes each line to `visit`, parsed and as text, oldest first, until `visit` returns `Break`.
+/// Files that end before `since_ms` are skipped.
 ///
 /// Returns how many lines were withheld because they are unreadable or do not match their own hash.
 pub fn read_lines<T: DeserializeOwned>(
@@ -45,6 +45,7 @@ pub fn read_lines<T: DeserializeOwned>(
     }
 
     let mut numbers = numbers.as_slice();
+    // Skip a file if the next one starts before `since`, allowing for clock adjustments.
     while let (Some(since), [_, second, ..]) = (since_ms, numbers) {
         let first = files::first_line(dir, *second)?;
         let start_ms = first.and_then(|raw| Some(raw.parse().ok()?.fields.time_ms));
@@ -88,6 +89,7 @@ pub(super) fn find(dir: Directory<'_>, sequence: u64) -> Result<Lookup, AuditErr
                     .map_or(Lookup::Missing, |record| Lookup::Here(record.hash)));
             }
 
+            // Only the first line of a file shows whether the wanted line belongs in an older file.
             if raw.number > 1 {
                 continue;
             }

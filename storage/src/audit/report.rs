@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::error::LineLocation;
 use crate::records::Finding;
 
-/// Expectations from outside the log; `None` where there is none.
+/// What the caller expects of the log, from independent sources. `None` skips that check.
 #[derive(Clone, Debug, Default)]
 pub struct Expect {
     /// The cluster's anchors, of all nodes.
@@ -15,9 +15,9 @@ pub struct Expect {
     pub public_key: Option<[u8; 32]>,
     /// The node that must have written the lines.
     pub node: Option<u64>,
-    /// Its cluster.
+    /// The cluster that the node must belong to.
     pub cluster: Option<[u8; 16]>,
-    /// Its `audit.files-max`: with 0 no line may say that a file was deleted.
+    /// The node's `audit.files-max`. If it is 0, no line may record the deletion of a file.
     pub files_max: Option<u64>,
     /// Start at the first checkpoint at or after this line, to get past known damage.
     pub from: Option<u64>,

@@ -30,7 +30,8 @@ struct Envelope<'a> {
 }
 
 impl RecordSigner {
-    /// The text of `lines` as they follow `head`, and the end of the chain after them.
+    /// Encodes `lines` as the continuation of the chain at `head`. Returns their text and the new
+    /// chain head.
     pub(super) fn compose(
         &self,
         mut head: ChainHead,
@@ -74,7 +75,8 @@ impl RecordSigner {
         Ok((text, head))
     }
 
-    /// `after` is the last line before a gap.
+    /// Builds a checkpoint line. `after` is set only after a gap, and names the last line before
+    /// it.
     pub(super) fn checkpoint(
         &self,
         why: CheckpointCause,

@@ -1,7 +1,9 @@
-//! Verifies that no line was removed, altered, moved or added; also while the log is being written.
+//! Verifies that no line was removed, altered, moved or added. Works while the log is being
+//! written.
 //!
-//! Without the cluster's anchors it cannot detect a rewrite by someone who holds the node's key.
-//! Nothing proves lines after both the last checkpoint and the last anchor.
+//! Without the cluster's anchors, verification cannot detect a rewrite by someone who holds the
+//! node's key. Lines that come after both the last checkpoint and the last anchor cannot be
+//! authenticated at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -26,7 +28,8 @@ const FILE_GONE: &str = "this file is missing, and no line says that it was dele
     verify --from a later line, and let audit.files-max delete old files";
 const BEING_WRITTEN: &str = "being written while it was read";
 
-/// Writing a batch takes milliseconds; a line that was cut never grows.
+/// The pause between checks of whether a file is growing. A write in progress finishes within
+/// milliseconds, whereas a truncated line never grows.
 const GROWTH_PAUSE: Duration = Duration::from_millis(20);
 const GROWTH_CHECKS: u32 = 10;
 
@@ -49,10 +52,10 @@ pub(super) fn verify_on(
     progress: Progress<'_>,
 ) -> Result<VerifyReport, AuditError> {
     // The head file is read first, because the lines may grow meanwhile.
-    let damaged = |reason| {
+    let damaged_head_error = |reason| {
         LineLocation::of_file(dir.path.join(HEAD), None).fault(format!("damaged: {reason}"))
     };
-    let head_file = head::read(dir)?.or_else(damaged)?;
+    let head_file = head::read(dir)?.or_else(damaged_head_error)?;
 
     let numbers = files::list(dir)?;
     let Some(&oldest) = numbers.first() else {
@@ -89,7 +92,8 @@ pub(super) fn verify_on(
     Ok(log.report)
 }
 
-/// A log without lines is a fault only if an anchor or the head file names some.
+/// The result for a log without lines: a fault if an anchor or the head file proves that lines
+/// existed, otherwise [`AuditError::Nothing`].
 fn no_lines(
     dir: &Path,
     expect: &Expect,
@@ -113,13 +117,13 @@ fn no_lines(
 /// A log that is being verified: its chain, and who is expected to have written it.
 struct AuditFiles<'a> {
     dir: Directory<'a>,
-    /// The files, ascending.
+    /// The numbers of the log files, ascending.
     numbers: &'a [u64],
     expect: &'a Expect,
     chain: LineChain,
     /// The first line, which is a checkpoint.
     first: LineLocation,
-    /// The anchors of the node that wrote it, by line.
+    /// The anchors of the node that wrote the log, by sequence number.
     anchors: BTreeMap<u64, &'a AuditAnchor>,
     report: VerifyReport,
 }
@@ -146,7 +150,8 @@ impl AuditFiles<'_> {
         Ok(())
     }
 
-    /// Allows for a failed write, and for a file that is being written.
+    /// Verifies one file. Tolerates lines left by a failed write, and an incomplete end if the file
+    /// is still being written.
     fn read_file(&mut self, number: u64, progress: &mut dyn FnMut(u64)) -> Result<(), AuditError> {
         let last_confirmed = self.last_confirmed(number)?;
         let is_last = self.numbers.last() == Some(&number);
@@ -193,13 +198,13 @@ impl AuditFiles<'_> {
             }
 
             let record = self.chain.parse(&raw, &location)?;
-            let following = lines
+            let next_claimed_seq = lines
                 .peek()
                 .and_then(|line| line.as_ref().ok()?.claimed_seq());
             self.add(
                 &record,
                 &location.with_seq(Some(record.fields.seq)),
-                following,
+                next_claimed_seq,
             )?;
             progress(raw.end);
         }
@@ -216,7 +221,7 @@ impl AuditFiles<'_> {
         &mut self,
         record: &Record<'_>,
         location: &LineLocation,
-        following: Option<u64>,
+        next_claimed_seq: Option<u64>,
     ) -> Result<(), AuditError> {
         let seq = record.fields.seq;
         if self.report.lines == 0 {
@@ -226,7 +231,7 @@ impl AuditFiles<'_> {
         self.check_writer(record)
             .or_else(|message| location.fault(message))?;
         let key = self.expect.public_key.or(self.chain.signer);
-        self.chain.add(record, location.clone(), following)?;
+        self.chain.add(record, location.clone(), next_claimed_seq)?;
 
         if record.is_checkpoint() {
             self.check_checkpoint(record, key)
@@ -251,7 +256,8 @@ impl AuditFiles<'_> {
         Ok(())
     }
 
-    /// The first line says whose log this is, and so which anchors apply.
+    /// Handles the first line, which names the node that wrote the log and so determines which
+    /// anchors apply.
     fn start(&mut self, record: &Record<'_>, location: &LineLocation) {
         self.report.node = record.fields.node;
         self.report.first_seq = record.fields.seq;
@@ -307,12 +313,12 @@ impl AuditFiles<'_> {
         key: Option<[u8; 32]>,
     ) -> Result<(), String> {
         let signer = self.chain.signer.unwrap_or_default();
-        let anchored = self
+        let anchored_keys = self
             .anchors
             .values()
             .map(|anchor| anchor.public_key)
             .collect();
-        for allowed in [BTreeSet::from_iter(key), anchored] {
+        for allowed in [BTreeSet::from_iter(key), anchored_keys] {
             if !allowed.is_empty() && !allowed.contains(&signer) {
                 let expected = allowed
                     .iter()
@@ -385,7 +391,8 @@ impl AuditFiles<'_> {
         self.check_reaches(head.witness())
     }
 
-    /// The key files must hold the key that signed. A copy of the lines may come without them.
+    /// Checks that the key files hold the key that signed the checkpoints. Absent key files are
+    /// only a notice, because a copy of the log may come without them.
     fn check_key_files(&mut self) -> Result<(), AuditError> {
         let seq = self.first.seq;
         let signer = self.chain.signer.unwrap_or_default();
@@ -517,8 +524,8 @@ impl AuditFiles<'_> {
         Ok(LineReader::open(self.dir, number)?.len)
     }
 
-    /// If a write to this file failed: its last durable line, according to the signed start of the
-    /// next file.
+    /// If a write to this file failed, returns the file's last durable line, as recorded in the
+    /// signed checkpoint at the start of the next file.
     fn last_confirmed(&self, number: u64) -> Result<Option<u64>, FileError> {
         let Some(next) = number
             .checked_add(1)
@@ -535,7 +542,8 @@ impl AuditFiles<'_> {
         Ok(gap.and_then(|record| record.fields.after))
     }
 
-    /// Whether the file is being written: a reader may see part of a write.
+    /// Whether the file grows beyond `len` within a short wait, which means that the reader saw
+    /// part of a write in progress.
     fn grows(&self, number: u64, len: u64) -> Result<bool, FileError> {
         let (_never_sends, pause) = mpsc::channel::<()>();
         for _ in 0..GROWTH_CHECKS {

@@ -1,8 +1,8 @@
 //! The writer thread: one batch, one write, one fdatasync, then the callbacks.
 //!
-//! After a failed write or fsync the end of the file is unknown, so it is never written or synced
-//! again. After a pause a fresh file starts; its first line says which numbers are unused, the next
-//! how many lines were lost.
+//! After a failed write or fsync the end of the file is unknown, so that file is never written or
+//! synced again. After a pause the writer starts a fresh file, whose first line records which
+//! sequence numbers were skipped; a later line records how many lines were lost.
 
 use std::sync::Arc;
 use std::thread;
@@ -25,7 +25,7 @@ use crate::records::{ChainHead, Directory, FileError, FileWriter, failed};
 
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// The longest write of a rotation: a deletion and its checkpoint.
+/// The most lines that a rotation writes at once: a deletion record and its checkpoint.
 const ROTATION_WRITE_LINES: u64 = 2;
 
 pub(super) struct Writer {
@@ -33,13 +33,13 @@ pub(super) struct Writer {
     options: AuditOptions,
     queue: Arc<Queue>,
     signer: RecordSigner,
-    /// The files of lines, ascending.
+    /// The numbers of the log files, ascending.
     numbers: Vec<u64>,
-    /// The last of them; `None` after a failure.
+    /// The newest log file, open for appending; `None` after a failure.
     file: Option<FileWriter>,
     /// The newest durable line.
     head: ChainHead,
-    /// Numbers after `head` that were given to lines of a failed write.
+    /// How many sequence numbers after `head` were used up by failed writes.
     skipped: u64,
     /// Lines since the last checkpoint, and when the first of them was written.
     unsigned: u64,
@@ -59,7 +59,8 @@ impl Drop for Writer {
 }
 
 impl Writer {
-    /// Writes the first lines of this start: the notes of recovery, and a checkpoint.
+    /// Creates the writer and writes the first lines after opening the log: one record for each
+    /// torn tail that recovery cut off, then a checkpoint.
     pub(super) fn start(
         disk: Arc<dyn Disk>,
         options: AuditOptions,
@@ -99,21 +100,23 @@ impl Writer {
                 file,
                 head,
                 unsigned,
-                mut torn,
+                torn: mut lines,
             } => {
                 writer.file = Some(file);
                 writer.head = head;
-                writer.queue.lock().stats.torn = torn.len() as u64;
-                torn.push(writer.signer.checkpoint(
+                // So far `lines` holds one record per torn tail; the checkpoint goes after them.
+                writer.queue.lock().stats.torn = lines.len() as u64;
+                lines.push(writer.signer.checkpoint(
                     CheckpointCause::Start,
                     adoption_note(head.seq, unsigned),
                     None,
                 ));
-                writer.append(&torn)?;
+                writer.append(&lines)?;
             }
         }
 
-        // Later this failure is tolerated, but a start needs a head file.
+        // A running writer tolerates a failure to replace the head file, but opening the log does
+        // not.
         writer
             .head_error
             .take()
@@ -231,23 +234,24 @@ impl Writer {
         self.append(&[self.checkpoint(CheckpointCause::Full)])?;
         self.start_file(self.head, self.checkpoint(CheckpointCause::File))?;
 
+        // True when there are more than `files_max` files; a `files_max` of 0 keeps all files.
         while (1..self.numbers.len()).contains(&self.options.files_max) {
             self.delete_oldest()?;
         }
         Ok(())
     }
 
-    /// The deletion is durable and signed before the file is removed, so a file missing without one
-    /// means tampering.
+    /// Deletes the oldest file. A signed deletion record is made durable first, so a file that is
+    /// missing without such a record indicates tampering.
     fn delete_oldest(&mut self) -> Result<(), AuditError> {
         let [oldest, second, ..] = *self.numbers.as_slice() else {
             return Ok(());
         };
 
-        let next = first_line(self.dir(), second)?.and_then(|raw| raw.claimed_seq());
+        let next_file_first_seq = first_line(self.dir(), second)?.and_then(|raw| raw.claimed_seq());
         let deletion = Body::Deleted {
             file: name(oldest),
-            upto: next.unwrap_or_default().saturating_sub(1),
+            upto: next_file_first_seq.unwrap_or_default().saturating_sub(1),
         };
         self.append(&[deletion, self.checkpoint(CheckpointCause::Deleted)])?;
 
@@ -265,27 +269,27 @@ impl Writer {
         );
         self.queue.lock().stats.breaks += 1;
 
-        let before = ChainHead {
+        let predecessor = ChainHead {
             seq: after.max(self.head.seq + self.skipped),
             ..ChainHead::default()
         };
         self.start_file(
-            before,
+            predecessor,
             self.signer.checkpoint(CheckpointCause::Break, reason, None),
         )
     }
 
-    /// Tries a fresh file after a failure.
+    /// Tries to continue in a fresh file after a failed write.
     fn retry(&mut self) {
         let reason = self.queue.lock().failure.clone().unwrap_or_default();
         let after = self.head.seq;
-        let before = ChainHead {
+        let predecessor = ChainHead {
             seq: after + self.skipped,
             ..self.head
         };
 
         if let Err(error) = self.start_file(
-            before,
+            predecessor,
             self.signer
                 .checkpoint(CheckpointCause::Gap, reason, Some(after)),
         ) {
@@ -304,13 +308,14 @@ impl Writer {
         self.queue.lock().failure = None;
     }
 
-    /// Abandons the file. Up to `lines` lines may have reached it, and `lost` of them were entries.
-    fn fail(&mut self, error: &AuditError, lines: u64, lost: u64) {
-        tracing::error!(%error, lost, "the audit log cannot be written; a fresh file will be tried");
+    /// Abandons the current file after a failed write of `lines` lines, some of which may have
+    /// reached the disk. `lost_entries` of those lines were audit entries.
+    fn fail(&mut self, error: &AuditError, lines: u64, lost_entries: u64) {
+        tracing::error!(%error, lost = lost_entries, "the audit log cannot be written; a fresh file will be tried");
         self.file = None;
         self.skipped += lines;
         self.retry_at = Some(Instant::now() + self.backoff.next_pause());
-        self.queue.fail(error, lost);
+        self.queue.fail(error, lost_entries);
     }
 
     /// Starts the next file with a checkpoint that follows `before`.
@@ -346,9 +351,9 @@ impl Writer {
             .map_err(failed("composing a line for", &self.options.dir))
     }
 
-    /// Accounts for lines that are durable now.
+    /// Updates the chain head, the counters and the head file after `lines` have become durable.
     fn commit(&mut self, lines: &[Body], head: ChainHead) {
-        // A write has a checkpoint only as its last line.
+        // If a write contains a checkpoint, the checkpoint is its last line.
         let is_signed = matches!(lines.last(), Some(Body::Checkpoint { .. }));
 
         self.head = head;
@@ -376,8 +381,8 @@ impl Writer {
     }
 }
 
-/// The first checkpoint of a start also signs earlier unsigned lines of unknown origin; this note
-/// records that.
+/// The first checkpoint after opening the log also signs any unsigned lines before it, whose origin
+/// cannot be verified. Returns the text that records this in the checkpoint.
 fn adoption_note(last: u64, unsigned: u64) -> String {
     if unsigned == 0 {
         return String::new();

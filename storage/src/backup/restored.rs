@@ -27,11 +27,11 @@ pub struct Restored {
 /// A member of a cluster that was lost.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct OldMember {
-    /// Its cluster.
+    /// The cluster that the member belonged to.
     pub cluster: ClusterId,
-    /// Its node id there.
+    /// The member's node id in that cluster.
     pub node: u64,
-    /// `host:port`, where the other nodes reached it.
+    /// The member's peer address, as `host:port`.
     pub peer_addr: String,
 }
 

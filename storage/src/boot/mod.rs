@@ -1,15 +1,15 @@
-//! Identifies each start of a node, so that peers can detect a wiped, copied or rolled-back data
+//! Identifies each boot of a node, so that peers can detect a wiped, copied or rolled-back data
 //! directory (S5).
 //!
 //! ```text
 //! DIR/incarnation   random, written when the directory is initialised; a different one means that the disk was wiped
-//! DIR/boot          counter and nonce of the latest start, durable before a socket opens: a copy or an older image of a
+//! DIR/boot          counter and nonce of the latest boot, durable before a socket opens: a copy or an older image of a
 //!                   directory shows a lower counter, or a second nonce for the same counter
-//! DIR/peers         the latest admitted start of each other node ([`PeerBook`])
+//! DIR/peers         the latest admitted boot of each other node ([`PeerBook`])
 //! DIR/floor-due     records may be lost: every history must be raised to this before anything is signed ([`crate::Note`])
 //! ```
-//! `raft` does the comparing. These files are never repaired: a directory that lost one has lost
-//! data, and must not continue as the same node.
+//! The `raft` crate compares the boots. These files are never repaired: a directory that is missing
+//! one of them has lost data, and must not continue as the same node.
 
 mod peers;
 #[cfg(test)]
@@ -26,14 +26,14 @@ use crate::note::{Note, unhex};
 
 pub use peers::PeerBook;
 
-/// One start of a node; unique across all starts of all nodes.
+/// Identifies one boot of a node; unique across all boots of all nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Boot {
     /// Random; fixed for the lifetime of the directory.
     pub incarnation: [u8; 16],
-    /// Starts of this directory so far, this one included; from 1.
+    /// How often a node has booted from this directory, including this boot; starts at 1.
     pub counter: u64,
-    /// Random; unique to this start.
+    /// Random; unique to this boot.
     pub nonce: [u8; 16],
 }
 
@@ -91,8 +91,8 @@ impl BootFiles {
         }
     }
 
-    /// Gives a directory an incarnation and a start counter of 0. The incarnation is written last,
-    /// so it implies the other two files.
+    /// Gives a directory an incarnation and a boot counter of 0. The incarnation file is written
+    /// last, so if it exists, the other two files must exist too.
     pub(crate) fn initialize(&self) -> Result<[u8; 16], Error> {
         write(&self.peers, "")?;
         self.write_boot(0, [0; 16])?;
@@ -105,8 +105,8 @@ impl BootFiles {
         Ok(incarnation)
     }
 
-    /// The incarnation of an initialised directory. A directory from before incarnations existed
-    /// gets one now.
+    /// The incarnation of an initialised directory. A directory created by a release without
+    /// incarnations gets one now.
     pub(crate) fn incarnation(&self) -> Result<[u8; 16], Error> {
         if !self.incarnation.exists()? {
             return if self.has_started()? {
@@ -126,12 +126,12 @@ impl BootFiles {
             .require(|body| unhex(body.strip_prefix("incarnation ")?.strip_suffix('\n')?))
     }
 
-    /// Whether a start of this directory was ever counted.
+    /// Whether a node has ever booted from this directory.
     pub(crate) fn has_started(&self) -> Result<bool, Error> {
         Ok(self.boot.exists()? && self.counter()? > 0)
     }
 
-    /// Counts one more start, durably.
+    /// Increments the boot counter durably, and returns the new boot.
     pub(crate) fn next(&self, incarnation: [u8; 16]) -> Result<Boot, Error> {
         let counter = self
             .counter()?

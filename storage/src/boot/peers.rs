@@ -1,4 +1,4 @@
-//! Stores the latest admitted start of every other node; `raft` does the comparing.
+//! Stores the latest admitted boot of every other node. The `raft` crate compares the boots.
 //!
 //! The file grows by one line per node that was ever a member, since ids are never reused.
 
@@ -27,8 +27,8 @@ impl PeerBook {
         &self.boots
     }
 
-    /// Replaces the stored boot of each given node, atomically; durable on return. After an error
-    /// none counts as recorded.
+    /// Atomically replaces the stored boot of each given node; durable on return. After an error,
+    /// none of the given boots counts as recorded.
     pub fn record(&mut self, boots: impl IntoIterator<Item = (u64, Boot)>) -> std::io::Result<()> {
         let mut next = self.boots.clone();
         next.extend(boots);

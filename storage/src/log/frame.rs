@@ -25,13 +25,15 @@ pub(crate) const FRAME_TRAILER: usize = 24;
 pub(crate) const FORMAT_VERSION: u32 = 1;
 
 const FRAME_MAGIC: [u8; 8] = *b"CNSGNfrm";
-/// Its last byte (the last of every frame) has five bits set: no single flipped bit makes it zero.
+/// The last byte, which ends every frame, has five bits set, so no single bit flip can make it
+/// zero.
 const END_MAGIC: [u8; 4] = [0x46, 0x6E, 0x65, 0xE5];
 
 /// The values that the next frame must carry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Expected {
-    /// Random number of this log, so that bytes of another log never pass for ours.
+    /// A random number that identifies this log, so that bytes of another log are never mistaken
+    /// for ours.
     pub(crate) nonce: u64,
     /// Sequence number of the frame.
     pub(crate) sequence: u64,
@@ -94,9 +96,14 @@ pub(crate) fn encode(expected: Expected, records: &[Record]) -> (Vec<u8>, u32) {
             .to_le_bytes(),
     );
 
-    // The sectors of the header and the trailer are never zero, whatever is written to them below.
-    let zeros = zero_sectors(bytes.get(SECTOR..).unwrap_or_default());
-    header[36..40].copy_from_slice(&u32::try_from(zeros).unwrap_or(u32::MAX).to_le_bytes());
+    // Count the all-zero sectors now: the header and trailer sectors are never all zero, so the
+    // fields filled in below cannot change the count.
+    let zero_sector_count = zero_sectors(bytes.get(SECTOR..).unwrap_or_default());
+    header[36..40].copy_from_slice(
+        &u32::try_from(zero_sector_count)
+            .unwrap_or(u32::MAX)
+            .to_le_bytes(),
+    );
     header[40..44].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
 
     let crc = crc32fast::hash(&header[..60]);

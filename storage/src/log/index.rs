@@ -49,7 +49,7 @@ pub(crate) struct Index {
     /// Upper bound on the disk bytes of all entries so far, except truncated ones: see
     /// [`footprint`].
     end: u64,
-    /// The same for the purged entries.
+    /// The part of `end` that belongs to purged entries.
     start: u64,
 }
 
@@ -160,7 +160,7 @@ impl Index {
 
     /// Entries in a range, oldest first.
     pub(crate) fn range(&self, range: (Bound<u64>, Bound<u64>)) -> impl Iterator<Item = &Slot> {
-        let empty = match range {
+        let is_empty = match range {
             (Bound::Included(from), Bound::Included(to)) => from > to,
             (Bound::Included(from) | Bound::Excluded(from), Bound::Excluded(to))
             | (Bound::Excluded(from), Bound::Included(to)) => from >= to,
@@ -168,7 +168,7 @@ impl Index {
         };
 
         // `BTreeMap::range` panics on a reversed range; treat it as empty.
-        let range = if empty {
+        let range = if is_empty {
             (Bound::Included(0), Bound::Excluded(0))
         } else {
             range
@@ -187,13 +187,14 @@ impl Index {
             .saturating_sub(upto.map_or(self.start, |(_, slot)| slot.end))
     }
 
-    /// The newest entry that is followed by at least `bytes`; `None` if the log is smaller.
+    /// The newest entry that is followed by at least `bytes` bytes of entries; `None` if there is
+    /// no such entry.
     pub(crate) fn before_last(&self, bytes: u64) -> Option<LogPosition> {
-        let reaches = |slot: &&Slot| self.end.saturating_sub(slot.end) >= bytes;
+        let has_enough_after = |slot: &&Slot| self.end.saturating_sub(slot.end) >= bytes;
         self.slots
             .values()
             .rev()
-            .find(reaches)
+            .find(has_enough_after)
             .map(|slot| slot.position)
     }
 

@@ -30,8 +30,8 @@ pub struct WalOptions {
     pub segment_bytes: u64,
     /// Payload bytes of recent entries kept in memory; older ones are read back from their segment.
     pub cache_bytes: usize,
-    /// Whether an empty directory becomes a new log. `false` beside an `initialized` marker, where
-    /// a missing log means lost data.
+    /// Whether to create a new log in an empty directory. `false` if the `initialized` marker
+    /// exists, because a missing log then means lost data.
     pub create: bool,
     /// Which indexes an append may carry.
     pub indexes: IndexRule,
@@ -60,8 +60,8 @@ pub const DEFAULT_SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
 /// Minimum size of a segment: header, seal, checkpoint and some frames.
 pub const MIN_SEGMENT_BYTES: u64 = 8 * 1024;
 
-/// As much as can be in flight at once: followers that keep up are served from memory, others from
-/// the page cache.
+/// Matches the most data that can be in flight at once, so followers that keep up are served from
+/// memory. Lagging followers are served from the page cache.
 pub const DEFAULT_CACHE_BYTES: usize = 2 * 1024 * 1024;
 
 /// Largest payload of one entry or vote. The cluster caps an append at 256 KiB; this leaves room

@@ -21,7 +21,8 @@ use crate::disk::{Disk, DiskFile};
 pub(crate) struct Call {
     /// Records with the ticket of their slot (0 for records without one).
     pub(crate) records: Vec<(Record, u64)>,
-    /// Whether the segment that takes these records takes no later batch.
+    /// Whether the current segment ends after this call, so that the next batch goes into a new
+    /// one.
     pub(crate) ends_segment: bool,
     pub(crate) done: Done,
 }
@@ -121,8 +122,8 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for room, then lets `prepare` change the index and queues what it returns, in one
-    /// step. On an error `done` is called with it.
+    /// Waits for room in the queue. Then, under one lock, runs `prepare` to update the index and
+    /// queues the records that it returns. On failure, calls `done` with the error.
     pub(crate) fn submit(
         &self,
         done: Done,

@@ -21,8 +21,8 @@ use super::{WalError, index::Index};
 use crate::disk::{self, Disk, DiskFile, OpenMode, TEMPORARY_EXTENSION};
 use crate::progress::Phase;
 
-/// A file in the log directory from a failed write or fsync until the next start has rewritten the
-/// live segments.
+/// A marker file that is created in the log directory after a failed write or fsync, and removed
+/// once the next startup has rewritten the live segments.
 pub(super) const SUSPECT_MARK: &str = "suspect";
 
 /// One segment of an open log.
@@ -162,8 +162,8 @@ fn create_first(disk: &dyn Disk, dir: &Path, size: u64) -> Result<(), WalError> 
     Ok(())
 }
 
-/// A unique number, so that bytes of another log in one of our files never pass for ours. Not a
-/// secret.
+/// A unique number, so that bytes of another log in one of our files are never mistaken for ours.
+/// Not a secret.
 fn new_nonce() -> u64 {
     use std::hash::{BuildHasher, RandomState};
     RandomState::new().hash_one(std::process::id()) | 1
@@ -335,8 +335,8 @@ impl Scan {
     }
 }
 
-/// Tracks each segment's highest live index, which tells purging what it can unlink. The record
-/// belongs to the last segment of the list.
+/// Updates each segment's highest live index, which determines when a purge can delete the segment.
+/// `record` must belong to the last segment in the list.
 pub(crate) fn note_indexes(segments: &mut VecDeque<Segment>, record: &Record) {
     match record {
         Record::Entry(position, _) => {
@@ -367,8 +367,8 @@ fn load(disk: &dyn Disk, dir: &Path, number: u64) -> io::Result<(Arc<dyn DiskFil
 const FIRST_SEGMENT: u64 = 1;
 const _: () = assert!(FRAMES_START.is_multiple_of(SECTOR as u64));
 
-/// Writes the suspect mark. This may fail on a disk that just failed, which is why every start
-/// rewrites the last segment even without the mark.
+/// Writes the suspect marker file. This may fail on a disk that just failed, which is why startup
+/// always rewrites the last segment, even without the marker.
 pub(crate) fn mark_suspect(disk: &dyn Disk, dir: &Path, reason: &str) {
     if let Err(error) = disk::write_file_durably(disk, &dir.join(SUSPECT_MARK), reason.as_bytes()) {
         tracing::error!(%error, reason, "could not write the marker that flags the log as suspect after a disk failure");

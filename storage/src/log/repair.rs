@@ -60,20 +60,24 @@ pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Resu
     Ok(())
 }
 
-/// Rewrites the valid frames and zeroes the torn tail. The sector with its header goes last: if a
-/// crash leaves half a header, nothing follows it, so it reads as a torn write rather than damage.
+/// Rewrites the valid frames and zeroes the torn tail. The sector that holds the torn frame's
+/// header is zeroed last: if a crash leaves half a header, nothing follows it, so it reads as a
+/// torn write rather than as damage.
 fn rewrite_last(segment: &Segment, log: &Recovered) -> io::Result<()> {
     segment.file.write_all_at(&log.valid, 0)?;
     if let Some(torn) = &log.torn {
         let end = log.valid_end + torn.bytes.len() as u64;
-        let inside =
+        let torn_len =
             usize::try_from(end.min(segment.size) - log.valid_end).map_err(io::Error::other)?;
-        let first = inside.min(SECTOR);
+        let first_sector_len = torn_len.min(SECTOR);
+        segment.file.write_all_at(
+            &vec![0; torn_len - first_sector_len],
+            log.valid_end + first_sector_len as u64,
+        )?;
+        segment.file.sync_data()?;
         segment
             .file
-            .write_all_at(&vec![0; inside - first], log.valid_end + first as u64)?;
-        segment.file.sync_data()?;
-        segment.file.write_all_at(&vec![0; first], log.valid_end)?;
+            .write_all_at(&vec![0; first_sector_len], log.valid_end)?;
     }
 
     if segment.file.len()? != segment.size {

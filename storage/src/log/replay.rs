@@ -42,7 +42,7 @@ impl Checkpoint {
     }
 }
 
-/// The log so far.
+/// The state of the log after the records replayed so far.
 pub(crate) struct Replay {
     index: Index,
     checkpoint: Checkpoint,
@@ -63,7 +63,7 @@ impl Replay {
     pub(crate) fn checkpoint(
         &mut self,
         records: impl Iterator<Item = Record>,
-        first: bool,
+        is_first_segment: bool,
     ) -> Result<(), String> {
         let mut found = Checkpoint::default();
         for record in records {
@@ -77,7 +77,7 @@ impl Replay {
             }
         }
 
-        if first {
+        if is_first_segment {
             self.index.set_purged(found.purged);
             self.checkpoint = found;
         } else if found != self.checkpoint {

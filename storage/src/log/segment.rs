@@ -119,8 +119,8 @@ fn seal_bytes(number: u64, nonce: u64) -> [u8; SECTOR] {
     with_crc(bytes)
 }
 
-/// Whether the segment in `bytes` is sealed. A partly written seal counts: the successor was
-/// durable before the write began.
+/// Whether the segment in `bytes` is sealed. A partly written seal counts as sealed, because the
+/// next segment was already durable when writing the seal began.
 pub(crate) fn is_sealed(bytes: &[u8], head: &SegmentHeader) -> Result<bool, WalError> {
     let sector = bytes.get(SECTOR..2 * SECTOR).unwrap_or_default();
     let Some(last) = sector.iter().rposition(|byte| *byte != 0) else {

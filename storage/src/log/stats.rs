@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Upper bounds of the fsync latency buckets, microseconds; the last bucket of
-/// [`WalStats::fsync_buckets`] is above.
+/// Upper bounds of the fsync latency buckets, in microseconds. [`WalStats::fsync_buckets`] has one
+/// more bucket, for anything slower.
 pub const FSYNC_BUCKETS_US: [u64; 10] = [
     50, 100, 200, 500, 1_000, 2_000, 5_000, 20_000, 100_000, 1_000_000,
 ];

@@ -29,8 +29,8 @@ pub(crate) enum Tail {
     Corrupt(String),
 }
 
-/// A damaged header differs in a few bits, junk in about 112 of 224 (standard deviation 7.5). This
-/// threshold is far from both.
+/// A damaged header differs from the expected one in a few bits; random junk differs in about 112
+/// of 224 (standard deviation 7.5). This threshold is far from both cases.
 const DAMAGED_HEADER_BITS: u32 = 64;
 
 /// Classifies `tail`, which is sector-aligned and does not start with a valid frame.
@@ -57,8 +57,8 @@ pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
 
     match frame::decode_header(tail) {
         Some(header) => classify_with_header(tail, used, &header, expected),
-        // A leading zero means an interrupted cut: the correct first byte has three bits set, too
-        // many for one bit flip.
+        // A leading zero means that an earlier repair was interrupted while zeroing this tail. It
+        // cannot be a single bit flip, because the correct first byte has three bits set.
         None if tail.first() != Some(&0)
             && frame::header_distance(tail, expected) < DAMAGED_HEADER_BITS =>
         {
@@ -119,7 +119,7 @@ fn classify_with_header(
     ))
 }
 
-/// A header of this log on a later sector: offset and sequence.
+/// Finds a frame header of this log in a later sector, and returns its offset and sequence number.
 fn later_frame(tail: &[u8], expected: Expected) -> Option<(usize, u64)> {
     (1..tail.len() / SECTOR)
         .map(|sector| sector * SECTOR)

@@ -100,8 +100,8 @@ impl Wal {
         });
     }
 
-    /// Replaces the vote; durable once `done` is called with `Ok`. An equal vote is written again:
-    /// only then is it known to be on the disk.
+    /// Replaces the vote; durable once `done` is called with `Ok`. An unchanged vote is written
+    /// again, because only that proves that it is on the disk.
     pub fn save_vote(&self, vote: Bytes, done: Done) {
         self.shared.submit(done, |state| {
             check_payload(&vote)?;
@@ -202,15 +202,15 @@ impl Wal {
         self.shared.lock().index.bytes_after(index)
     }
 
-    /// The newest entry that is followed by at least `bytes`, counted as in [`Wal::bytes_after`]:
-    /// the purge point that retains that much. Scans the retained entries, so do not call it per
-    /// request.
+    /// The newest entry that is followed by at least `bytes` bytes, counted as in
+    /// [`Wal::bytes_after`]. Purging up to this entry retains that many bytes. Scans the retained
+    /// entries, so do not call it per request.
     pub fn before_last(&self, bytes: u64) -> Option<LogPosition> {
         self.shared.lock().index.before_last(bytes)
     }
 
-    /// Segment files that are open. Each has [`WalOptions::segment_bytes`], more for a frame that
-    /// would not fit.
+    /// The number of open segment files. Each is [`WalOptions::segment_bytes`] long, or longer if
+    /// it holds an oversized frame.
     pub fn segments(&self) -> usize {
         self.shared.lock().files.len()
     }
@@ -302,7 +302,8 @@ impl Wal {
 impl Drop for Wal {
     fn drop(&mut self) {
         self.shared.close();
-        // A callback may hold the last reference; a thread cannot wait for itself.
+        // A callback on the writer thread may drop the last reference, and a thread cannot join
+        // itself.
         if let Some(writer) = self
             .writer
             .take()

@@ -17,7 +17,8 @@ use super::replay::Checkpoint;
 use super::segment::{self, FRAMES_START, SegmentHeader};
 use super::{WalError, repair};
 
-/// State of the thread: where the next frame goes and what a new segment must repeat.
+/// The state of the writer thread: where the next frame goes, and the checkpoint that starts the
+/// next segment.
 pub(crate) struct Writer {
     shared: Arc<Shared>,
     segments: VecDeque<Segment>,
@@ -88,16 +89,16 @@ impl Writer {
 
     fn write(
         &mut self,
-        ticketed: Vec<(Record, u64)>,
+        records_with_tickets: Vec<(Record, u64)>,
         committed: Option<Record>,
     ) -> Result<(), WalError> {
-        if ticketed.is_empty() {
+        if records_with_tickets.is_empty() {
             // Nothing to make durable, so the committed position waits for the next frame too.
             self.shared.lock().committed_unwritten |= committed.is_some();
             return Ok(());
         }
 
-        let (mut records, tickets): (Vec<_>, Vec<_>) = ticketed.into_iter().unzip();
+        let (mut records, tickets): (Vec<_>, Vec<_>) = records_with_tickets.into_iter().unzip();
         records.extend(committed);
         let body_len: usize = records.iter().map(Record::encoded_len).sum();
 
@@ -176,7 +177,7 @@ impl Writer {
     fn end_segment(&mut self) -> Result<(), WalError> {
         self.start_segment(0)?;
 
-        // If all its entries are purged already, no later purge would remove the segment.
+        // If all entries of the old segment are already purged, no later purge would remove it.
         self.unlink_purged()?;
         repair::remove_torn_copies(&*self.shared.disk, &self.shared.dir)
             .map_err(WalError::io("removing the copies of torn writes"))

@@ -11,7 +11,8 @@ pub enum OutboxError {
     /// The state store failed.
     #[error(transparent)]
     Store(#[from] StateError),
-    /// A segment, or the directory, failed. Rows that were to be spilled are still in the store.
+    /// An operation on a segment or on the directory failed. Rows that were to be spilled are still
+    /// in the store.
     #[error(transparent)]
     Segment(#[from] SegmentError),
 }

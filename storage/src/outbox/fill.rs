@@ -1,7 +1,6 @@
 //! Fills holes with rows from another node, one durable segment per hole.
 //!
-//! Where both nodes have a row it must be the same; otherwise none of the other node's rows are
-//! used.
+//! A row that both nodes have must be identical; otherwise none of the other node's rows are used.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +33,8 @@ impl Outbox {
             self.fill_gap(after, upto, &rows)?;
         }
 
-        // The store may have held some rows of the hole, without knowing whether they were all.
+        // The store may already hold some rows of a hole, which counted as a hole only because they
+        // were not known to be complete. Those rows are now duplicates.
         self.remove_duplicates()
     }
 
@@ -57,8 +57,8 @@ impl Outbox {
         Ok(())
     }
 
-    /// Compares another node's complete rows of `(after, upto]` with what this node has of them,
-    /// even within a hole.
+    /// Compares another node's complete rows of `(after, upto]` with the local rows in that range,
+    /// including local rows inside a hole.
     ///
     /// # Errors
     /// [`SegmentError::Conflict`] unless the peer has every local row, and no extra rows in ranges

@@ -91,8 +91,8 @@ impl Outbox {
         cluster_id: ClusterId,
     ) -> Result<Self, OutboxError> {
         let files = Directory::new(&*disk, dir);
-        // A killed process may have left a segment's name unsynced, and rows leave the store
-        // because that segment exists.
+        // A killed process may have left a segment's directory entry unsynced. Sync it now, because
+        // rows are removed from the store once their segment exists.
         files
             .create()
             .and_then(|()| files.remove_temporary())
@@ -130,8 +130,8 @@ impl Outbox {
         Ok(since(&self.coverage(&self.catalog())?))
     }
 
-    /// The entries whose rows are missing here, `(after, upto]`, oldest first: between what was
-    /// removed on purpose and [`Outbox::since`].
+    /// The ranges `(after, upto]` whose rows are missing here, oldest first. Only the span between
+    /// the deliberately removed rows and [`Outbox::since`] is considered.
     pub fn holes(&self) -> Result<Vec<(u64, u64)>, OutboxError> {
         let catalog = self.catalog();
         let coverage = self.coverage(&catalog)?;
@@ -149,8 +149,8 @@ impl Outbox {
         Ok(coverage.within(after, u64::MAX).as_slice().first().copied())
     }
 
-    /// This node's own chain over the rows that it has removed; the rows that it still has continue
-    /// it.
+    /// The end of this node's hash chain over the rows that it has removed. The remaining rows
+    /// continue the chain from here.
     #[must_use]
     pub fn base(&self) -> ArchiveCursor {
         self.catalog()
@@ -182,12 +182,13 @@ impl Outbox {
                 .map(|index| row_fault(index, "its row differs from the copy in a segment")),
         );
 
-        // Rows that the archive has confirmed, or that retention removed, are no loss any more.
+        // Damage no longer matters in rows that the archive has confirmed or that retention has
+        // removed.
         faults.retain(|fault| fault.upto == 0 || fault.upto > floor);
         faults
     }
 
-    /// Entries with a row here; one that is being moved may count twice.
+    /// The number of entries with a row here. A row that is being moved may be counted twice.
     #[must_use]
     pub fn rows(&self) -> u64 {
         let segments: u64 = self
@@ -297,7 +298,8 @@ impl Outbox {
         Ok(coverage)
     }
 
-    /// The store's rows in `(after, upto]`. A damaged one is noted, and its content left out.
+    /// The store's rows in `(after, upto]`. A damaged row is recorded in `damaged` and returned
+    /// without content.
     fn scan(&self, after: u64, upto: u64, max: usize) -> Result<Vec<FoundRow>, StateError> {
         let rows = self.store.outbox_scan(after, upto, max)?;
         for (index, _) in rows.iter().filter(|(_, row)| row.is_none()) {
@@ -318,8 +320,9 @@ impl Outbox {
 
         let mut after = page.after();
         loop {
-            // One row more than fits closes the page. A scan that stops early is continued, or
-            // later rows from segments would be taken for the next ones.
+            // Ask for one row more than fits, because that extra row marks the page as full. Keep
+            // scanning until the store has no more rows in range; otherwise later rows from
+            // segments could be mistaken for the next ones.
             let rows = self.scan(after, page.bound(), page.max().saturating_add(1))?;
             let Some((last, _)) = rows.last() else {
                 return Ok(());

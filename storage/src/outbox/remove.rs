@@ -1,7 +1,7 @@
 //! Permanently removes rows that the archive has confirmed, or that exceed retention.
 //!
 //! The end of the removed range (the base) is made durable before a segment is deleted, so that the
-//! range is never taken for a hole and the chain can continue. Damaged files are never removed.
+//! range is never mistaken for a hole and the chain can continue. Damaged files are never removed.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -31,8 +31,9 @@ impl Outbox {
         let confirmed: Vec<_> = {
             let mut catalog = self.catalog_mut();
             if catalog.base.is_none_or(|base| base.index < cursor.index) {
-                // Without segments the base file adds nothing to the cursor in the state, so it is
-                // not written every second.
+                // Update the base only in memory. Until a segment is removed, the base file would
+                // only repeat the cursor in the replicated state, and writing it every second would
+                // be wasteful.
                 (catalog.base, catalog.is_base_durable) = (Some(*cursor), false);
             }
             catalog
@@ -43,14 +44,14 @@ impl Outbox {
                 .collect()
         };
 
-        // Both run even if one fails: on a full disk each makes room.
-        let purged = self.store.outbox_purge(cursor.index);
-        let removed = self.remove_segments(&confirmed, *cursor, true);
-        purged?;
+        // Run both steps even if one fails, because on a full disk either of them frees space.
+        let purge_result = self.store.outbox_purge(cursor.index);
+        let removal_result = self.remove_segments(&confirmed, *cursor, true);
+        purge_result?;
 
         lock(&self.damaged).retain(|index| *index > cursor.index);
         lock(&self.conflicts).retain(|index| *index > cursor.index);
-        removed
+        removal_result
     }
 
     /// Removes the oldest segments that exceed the age or size limit. Rows in the store and the
@@ -70,8 +71,8 @@ impl Outbox {
         now_ms: u64,
     ) -> Result<usize, OutboxError> {
         let _moving = self.lock_moves();
-        // No purge follows at the next start, so what an earlier one removed would look like a
-        // hole.
+        // Persist the base now: with retention there is no purge at the next startup to restore it,
+        // so rows that an earlier purge removed would look like a hole.
         self.save_base()?;
 
         let mut segments = self.catalog().segments.clone();
@@ -85,10 +86,10 @@ impl Outbox {
                 .count(),
         );
 
-        let expired = self
+        let expired_count = self
             .count_over_size(&segments, retention.bytes)
             .max(self.count_over_age(&segments, retention.age, now_ms)?);
-        segments.truncate(expired);
+        segments.truncate(expired_count);
         let Some(last) = segments.last() else {
             return Ok(0);
         };
@@ -206,11 +207,12 @@ impl Outbox {
                 .retain(|kept| !old.iter().any(|gone| Arc::ptr_eq(kept, gone)));
         }
 
-        // Readers do not wait for the disk.
+        // The catalog lock has been released, so readers do not wait for the disk.
         let removed = self.unlink(old);
         if !is_durable {
             match write_base(&*self.disk, &self.dir, &self.cluster_id, &cursor) {
-                // The next segment writes it, or the purge at the next start.
+                // The base will be written with the next segment, or by the purge at the next
+                // startup.
                 Err(error) if is_disk_full(&error) => {}
                 result => {
                     result?;
@@ -222,8 +224,8 @@ impl Outbox {
         removed
     }
 
-    /// Deletes the files of segments that left the catalog. A segment whose file stays returns to
-    /// the catalog.
+    /// Deletes the files of segments that were removed from the catalog. If a file cannot be
+    /// deleted, its segment is put back into the catalog.
     fn unlink(&self, old: &[Arc<Segment>]) -> Result<usize, OutboxError> {
         let mut first_error = None;
         for segment in old {

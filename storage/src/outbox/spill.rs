@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::{Outbox, OutboxError, lock, since};
 use crate::segments::{Page, Ranges, Segment, SegmentError, SegmentWriter};
 
-/// The store's size above which its oldest rows move to a segment, leaving half of it. Zeros spill
-/// everything.
+/// When the store exceeds either limit, its oldest rows move to a segment until it is down to half
+/// of the limits. Limits of zero spill everything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpillLimits {
     /// The number of rows.
@@ -55,8 +55,9 @@ impl Outbox {
         Ok(0)
     }
 
-    /// Writes at least `goal` out of `(after, end]` into a segment; `None` if the range has no
-    /// rows.
+    /// Writes rows from the start of `(after, end]` into a segment, until `goal` is met, the
+    /// segment is full or the rows run out. Returns `None` if the range has no rows or its first
+    /// row is damaged.
     fn write_run(
         &self,
         after: u64,
@@ -227,8 +228,8 @@ impl Outbox {
 
 /// Rows read from the store at once.
 const SCAN_BATCH_ROWS: usize = 4096;
-/// A segment is removed as a whole, so its size bounds how coarse purge and retention are. It is
-/// also read back before its rows leave the store.
+/// The maximum rows per segment. A segment is removed as a whole, so this bounds the granularity of
+/// purging and retention. It also bounds the read-back before rows leave the store.
 const SEGMENT_ROWS: u64 = 500_000;
 /// Bytes before compression, for the same reason.
 const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;

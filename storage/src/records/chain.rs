@@ -17,7 +17,7 @@ pub(crate) struct ChainHead<H = [u8; 32]> {
     pub(crate) hash: H,
 }
 
-/// An archive's hash includes its count of rows.
+/// For the archive, the hash is paired with the number of rows.
 impl From<ArchiveCursor> for ChainHead<(u64, Root)> {
     fn from(cursor: ArchiveCursor) -> Self {
         Self {
@@ -58,10 +58,10 @@ pub(crate) enum Break {
     Forks,
 }
 
-/// A point of the chain that is known from outside its records.
+/// A position and hash of the chain that is known from an independent source.
 #[derive(Clone, Copy)]
 pub(crate) struct Witness<H = [u8; 32]> {
-    /// Who knows it, for messages.
+    /// The name of that source, for messages.
     pub(crate) name: &'static str,
     pub(crate) head: ChainHead<H>,
 }
@@ -70,7 +70,7 @@ pub(crate) struct Witness<H = [u8; 32]> {
 pub(crate) struct Verifier<F, H = [u8; 32]> {
     /// The end of the last link; while it is `None`, any link may start the chain.
     pub(crate) head: Option<ChainHead<H>>,
-    /// Those that were not compared yet.
+    /// The witnesses that have not been compared yet.
     pub(crate) witnesses: Vec<Witness<H>>,
     /// The first [`FINDINGS_MAX`] findings, and how many more there are.
     pub(crate) findings: Vec<F>,
@@ -101,16 +101,17 @@ impl<F, H: Copy + PartialEq> Verifier<F, H> {
         }
     }
 
-    /// Compares the witnesses of `positions` with `hash`, and returns the first that disagrees.
+    /// Compares the witnesses within `positions` with `hash`, removing each one that it compares.
+    /// Returns the first that disagrees.
     pub(crate) fn compare(
         &mut self,
         positions: impl RangeBounds<u64>,
         hash: H,
     ) -> Option<Witness<H>> {
-        let mut due = self
+        let mut in_range = self
             .witnesses
             .extract_if(.., |witness| positions.contains(&witness.head.seq));
-        due.find(|witness| witness.head.hash != hash)
+        in_range.find(|witness| witness.head.hash != hash)
     }
 
     pub(crate) fn report(&mut self, finding: F) {

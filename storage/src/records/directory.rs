@@ -178,24 +178,24 @@ impl FileWriter {
         })
     }
 
-    /// Continues a file after its first `len` bytes. Whatever follows is passed to `keep`, and then
-    /// cut.
+    /// Reopens a file for appending after its first `len` bytes. Anything beyond that is passed to
+    /// `keep` and then cut off.
     ///
-    /// After a failed fsync the kernel marks pages clean that never reached the disk. The last
-    /// `unsure` bytes are written again, so that they are durable before anything is chained to
-    /// them.
+    /// After a failed fsync the kernel marks pages as clean although they never reached the disk.
+    /// The last `rewrite_len` bytes are therefore written again, so that they are durable before
+    /// anything is chained to them.
     pub(crate) fn resume(
         dir: Directory<'_>,
         name: &str,
         len: u64,
-        unsure: u64,
+        rewrite_len: u64,
         keep: impl FnOnce(&[u8]) -> Result<(), FileError>,
     ) -> Result<Self, FileError> {
         let (file, end) = dir.open(name, OpenMode::ReadWrite)?;
         let mut writer = Self {
             file,
             path: dir.path.join(name),
-            len: len.saturating_sub(unsure),
+            len: len.saturating_sub(rewrite_len),
         };
 
         if len < end {

@@ -1,8 +1,8 @@
 //! The record log behind the audit log and the archive: a hash chain, its verifier, and the files
 //! that hold it.
 //!
-//! Audit lines, segments and the batches of a database are encodings of it. Each says how its
-//! records are hashed, and what a break of the chain means there.
+//! Audit lines, segments and database batches are three encodings of such a log. Each encoding
+//! defines how its records are hashed, and what a break in the chain means.
 
 mod chain;
 mod directory;

@@ -1,8 +1,8 @@
 //! The log ranges for which this store has every outbox row.
 //!
-//! They are stored beside the rows: an entry that changed nothing has no row, so the rows alone do
-//! not reveal a hole. The newest range is open-ended; a snapshot leaves the older ones behind as
-//! islands. When in doubt, a range is shrunk.
+//! The ranges are stored separately, because an entry that changed nothing has no row, so the rows
+//! alone do not reveal a hole. The newest range is open-ended. Installing a snapshot closes it and
+//! starts a new one; the closed ranges are called islands. When in doubt, a range is shrunk.
 
 use super::{StateError, StateStore, failed, keys};
 use crate::segments::Ranges;
@@ -14,8 +14,8 @@ impl StateStore {
         self.with_db(since)
     }
 
-    /// The entries whose rows are all in this store. The newest range has no end (`u64::MAX`), once
-    /// it is known.
+    /// The entries whose rows are all in this store. Once coverage has begun, the newest range is
+    /// open-ended (it ends at `u64::MAX`).
     pub fn outbox_coverage(&self) -> Result<Ranges, StateError> {
         self.with_db(coverage)
     }
@@ -41,7 +41,8 @@ impl StateStore {
         let mut coverage = self.outbox_coverage()?;
         coverage.remove(applied, u64::MAX);
         coverage.remove(0, dropped_islands(&coverage));
-        // Even if the coverage was unknown: the snapshot determines where this node continues.
+        // Add this range even if the coverage was unknown, because the snapshot determines where
+        // this node continues.
         coverage.add(upto.max(applied), u64::MAX);
 
         write(&db, &coverage)?;
@@ -60,7 +61,8 @@ pub(super) fn write(db: &sled::Db, coverage: &Ranges) -> Result<(), StateError> 
     db.apply_batch(batch).map_err(failed("writing"))
 }
 
-/// The end of the oldest islands that exceed the limit.
+/// The last index of the oldest islands that must be dropped to stay within [`ISLANDS_MAX`]; 0 if
+/// there are none.
 fn dropped_islands(coverage: &Ranges) -> u64 {
     let ranges = coverage.as_slice();
     let excess = ranges.len().saturating_sub(ISLANDS_MAX);
@@ -73,14 +75,14 @@ fn dropped_islands(coverage: &Ranges) -> u64 {
 /// The coverage of several merged stores: all islands, and only the latest open-ended range, since
 /// an earlier one was valid only while its store was being written.
 pub(super) fn joined(stores: &[Ranges]) -> Ranges {
-    let all = || stores.iter().flat_map(|store| store.as_slice());
-    let since = all()
+    let all_ranges = || stores.iter().flat_map(|store| store.as_slice());
+    let since = all_ranges()
         .filter(|(_, upto)| *upto == u64::MAX)
         .map(|(after, _)| *after)
         .max();
 
     let mut joined = Ranges::default();
-    for &(after, upto) in all().filter(|(_, upto)| *upto < u64::MAX) {
+    for &(after, upto) in all_ranges().filter(|(_, upto)| *upto < u64::MAX) {
         joined.add(after, upto);
     }
     if let Some(since) = since {
@@ -115,7 +117,8 @@ pub(super) fn since(db: &sled::Db) -> Result<Option<u64>, StateError> {
         .map(u64::from_be_bytes))
 }
 
-/// Stores the coverage. An older binary reads only the open-ended range, and so claims less.
+/// Stores the coverage. An older release reads only the open-ended range, which is safe because it
+/// then claims less coverage.
 pub(super) fn put(batch: &mut sled::Batch, coverage: &Ranges) {
     let (open, islands): (Vec<_>, Vec<_>) = coverage
         .as_slice()

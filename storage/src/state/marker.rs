@@ -1,5 +1,5 @@
-//! The clean-stop marker `clean`, which holds the store's digest. It is removed durably before the
-//! first write of a run.
+//! The clean-stop marker file `clean`, which holds the store's digest. The marker is removed
+//! durably before the process first writes to the store.
 
 use std::io;
 use std::path::{Path, PathBuf};

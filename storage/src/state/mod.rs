@@ -83,7 +83,8 @@ impl StateError {
     }
 }
 
-/// The open store. One writer (the state machine); the archive reads the outbox beside it.
+/// The open store. The state machine is the only writer; the archiver reads the outbox
+/// concurrently.
 pub struct StateStore {
     dir: PathBuf,
     /// Locked for writing while [`StateStore::erase_records`] replaces it; `None` if that has
@@ -135,8 +136,8 @@ impl StateStore {
         meta: Vec<u8>,
         digest: [u8; 32],
     ) -> Result<(), StateError> {
-        // The store has most records from the last stop, and reading them costs a tenth of writing
-        // them.
+        // Write only the differences: most records are unchanged since the last shutdown, and
+        // reading a record costs a tenth of writing it. `None` marks a record to remove.
         let mut changes: BTreeMap<_, _> = records
             .into_iter()
             .map(|(key, value)| (keys::record(&key), Some(value)))
@@ -162,8 +163,8 @@ impl StateStore {
             self.limit_queue(bytes)?;
         }
 
-        // Last and together, so that a database that lost its end does not match the clean-stop
-        // marker.
+        // Write the metadata and digest last and in one batch, so that a database that lost its
+        // final writes does not match the clean-stop marker.
         let mut batch = sled::Batch::default();
         batch.insert(keys::META, meta);
         batch.insert(keys::DIGEST, &digest);
@@ -179,8 +180,8 @@ impl StateStore {
         work(db.as_ref().ok_or_else(StateError::closed)?)
     }
 
-    /// Also keeps scans and batches apart: sled 0.34 can hang when one thread iterates while
-    /// another writes a batch (its issues 1301 and 1412).
+    /// Takes the rows lock. The lock also keeps scans and batch writes apart, because sled 0.34 can
+    /// hang when one thread iterates while another writes a batch (sled issues 1301 and 1412).
     fn lock_rows(&self) -> Result<LockedDb<'_>, StateError> {
         let rows_lock = self
             .rows_lock
@@ -244,7 +245,7 @@ impl StateStore {
 fn sync_tree(dir: &Path) -> io::Result<()> {
     for name in RealDisk.list(dir)? {
         let path = dir.join(name);
-        let synced = match std::fs::symlink_metadata(&path) {
+        let sync_result = match std::fs::symlink_metadata(&path) {
             Ok(metadata) if metadata.is_dir() => {
                 sync_tree(&path)?;
                 continue;
@@ -253,7 +254,7 @@ fn sync_tree(dir: &Path) -> io::Result<()> {
             Err(error) => Err(error),
         };
 
-        match synced {
+        match sync_result {
             // sled's own thread removed it meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             result => result?,

@@ -103,10 +103,10 @@ pub(super) fn wait_until_released(path: &Path) -> bool {
         return true;
     };
 
-    let (released, wait) = mpsc::channel();
-    // Locking has no deadline of its own.
-    std::thread::spawn(move || released.send(file.lock().and_then(|()| file.unlock())).ok());
-    matches!(wait.recv_timeout(RELEASE_DEADLINE), Ok(Ok(())))
+    let (sender, receiver) = mpsc::channel();
+    // Wait on another thread, because `File::lock` has no timeout.
+    std::thread::spawn(move || sender.send(file.lock().and_then(|()| file.unlock())).ok());
+    matches!(receiver.recv_timeout(RELEASE_DEADLINE), Ok(Ok(())))
 }
 
 fn read_all(db: &sled::Db) -> Result<Loaded, StateError> {
@@ -175,9 +175,9 @@ pub(super) fn create_db(dir: &Path) -> Result<sled::Db, StateError> {
 /// Moves the old store aside and starts with an empty one; with `salvage`, copies the outbox if it
 /// can be read.
 ///
-/// Outbox rows of purged log entries exist nowhere else on this node. So the old store keeps its
-/// `rescue-` name until its rows are durable in the new one, and after a kill the next start copies
-/// them again.
+/// Outbox rows of purged log entries exist nowhere else on this node. The old store therefore keeps
+/// its `rescue-` name until its rows are durable in the new store; if the process is killed before
+/// that, the next startup copies them again.
 pub(super) fn reset_store(
     dir: &Path,
     reason: String,
@@ -198,7 +198,7 @@ pub(super) fn reset_store(
         }) {
             Ok(copied) => {
                 outbox_rows += copied.rows;
-                is_complete &= copied.whole;
+                is_complete &= copied.all_indexes_known;
                 coverages.push(copied.coverage);
             }
             Err(StateError(reason)) => {
@@ -244,7 +244,8 @@ pub(super) fn set_aside(dir: &Path, name: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Renames rescued stores, which are now only evidence, and removes all but the newest `keep`.
+/// Renames rescued stores to `aside-`, since they are now useful only for diagnosis, and removes
+/// all but the newest `keep` of the stores that were set aside.
 pub(super) fn retire_rescued(dir: &Path, keep: usize) -> io::Result<()> {
     for number in numbers(dir, RESCUE)? {
         RealDisk.rename(
@@ -252,7 +253,8 @@ pub(super) fn retire_rescued(dir: &Path, keep: usize) -> io::Result<()> {
             &numbered(dir, ASIDE, number),
         )?;
     }
-    // A half-removed store must not come back from a crash as one that is still to be rescued.
+    // Sync the renames first, so that after a crash a half-removed store does not reappear under
+    // its `rescue-` name.
     RealDisk.sync_dir(dir)?;
 
     let asides = numbers(dir, ASIDE)?;
@@ -281,9 +283,9 @@ fn numbered(dir: &Path, name: &str, number: u64) -> PathBuf {
 const CACHE_BYTES: u64 = 16 * 1024 * 1024;
 /// Long enough for a last write to a slow disk.
 const RELEASE_DEADLINE: Duration = Duration::from_secs(5);
-/// A store whose outbox rows are not in the new one yet.
+/// Name prefix of a store whose outbox rows have not been copied to the new store yet.
 pub(super) const RESCUE: &str = "rescue-";
-/// A store that nothing needs any more.
+/// Name prefix of a store that is kept only for diagnosis.
 const ASIDE: &str = "aside-";
 /// Two are kept for diagnosis; older ones only fill the disk.
 const ASIDES_KEPT: usize = 2;

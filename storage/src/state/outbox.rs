@@ -38,7 +38,7 @@ impl StateStore {
         let mut bytes = 0;
         let mut from = after;
         while from < upto && rows.len() < max && bytes <= SCAN_BYTES_MAX {
-            // Locked in parts, so that the state machine never waits for the whole scan.
+            // Take the lock per batch, so that the state machine never waits for the whole scan.
             let db = self.lock_rows()?;
             let batch_rows = SCAN_ROWS.min(max - rows.len());
             let mut count = 0;
@@ -158,7 +158,7 @@ impl StateStore {
         let value = keys::encode_row(index, row);
         let bytes = value.len();
 
-        // The row must not be spilled between the write and the count.
+        // Hold the lock, so that the row cannot be spilled between writing it and counting it.
         let db = self.lock_rows()?;
         let replaced = db
             .insert(keys::row(index), value)
@@ -199,7 +199,7 @@ pub(super) struct Copied {
     /// The number of rows copied.
     pub(super) rows: u64,
     /// Whether the log index of every row that was not copied is known.
-    pub(super) whole: bool,
+    pub(super) all_indexes_known: bool,
     /// The old store's [`StateStore::outbox_coverage`], without the damaged rows.
     pub(super) coverage: Ranges,
 }
@@ -208,7 +208,7 @@ pub(super) struct Copied {
 /// coverage.
 pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateError> {
     let mut rows = 0;
-    let mut whole = true;
+    let mut all_indexes_known = true;
     let mut coverage = coverage::coverage(old)?;
 
     for item in old.scan_prefix([keys::OUTBOX]) {
@@ -216,7 +216,7 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
         Phase::StateStore.step();
 
         let Some(index) = keys::row_index(&key) else {
-            whole = false;
+            all_indexes_known = false;
             tracing::error!(
                 "a key of the old state store's outbox is damaged: the log index of its row is \
                  unknown"
@@ -241,15 +241,15 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
 
     Ok(Copied {
         rows,
-        whole,
+        all_indexes_known,
         coverage,
     })
 }
 
-/// Rows that may wait in sled's queue, however small: each may make sled write its whole leaf
-/// again.
+/// The most rows that may wait in sled's queue, however small they are, because each row may make
+/// sled rewrite a whole leaf page.
 const QUEUED_ROWS_MAX: usize = 512;
-/// Rows that are read while the state machine waits: well below a millisecond.
+/// Rows read per batch while the state machine waits for the lock; takes well below a millisecond.
 const SCAN_ROWS: usize = 512;
 /// Rows per batch when purging: bounds what sled holds at once, and how long the state machine
 /// waits.

@@ -23,7 +23,7 @@ pub use error::Web3SignerError;
 /// The only supported schema version, which every current release of Web3Signer requires.
 pub const SCHEMA_VERSION: i32 = 12;
 
-/// Reading a large database may take minutes; connecting may not.
+/// Reading a large database may take minutes, but connecting must be quick.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Where the database is and how it is reached.
@@ -71,7 +71,7 @@ pub struct SignerValidator {
     pub history: Option<HistoryImport>,
 }
 
-/// Reads everything. Rows that are not understood are no error, but listed in
+/// Reads the whole database. Rows that cannot be interpreted are not an error; they are listed in
 /// [`SignerRecords::unreadable`].
 pub async fn read(db: &Web3SignerDb) -> Result<SignerRecords, Web3SignerError> {
     let reading = async { read::all(&mut connect(db).await?.client, db.deadline).await };

@@ -1,8 +1,9 @@
 //! Moves validators between Web3Signer and a cluster, one database transaction per step.
 //!
 //! Web3Signer signs in a transaction that takes the validator's advisory locks and then reads
-//! `enabled`. Taking the same locks therefore shows everything signed so far, and a change of
-//! `enabled` holds for every later signature. An unfinished move has a row in `consigner_moves`.
+//! `enabled`. While we hold the same locks, we therefore see everything signed so far, and a change
+//! to `enabled` applies to every later signature. An unfinished move has a row in
+//! `consigner_moves`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,10 +16,12 @@ use super::error::{failed, reading};
 use super::read;
 use super::{Web3SignerDb, Web3SignerError, connect};
 
-/// The limit for one step, connecting included: validators may have no signer meanwhile.
+/// The time limit for one step, including connecting. Kept short because validators may have no
+/// signer during a step.
 const STEP_MAX: Duration = Duration::from_secs(60);
 
-/// Short timeouts, because Web3Signer waits for our locks; and commits that survive a crash.
+/// Sets short timeouts, because Web3Signer waits for our locks, and makes commits synchronous, so
+/// that they survive a crash.
 const LIMITS: &str = "
 SET LOCAL lock_timeout = '5s';
 SET LOCAL statement_timeout = '20s';
@@ -232,8 +235,8 @@ pub async fn switch_off(
     .await
 }
 
-/// Notes that the cluster is about to be asked to take validators. Only those returned may be sent
-/// to it: the others were switched on again meanwhile.
+/// Records that the cluster is about to be asked to import these validators. Only the returned
+/// validators may be sent to the cluster; the others have been switched on again in the meantime.
 pub async fn ask(
     db: &Web3SignerDb,
     cluster: &str,
@@ -268,13 +271,13 @@ pub async fn finish(
             .await
             .map_err(reading("the moves"))?;
 
-        let end = if import_arrives {
+        let end_moves_sql = if import_arrives {
             "UPDATE consigner_moves SET off_since = NULL WHERE validator_id = ANY($1)"
         } else {
             "DELETE FROM consigner_moves WHERE validator_id = ANY($1)"
         };
         transaction
-            .execute(end, &[&ids])
+            .execute(end_moves_sql, &[&ids])
             .await
             .map_err(failed("ending the moves"))?;
 
@@ -293,8 +296,9 @@ pub async fn finish(
     .await
 }
 
-/// Records that validators are about to leave the cluster, and lets Web3Signer sign only above what
-/// they have signed so far. This shows whether the database accepts them before they leave.
+/// Records that validators are about to leave the cluster, and restricts Web3Signer to signing
+/// above their history so far. Doing this first proves that the database accepts them before they
+/// leave the cluster.
 pub async fn leave(
     db: &Web3SignerDb,
     cluster: &str,
@@ -329,12 +333,12 @@ pub async fn switch_on(
         same_chain(transaction, signed.genesis_validators_root()).await?;
         raise(transaction, &signed.reduce()).await?;
 
-        let end = format!(
+        let end_moves_sql = format!(
             "DELETE FROM consigner_moves USING validators WHERE id = validator_id AND id = ANY($1)
              RETURNING public_key, {OFF_FOR}, {ARRIVES} > 0"
         );
         let rows = transaction
-            .query(end.as_str(), &[&ids])
+            .query(end_moves_sql.as_str(), &[&ids])
             .await
             .map_err(failed("ending the moves"))?;
         if column::<bool>(&rows, 2)?.contains(&true) {
@@ -448,7 +452,8 @@ async fn lock(
     Ok(ids)
 }
 
-/// Fails for another chain. A database that has never signed gets its chain here.
+/// Fails if the database belongs to another chain. If the database has no chain recorded yet,
+/// records this one.
 async fn same_chain(transaction: &Transaction<'_>, root: &Root) -> Result<(), Web3SignerError> {
     let insert =
         "INSERT INTO metadata (id, genesis_validators_root) VALUES (1, $1) ON CONFLICT DO NOTHING";
