@@ -9,8 +9,8 @@ use std::ops::Deref;
 use std::time::Duration;
 use zeroize::{Zeroize as _, Zeroizing};
 
-/// Bodies are charged per full unit, so most duties cost nothing and are limited only by the number
-/// of requests.
+/// Bodies are charged to the memory budget in whole units of this size, rounded down. Most signing
+/// requests are smaller, so they cost nothing and are limited only by the number of requests.
 const UNIT_BYTES: usize = 4 << 10;
 
 /// Why the body of a request could not be read.
@@ -71,8 +71,8 @@ pub struct BodyReader<'a> {
     pub time_max: Duration,
     /// The bytes that all bodies may hold together, and the caller to charge.
     pub budget: Option<(&'a Budget, &'a str)>,
-    /// Whether the memory is erased afterwards. The copies that TLS and HTTP make on the way here
-    /// are not.
+    /// Whether to zeroize the buffer afterwards. Copies made by the TLS and HTTP layers are not
+    /// zeroized.
     pub is_secret: bool,
 }
 
@@ -96,7 +96,8 @@ impl BodyReader<'_> {
         let too_large = BodyError::TooLarge {
             bytes_max: self.bytes_max,
         };
-        // Refused before a byte is read, so `Expect: 100-continue` never continues.
+        // Refuse before reading a byte, so that a client that sent `Expect: 100-continue` never
+        // sends the body.
         let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
         if declared > self.bytes_max {
             return Err(too_large);
@@ -191,16 +192,17 @@ impl Buffer {
             Self::Joined(bytes) => bytes.extend_from_slice(&data),
             Self::Secret(bytes) => {
                 // Grown by hand: a vector that reallocates leaves its old memory unerased.
-                let needed = bytes.len() + data.len();
-                if needed > bytes.capacity() {
+                let required_len = bytes.len() + data.len();
+                if required_len > bytes.capacity() {
                     let mut larger =
-                        Zeroizing::new(Vec::with_capacity(needed.max(2 * bytes.capacity())));
+                        Zeroizing::new(Vec::with_capacity(required_len.max(2 * bytes.capacity())));
                     larger.extend_from_slice(bytes);
                     *bytes = larger;
                 }
                 bytes.extend_from_slice(&data);
 
-                // A frame that is shared is part of a buffer that its connection still uses.
+                // Zeroize the frame only if it is not shared: a shared frame is part of a buffer
+                // that the connection still uses.
                 if let Ok(mut unshared) = data.try_into_mut() {
                     unshared.zeroize();
                 }

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// No caller may hold more than is free. So one gets half of the capacity, the next half of the
-/// rest, and so on.
+/// A shared capacity of which no caller may hold more than is still free. One caller can therefore
+/// get at most half, the next half of the rest, and so on.
 #[derive(Debug, Clone)]
 pub struct Budget(Arc<Mutex<BudgetState>>);
 

@@ -35,7 +35,7 @@ pub(crate) async fn while_trusted<E: Display>(
     proof: Option<ServerProof>,
     connection: impl Future<Output = Result<(), E>>,
 ) {
-    let lost = async {
+    let trust_lost = async {
         match proof {
             Some(proof) => proof.lost().await,
             None => std::future::pending().await,
@@ -43,12 +43,12 @@ pub(crate) async fn while_trusted<E: Display>(
     };
 
     tokio::select! {
-        ended = connection => {
-            if let Err(error) = ended {
+        result = connection => {
+            if let Err(error) = result {
                 tracing::debug!(to, %error, "connection ended");
             }
         }
-        why = lost => {
+        why = trust_lost => {
             metrics::counter!("consigner_outgoing_cut_total").increment(1);
             tracing::warn!(to, %why, "connection cut: the server's certificate is no longer accepted");
         }

@@ -7,12 +7,12 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Unusable files are retried after this long even if unchanged: a certificate may have become
-/// valid, or descriptors available.
+/// Unusable files are retried after this long even if unchanged, because a certificate may have
+/// become valid, or file descriptors may have become available.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Device and inode detect a replaced file, size and modification time a write, and the change time
-/// new permissions.
+/// File metadata that reveals a change. Device and inode change when the file is replaced, size and
+/// modification time when it is written, and the change time when its permissions change.
 #[derive(Clone, PartialEq)]
 struct Stamp {
     device: u64,
@@ -22,18 +22,18 @@ struct Stamp {
     changed: (i64, i64),
 }
 
-/// `None` also for a pipe: its times change while it is first read, and a second reading finds
-/// nothing or blocks.
+/// `None` if the file's metadata cannot be read, or if it is a pipe. A pipe must never look
+/// changed: its times change during the first read, and a second read would find nothing or block.
 fn stamp(path: &Path) -> Option<Stamp> {
-    let data = std::fs::metadata(path)
+    let metadata = std::fs::metadata(path)
         .ok()
-        .filter(|data| !data.file_type().is_fifo())?;
+        .filter(|metadata| !metadata.file_type().is_fifo())?;
     Some(Stamp {
-        device: data.dev(),
-        inode: data.ino(),
-        size: data.size(),
-        modified: (data.mtime(), data.mtime_nsec()),
-        changed: (data.ctime(), data.ctime_nsec()),
+        device: metadata.dev(),
+        inode: metadata.ino(),
+        size: metadata.size(),
+        modified: (metadata.mtime(), metadata.mtime_nsec()),
+        changed: (metadata.ctime(), metadata.ctime_nsec()),
     })
 }
 
@@ -41,15 +41,15 @@ fn stamp(path: &Path) -> Option<Stamp> {
 #[derive(Clone)]
 pub(crate) struct FileWatch {
     files: Vec<PathBuf>,
-    /// At the last attempt to read them.
+    /// The stamps at the last attempt to read the files.
     tried: Vec<Option<Stamp>>,
-    /// At the last poll.
+    /// The stamps at the last poll.
     polled: Vec<Option<Stamp>>,
     failed_at: Option<Instant>,
 }
 
 impl FileWatch {
-    /// Files that were never read.
+    /// Watches files that have not been read yet.
     pub(crate) const fn new(files: Vec<PathBuf>) -> Self {
         Self {
             files,

@@ -118,7 +118,7 @@ pub(crate) fn common_name(parsed: &X509Certificate<'_>) -> Result<Option<String>
     first.map(text_of).transpose()
 }
 
-/// Older CAs, and Windows, write names beyond plain letters as Latin-1 or UTF-16.
+/// Decodes a name. Older CAs and Windows encode non-ASCII names as Latin-1 or UTF-16.
 fn text_of(name: &AttributeTypeAndValue<'_>) -> Result<String, Invalid> {
     let bytes = name.as_slice();
     match (name.attr_value().tag(), bytes.as_chunks::<2>()) {

@@ -11,7 +11,8 @@ const LINES_PER_WINDOW: u32 = 10;
 
 /// Allows a few log lines of one kind per second and counts the rest. Clones share the allowance.
 ///
-/// The default one logs nothing itself: its user reports [`Self::take_suppressed`].
+/// A throttle created with `Default` logs nothing itself; its owner is expected to report
+/// [`Self::take_suppressed`].
 #[derive(Clone, Default)]
 pub struct LogThrottle {
     window: Arc<Mutex<Window>>,
@@ -27,8 +28,8 @@ struct Window {
 }
 
 impl LogThrottle {
-    /// A throttle that logs how many lines about `what` it suppressed, a second after the first.
-    /// Needs a runtime.
+    /// A throttle that logs how many lines about `what` it suppressed, one second after the first
+    /// suppressed line. Needs a Tokio runtime.
     pub fn new(what: &'static str) -> Self {
         Self {
             what: Some(what),
@@ -43,7 +44,7 @@ impl LogThrottle {
         }
     }
 
-    /// Whether a line may be written now; one that may not is counted.
+    /// Whether a line may be written now. If not, the line is counted as suppressed.
     pub fn may_write(&self) -> bool {
         let mut window = self.window();
         let is_allowed = window.allows(Instant::now());

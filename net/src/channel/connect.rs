@@ -55,7 +55,8 @@ const FRAME_SIZE: u32 = 64 << 10;
 /// discarded.
 const RESET_STREAMS: usize = 1024;
 
-/// A direct connection that takes longer is raced against the detour.
+/// If a direct connection takes longer than this, a detour through another node is tried in
+/// parallel.
 const HEAD_START: Duration = Duration::from_millis(200);
 
 /// A bidirectional byte stream inside the connection to another node.
@@ -83,7 +84,7 @@ pub(super) struct Connected {
     pub(super) ended: CancellationToken,
     /// `None` if its names are malformed or ambiguous.
     pub(super) server: Option<Arc<PeerCertificate>>,
-    /// How long connecting took: a few round trips.
+    /// How long connecting took, which is a few round trips.
     pub(super) took: Duration,
     /// Whether it leads through another node.
     pub(super) is_detour: bool,
@@ -98,8 +99,9 @@ pub(super) struct Target {
     pub(super) detour: Option<Detour>,
 }
 
-/// Uses the detour if the address is slow, or fails a second time. A first refusal is returned at
-/// once, so that a dead node is noticed without delay.
+/// Connects directly, and falls back to the detour if the direct attempt is slow or fails on a
+/// retry. A refusal on the first attempt is returned at once, so that a dead node is noticed
+/// without delay.
 pub(super) async fn connect(target: &Target, is_retry: bool) -> Result<Connected, ChannelError> {
     let mut direct = pin!(connect_over(
         target,
@@ -204,10 +206,10 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     addr: &Arc<str>,
     proof: Option<ServerProof>,
 ) -> io::Result<(Sender, CancellationToken)> {
-    let (first, greeted) = oneshot::channel();
+    let (first_read_sender, first_read_result) = oneshot::channel();
     let io = TokioIo::new(FirstRead {
         io,
-        first: Some(first),
+        first: Some(first_read_sender),
     });
 
     let (sender, connection) = http2::Builder::new(TokioExecutor::new())
@@ -224,7 +226,7 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         .await
         .map_err(io::Error::other)?;
 
-    // Ends when the connection does, or when the last `Sender` is gone.
+    // The task ends when the connection does, or when the last `Sender` is dropped.
     let addr = addr.clone();
     let ended = CancellationToken::new();
     let running = ended.clone().drop_guard();
@@ -233,7 +235,7 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         dial::while_trusted(&addr, proof, connection).await
     });
 
-    greeted
+    first_read_result
         .await
         .unwrap_or_else(|_| Err(io::ErrorKind::UnexpectedEof.into()))?;
     Ok((sender, ended))
@@ -270,7 +272,7 @@ impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let before = buf.filled().len();
+        let filled_before = buf.filled().len();
         let result = std::task::ready!(Pin::new(&mut self.io).poll_read(cx, buf));
         let Some(first) = self.first.take() else {
             return Poll::Ready(result);
@@ -281,7 +283,7 @@ impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
                 let kind = error.kind();
                 (Err(error), Err(kind.into()))
             }
-            Ok(()) if buf.filled().len() == before => {
+            Ok(()) if buf.filled().len() == filled_before => {
                 (Err(io::ErrorKind::UnexpectedEof.into()), Ok(()))
             }
             Ok(()) => (Ok(()), Ok(())),

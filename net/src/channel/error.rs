@@ -17,7 +17,7 @@ pub enum ChannelError {
         /// What is wrong.
         reason: String,
     },
-    /// Nobody listens there: the process is not running (or not yet).
+    /// Nothing listens at the address: the process is not running, or not yet.
     #[error("{addr}: connection refused")]
     ConnectRefused {
         /// The node's address.

@@ -13,7 +13,7 @@ use super::ChannelError;
 use super::connect::{Connected, Sender, Target, connect, connect_patiently};
 use crate::peer::PeerCertificate;
 
-/// A dead node costs ten attempts a second, and a restarted one is found within a tenth.
+/// A dead node costs ten attempts per second, and a restarted node is found within 100 ms.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
 
 /// The minimum lifetime of a detour, and the interval between attempts to connect directly.
@@ -27,7 +27,7 @@ const SILENCE_MIN: Duration = Duration::from_millis(200);
 /// The upper bound of the threshold described at [`SILENCE_MIN`].
 const SILENCE_MAX: Duration = Duration::from_millis(1_500);
 
-/// TCP, TLS and the HTTP/2 greeting.
+/// Round trips needed to connect: one each for TCP, TLS and the HTTP/2 greeting.
 const CONNECT_ROUND_TRIPS: u32 = 3;
 
 /// A connection in use.
@@ -43,9 +43,10 @@ pub(super) struct Connection {
 
 /// The observed latency of a connection.
 struct Latency {
-    /// Since when requests have been sent without any answer; `None` while answers come.
+    /// When the first request since the last response was sent; `None` if no request has been sent
+    /// since then.
     since: Option<Instant>,
-    /// The recent maximum of that wait.
+    /// A slowly decaying maximum of how long such waits have lasted.
     usual: Duration,
     /// The quickest exchange so far.
     round_trip: Duration,
@@ -63,7 +64,8 @@ impl Connection {
     pub(super) fn response_received(&self) {
         let mut latency = lock(&self.latency);
         if let Some(since) = latency.since.take() {
-            // A single quick answer is no reason to expect the next one as soon.
+            // Decay slowly, because one quick response does not mean that the next will be as
+            // quick.
             latency.usual = since.elapsed().max(latency.usual * 15 / 16);
         }
     }
@@ -76,8 +78,9 @@ impl Connection {
     /// Whether requests have gone unanswered for so long that the connection counts as dead.
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         let latency = lock(&self.latency);
-        // A busy connection is never silent for long, whatever the distance. But one lost packet
-        // stalls it for a round trip or two, and reconnecting takes longer than that.
+        // A busy connection normally has short silences, whatever the distance. But one lost packet
+        // stalls it for a round trip or two, and reconnecting would take even longer, so allow at
+        // least twice the time that connecting takes.
         let limit = (latency.usual.max(latency.round_trip * CONNECT_ROUND_TRIPS) * 2)
             .clamp(SILENCE_MIN, SILENCE_MAX);
         latency
@@ -239,8 +242,8 @@ impl Link {
         Step::Await(attempt)
     }
 
-    /// Normal attempts time out early, to notice a repaired network soon. This parallel one reaches
-    /// a node that is merely far away.
+    /// Makes an additional attempt with long timeouts. Normal attempts time out early in order to
+    /// notice a repaired network quickly, so they cannot reach a node that is merely far away.
     async fn try_patiently(&self) {
         let Ok(_only_one) = self.patient.try_lock() else {
             return;
@@ -249,7 +252,7 @@ impl Link {
         if let Ok(connected) = connect_patiently(&self.target).await
             && !self.is_up()
         {
-            let _far = self.finished(Ok(connected));
+            let _connection = self.finished(Ok(connected));
         }
     }
 
@@ -271,7 +274,7 @@ impl Link {
             };
             if let Ok(connected) = connect(&direct, false).await {
                 // Calls in flight finish on the old connection.
-                let _direct = link.finished(Ok(connected));
+                let _connection = link.finished(Ok(connected));
             }
         });
     }

@@ -1,8 +1,8 @@
 //! The channel to one other node: HTTP/2 over mutual TLS, one connection shared by all calls.
 //!
-//! It connects at the first call and again after a failure. A [`ChannelError`] says whether the
-//! request can have been processed; such a request is never repeated here, because only the caller
-//! knows whether that is safe.
+//! The channel connects at the first call and again after a failure. A [`ChannelError`] says
+//! whether the request may have been processed. Such a request is never retried here, because only
+//! the caller knows whether that is safe.
 
 mod connect;
 mod error;
@@ -181,8 +181,8 @@ impl PeerChannel {
         Ok((response.status(), response.into_body()))
     }
 
-    /// As [`PeerChannel::call`]; returns the headers of the answer too, and the certificate of the
-    /// server that gave it: `None` if its names are malformed or ambiguous.
+    /// Like [`PeerChannel::call`], but also returns the response headers and the server's
+    /// certificate. The certificate is `None` if its names are malformed or ambiguous.
     pub async fn call_whole(
         &self,
         path: &str,
@@ -325,7 +325,7 @@ impl std::fmt::Debug for PeerChannel {
 }
 
 enum Failure {
-    /// The connection ended before it took the request.
+    /// The connection ended before accepting the request, so the request can safely be sent again.
     NotTaken(Box<Request<Full<Bytes>>>),
     Final(ChannelError),
 }

@@ -45,7 +45,7 @@ impl IpAllowlist {
         Ok(Self(Some(networks)))
     }
 
-    /// Whether a connection from there is accepted. An IPv4 client of an IPv6 socket counts as
+    /// Whether a connection from `addr` is accepted. An IPv4 client of an IPv6 socket counts as
     /// IPv4.
     pub fn allows(&self, addr: IpAddr) -> bool {
         self.0
@@ -57,19 +57,19 @@ impl IpAllowlist {
 impl Balancers {
     /// Reads the entries of a configuration: addresses and networks.
     pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, Invalid> {
-        let any = || {
+        let wildcard_error = || {
             Invalid(
                 "balancers must be listed one by one: otherwise any client could claim any address"
                     .into(),
             )
         };
 
-        let networks = IpAllowlist::parse(entries)?.0.ok_or_else(any)?;
+        let networks = IpAllowlist::parse(entries)?.0.ok_or_else(wildcard_error)?;
         if networks.is_empty() {
             return Err(Invalid("the list of balancers is empty".into()));
         }
         if networks.iter().any(|network| network.prefix_len() == 0) {
-            return Err(any());
+            return Err(wildcard_error());
         }
 
         Ok(Self(networks))
@@ -89,8 +89,9 @@ impl Balancers {
         balancers_setting: &str,
     ) -> Option<String> {
         let allowed = list.0.as_ref()?;
-        let covers =
-            |networks: &[IpNet], one: &IpNet| networks.iter().any(|network| network.contains(one));
+        let covers = |networks: &[IpNet], candidate: &IpNet| {
+            networks.iter().any(|network| network.contains(candidate))
+        };
 
         if allowed.iter().all(|network| covers(&self.0, network)) {
             return Some(format!(
@@ -141,14 +142,14 @@ impl AddressRules {
         self.policy.send_replace(policy);
     }
 
-    /// Whether both lists allow it.
+    /// Whether both the node's own list and the policy allow `addr`.
     pub fn allows(&self, addr: IpAddr) -> bool {
         self.own.allows(addr) && self.policy.borrow().allows(addr)
     }
 
     /// Returns once the address is not allowed.
     pub(super) async fn denied(&self, addr: IpAddr) {
-        // This holds the sender, so the channel cannot close.
+        // `self` holds the sender, so the channel cannot close.
         let mut changes = self.policy.subscribe();
         let _denied = changes
             .wait_for(|policy| !(self.own.allows(addr) && policy.allows(addr)))
@@ -163,34 +164,38 @@ fn contains(networks: &[IpNet], addr: IpAddr) -> bool {
 
 /// Formats networks as in a configuration: a single address has no prefix length.
 fn format_networks(networks: &[IpNet]) -> String {
-    let one = |network: &IpNet| {
+    let format_network = |network: &IpNet| {
         if network.prefix_len() == network.max_prefix_len() {
             network.addr().to_string()
         } else {
             network.to_string()
         }
     };
-    networks.iter().map(one).collect::<Vec<_>>().join(", ")
+    networks
+        .iter()
+        .map(format_network)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn network(entry: &str) -> Result<IpNet, Invalid> {
     let invalid = |reason: &str| Invalid(format!("\"{entry}\" is {reason}"));
-    let bad = || invalid("neither an IP address nor a network like 10.0.0.0/8");
+    let unparsable = || invalid("neither an IP address nor a network like 10.0.0.0/8");
     let network = if entry.contains('/') {
-        entry.parse::<IpNet>().map_err(|_| bad())?
+        entry.parse::<IpNet>().map_err(|_| unparsable())?
     } else {
-        IpNet::from(entry.parse::<IpAddr>().map_err(|_| bad())?)
+        IpNet::from(entry.parse::<IpAddr>().map_err(|_| unparsable())?)
     };
 
     if network.trunc() != network {
-        let whole = network.trunc();
+        let containing_network = network.trunc();
         return Err(invalid(&format!(
-            "an address inside of a network: write {whole} or the address alone"
+            "an address inside of a network: write {containing_network} or the address alone"
         )));
     }
 
     if network.addr().to_canonical() != network.addr() {
-        // It would never match.
+        // Client addresses are converted to IPv4 before matching, so this entry would never match.
         return Err(invalid("an IPv4 address written as IPv6: write it as IPv4"));
     }
 

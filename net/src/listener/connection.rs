@@ -35,7 +35,7 @@ use crate::peer::Peer;
 /// hyper still buffers.
 const CLOSE_GRACE: Duration = Duration::from_millis(500);
 
-/// Fails if there is no slot for the connection.
+/// Serves the connection until it ends. Fails if there is no free slot for it.
 pub(super) async fn serve(
     shared: &Arc<Shared>,
     established: Established,
@@ -62,14 +62,14 @@ pub(super) async fn serve(
         }
     });
 
-    let why = tokio::select! {
-        why = serve_http(shared, io, &peer, &slot, service) => why,
+    let end_reason = tokio::select! {
+        end_reason = serve_http(shared, io, &peer, &slot, service) => end_reason,
         Some(reason) = cut => Some(reason),
     };
 
-    if let Some(why) = why {
+    if let Some(end_reason) = end_reason {
         let peer = peer.load();
-        tracing::debug!(door = %shared.name, peer = %peer.addr, name = peer.name(), why, "connection ended");
+        tracing::debug!(door = %shared.name, peer = %peer.addr, name = peer.name(), why = end_reason, "connection ended");
     }
 
     Ok(())
@@ -123,7 +123,8 @@ async fn serve_http(
     connection.as_mut().graceful_shutdown();
     tokio::select! {
         why = close(connection, activity, timeouts, &shared.limits) => why,
-        // It has lost its slot: a request that it begins now must not keep it open.
+        // The connection was evicted from its slot, so a request that starts now must not keep it
+        // open.
         () = async { slot.evicted().await; sleep(CLOSE_GRACE).await } => Some("others waited".to_owned()),
     }
 }
@@ -149,10 +150,10 @@ async fn wait_until_closable(
     }
 }
 
-/// Polls `rare` only when its own waker fired. A request wakes its connection four times, and
-/// `select!` would poll every future of the connection each time.
-async fn when_woken<T>(rare: impl Future<Output = T>) -> Option<T> {
-    FuturesUnordered::from_iter([rare]).next().await
+/// Polls `future` only when its own waker has fired. Each request wakes the connection's task four
+/// times, and a plain `select!` would poll all of the task's futures every time.
+async fn when_woken<T>(future: impl Future<Output = T>) -> Option<T> {
+    FuturesUnordered::from_iter([future]).next().await
 }
 
 /// Lets requests in flight finish, then waits for [`CLOSE_GRACE`].
@@ -193,7 +194,8 @@ fn protocol(limits: &ListenerLimits) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
-        // See `timeouts`: hyper's timeout would also close idle connections.
+        // Disabled because hyper's timeout would also close idle connections; see the `timeouts`
+        // module.
         .header_read_timeout(None)
         .max_buf_size(limits.http1_buffer_bytes)
         .http2()
@@ -201,8 +203,8 @@ fn protocol(limits: &ListenerLimits) -> auto::Builder<TokioExecutor> {
         .keep_alive_interval(limits.http2_ping_interval)
         .keep_alive_timeout(limits.http2_ping_interval)
         .max_concurrent_streams(limits.http2_streams_max)
-        // A caller whose deadlines all end at once resets all its requests at once; that is no
-        // attack.
+        // A client whose requests all time out together resets all its streams at once, which must
+        // not be treated as an attack.
         .max_pending_accept_reset_streams(limits.http2_streams_max as usize)
         .max_header_list_size(limits.http2_header_bytes)
         .initial_stream_window_size(limits.http2_stream_window)

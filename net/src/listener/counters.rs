@@ -10,7 +10,6 @@ use metrics::{counter, describe_counter, describe_gauge, gauge};
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Its value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Acquire)
     }
@@ -27,8 +26,8 @@ pub struct ListenerCounters {
     pub accepted: Counter,
     /// Callers refused during the handshake.
     pub handshakes_failed: Counter,
-    /// Connections closed because a limit was reached: at once, or while pending to make room for
-    /// another.
+    /// Connections closed because a limit was reached, either on arrival or, while still pending,
+    /// to make room for another.
     pub refused_full: Counter,
     /// Connections cut because they were slow or stuck.
     pub cut: Counter,
@@ -48,18 +47,18 @@ impl ListenerCounters {
         self.accepted.get().saturating_sub(closed)
     }
 
-    /// Sets the metrics of the listener with this name; for each scrape.
+    /// Publishes the counters as metrics, labelled with the listener's name. Called on each scrape.
     #[expect(
         clippy::cast_precision_loss,
         reason = "connections at one time are far fewer than 2^52"
     )]
     pub fn record(&self, listener: &'static str) {
-        let open = "consigner_door_connections_open";
+        let open_metric = "consigner_door_connections_open";
         describe_gauge!(
-            open,
+            open_metric,
             "Connections open now, those in a handshake included, by door"
         );
-        gauge!(open, "door" => listener).set(self.open() as f64);
+        gauge!(open_metric, "door" => listener).set(self.open() as f64);
 
         let set = |name: &'static str, counter: &Counter, help: &'static str| {
             describe_counter!(name, help);

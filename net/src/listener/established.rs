@@ -42,7 +42,8 @@ impl ConnectionPool {
         })
     }
 
-    /// `None` if the pool is full and no connection may be evicted.
+    /// Takes a slot for a new connection, evicting another if necessary. Returns `None` if the pool
+    /// is full and no connection may be evicted.
     pub(super) fn enter(self: &Arc<Self>, peer: &Peer) -> Option<ConnectionSlot> {
         let owner = (source_of(peer.addr.ip()), peer.name());
         let mut table = self.table();
@@ -76,10 +77,12 @@ impl ConnectionPool {
 }
 
 impl Slots {
-    /// The longest idle connection of the client with the most connections, which may be the
-    /// newcomer. Another client gives one up only if it still holds at least as many as the
-    /// newcomer afterwards. A client that holds more than half of all slots gives up a busy one
-    /// too, or its slow requests would keep everybody out.
+    /// Chooses the connection to evict: the longest-idle connection of the client with the most
+    /// connections, which may be the newcomer itself.
+    ///
+    /// Another client loses a connection only if it still holds at least as many as the newcomer
+    /// afterwards. A client that holds more than half of all slots can also lose a busy connection;
+    /// otherwise its slow requests would keep everybody else out.
     fn victim_for(&self, newcomer: &Owner) -> Option<u64> {
         let mut counts = HashMap::new();
         for (owner, ..) in self.slots.values() {
@@ -88,11 +91,11 @@ impl Slots {
 
         let newcomer_count = counts.get(newcomer).copied().unwrap_or(0);
         let is_hoarding = |owner: &Owner| owner != newcomer && counts[owner] * 2 > self.slots.len();
-        let spare = self
+        let evictable = self
             .slots
             .iter()
             .filter(|(_, (owner, activity, _))| activity.is_idle() || is_hoarding(owner));
-        let candidates = spare
+        let candidates = evictable
             .filter(|(_, (owner, ..))| owner == newcomer || counts[owner] > newcomer_count + 1);
         candidates
             .max_by_key(|(id, (owner, activity, _))| {
@@ -100,6 +103,7 @@ impl Slots {
                     counts[owner],
                     activity.is_idle(),
                     activity.quiet(),
+                    // On a tie, evict the oldest connection, which has the lowest id.
                     u64::MAX - **id,
                 )
             })

@@ -41,14 +41,15 @@ pub(super) struct Established {
     pub(super) is_http2: bool,
 }
 
-/// `addr` becomes that of the client once a balancer has named it.
+/// Takes a TCP connection through to the end of the TLS handshake. If the connection comes from a
+/// balancer, `addr` is replaced by the client address in the PROXY header.
 pub(super) async fn over_tcp(
     shared: &Shared,
     mut stream: TcpStream,
     addr: &mut SocketAddr,
     waiting: PendingSlot,
 ) -> Result<Established, Refused> {
-    let full = |reason| Err(Refused::new(RefusalKind::Full, reason));
+    let refuse_as_full = |reason| Err(Refused::new(RefusalKind::Full, reason));
     let limit = shared.limits.handshake_timeout;
 
     let arriving = async {
@@ -60,7 +61,7 @@ pub(super) async fn over_tcp(
     };
     tokio::select! {
         arrived = arriving => arrived?,
-        () = waiting.evicted() => return full("evicted before its first byte: other connections were waiting"),
+        () = waiting.evicted() => return refuse_as_full("evicted before its first byte: other connections were waiting"),
     }
     waiting.mark_active();
 
@@ -77,17 +78,17 @@ pub(super) async fn over_tcp(
         });
     };
 
-    let until = Instant::now() + limit;
+    let deadline = Instant::now() + limit;
     let handshaking = tokio::select! {
         slot = shared.handshaking.enter(addr.ip()) => slot,
-        () = waiting.evicted() => return full("evicted while queued for a handshake: other connections were waiting"),
-        () = sleep_until(until) => return full("too many handshakes"),
+        () = waiting.evicted() => return refuse_as_full("evicted while queued for a handshake: other connections were waiting"),
+        () = sleep_until(deadline) => return refuse_as_full("too many handshakes"),
     };
     drop(waiting);
 
     tokio::select! {
-        established = handshake(stream, *addr, tls, until, limit) => established,
-        () = handshaking.evicted() => full("evicted during a slow handshake: other connections were waiting"),
+        established = handshake(stream, *addr, tls, deadline, limit) => established,
+        () = handshaking.evicted() => refuse_as_full("evicted during a slow handshake: other connections were waiting"),
     }
 }
 
@@ -112,7 +113,8 @@ async fn first_byte(stream: &TcpStream, limit: Duration) -> Result<(), Refused> 
     let mut first = [0];
     match timeout(limit, stream.peek(&mut first)).await {
         Err(_elapsed) => Err(Refused::because(format!("no byte within {limit:?}"))),
-        // Closed, or reset as load balancers end their TCP health checks.
+        // The caller closed the connection, or reset it, which is how load balancers end TCP health
+        // checks.
         Ok(Ok(0) | Err(_)) => Err(Refused::probe("closed before the first byte")),
         Ok(Ok(_)) if first == [proxy::FIRST_BYTE] => Err(Refused::because(
             "a PROXY header where none belongs: not from a configured balancer, or a second one",
@@ -121,21 +123,21 @@ async fn first_byte(stream: &TcpStream, limit: Duration) -> Result<(), Refused> 
     }
 }
 
-/// `limit` is the timeout behind `until`, used only in the error message.
+/// `limit` is the timeout from which `deadline` was computed; it is used only in the error message.
 async fn handshake(
     stream: impl Stream,
     addr: SocketAddr,
     tls: &ReloadableTls,
-    until: Instant,
+    deadline: Instant,
     limit: Duration,
 ) -> Result<Established, Refused> {
-    // Before the configuration is taken, so that no reload after it is missed.
+    // Subscribe before reading the configuration, so that no later reload is missed.
     let reloads = tls.generation.subscribe();
 
     let accept = TlsAcceptor::from(tls.current())
         .accept(stream)
         .into_fallible();
-    let (accepted, leaf) = capture::during(&PRESENTED_LEAF, timeout_at(until, accept)).await;
+    let (accepted, leaf) = capture::during(&PRESENTED_LEAF, timeout_at(deadline, accept)).await;
     let refused = |reason: String| Refused {
         certificate: leaf.as_ref().map(peer::describe),
         ..Refused::because(reason)
@@ -161,14 +163,15 @@ async fn handshake(
                 .map_err(|parse_error| refused(parse_error.to_string()))?;
             let verifier = &tls.in_use().side.clients;
             certificate.from_admin_ca = verifier.is_admin(&chain);
-            // An administrator's rights come from the CA, and end with the certificate.
+            // A pinned certificate never expires, unless it is an administrator's: those rights
+            // come from the CA and end with the certificate.
             if verifier.is_pinned(leaf) && !certificate.from_admin_ca {
                 certificate.not_after_unix = i64::MAX;
             }
             Some(Arc::new(certificate))
         }
         (None, ClientAuth::Optional) => None,
-        // The verifier demands one already; this is a second line of defence.
+        // The verifier already requires a certificate; this is a second line of defence.
         (None, ClientAuth::Required) => return Err(refused("no client certificate".to_owned())),
     };
 

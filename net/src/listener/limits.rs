@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 
-/// A handshake is not evicted for this long, two round trips between continents; after that it
-/// yields to a waiting one.
+/// A handshake cannot be evicted for this long, which covers two round trips between continents.
+/// After that it may be evicted in favour of a waiting connection.
 pub const HANDSHAKE_GRACE: Duration = Duration::from_millis(500);
 
 /// Limits of one listener. `Default` suits validator clients and operators,
@@ -60,12 +60,12 @@ impl Default for ListenerLimits {
             // callers takes to push out an honest one, whose first byte follows within a
             // millisecond.
             waiting_max: 1024,
-            // A client on a busy machine may take seconds, and silent callers keep nobody out
-            // meanwhile.
+            // A client on a busy machine may take seconds. A long wait is harmless, because silent
+            // callers are evicted when others arrive.
             first_byte_timeout: Duration::from_secs(10),
             // Two or three round trips and a lost packet on a far link.
             handshake_timeout: Duration::from_secs(5),
-            // Heads are small; a caller that drips one holds a slot.
+            // Request heads are small, and a caller that sends one slowly occupies a slot.
             head_timeout: Duration::from_secs(10),
             // Clients keep idle connections for up to 90 s (reqwest, Go); closing earlier would
             // race their next POST.
@@ -76,8 +76,8 @@ impl Default for ListenerLimits {
             // Room for every header a proxy may add; hyper's own default of about 400 KiB is far
             // more than needed.
             http1_buffer_bytes: 64 << 10,
-            // A client that signs for thousands of validators over one connection; more wait in its
-            // own queue.
+            // Enough for a client that signs for thousands of validators over one connection;
+            // further requests wait in the client's own queue.
             http2_streams_max: 256,
             http2_header_bytes: 32 << 10,
             // Most bodies are below 2 KiB, a full block 1 MiB or more.
@@ -88,15 +88,15 @@ impl Default for ListenerLimits {
     }
 }
 
-/// Descriptors that callers must leave to the log, snapshots, the archive and outgoing connections.
+/// File descriptors reserved for the log, snapshots, the archive and outgoing connections.
 const RESERVED_DESCRIPTORS: usize = 256;
 
 /// No limit is lowered below this: the nodes of a cluster must still reach each other.
 const POOL_MIN: usize = 16;
 
 impl ListenerLimits {
-    /// Lowers the limits of a process's listeners until they fit its limit on open files. A node
-    /// that cannot open a file has to stop.
+    /// Lowers the limits of all listeners until they fit the process's limit on open files, because
+    /// a node that cannot open a file has to stop.
     pub fn fit_open_files(listeners: &mut [&mut Self]) {
         let open_files = getrlimit(Resource::Nofile)
             .current
@@ -111,8 +111,8 @@ impl ListenerLimits {
         }
     }
 
-    /// Returns whether established connections keep their limits. They have priority over pending
-    /// ones.
+    /// Scales the limits down to fit `descriptors`, giving established connections priority over
+    /// pending ones. Returns whether the limits on established connections stayed unchanged.
     fn fit(listeners: &mut [&mut Self], descriptors: usize) -> bool {
         let wanted: usize = listeners.iter().map(|limits| limits.connections_max).sum();
         let granted = wanted.min(descriptors / 4 * 3);

@@ -202,7 +202,8 @@ impl HttpListener {
                 }
             };
 
-            // An IPv4 client of an IPv6 socket is written as IPv4 everywhere: lists, log, audit.
+            // Convert IPv4-mapped addresses, so that allowlists, logs and the audit log all see
+            // plain IPv4.
             let addr = SocketAddr::new(addr.ip().to_canonical(), addr.port());
             let open = OpenGuard::new(shared.counters.clone());
             if let Err(refused) = shared.check_source(addr) {
@@ -297,9 +298,9 @@ async fn drain(shared: &Shared, tasks: &TaskTracker) -> usize {
         return 0;
     }
 
-    let cut = tasks.len();
-    tracing::warn!(door = %shared.name, connections = cut, "cutting connections that did not finish in time");
+    let cut_count = tasks.len();
+    tracing::warn!(door = %shared.name, connections = cut_count, "cutting connections that did not finish in time");
     shared.cut.cancel();
     let _stuck = timeout(CUT_GRACE, tasks.wait()).await;
-    cut
+    cut_count
 }

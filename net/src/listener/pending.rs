@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// One source holds at most this fraction of the slots: a few sources together cannot fill a pool,
-/// and a whole site behind one address still gets many.
+/// One source may hold at most `1 / SOURCE_SHARE` of the slots, so that it cannot fill the pool,
+/// while a whole site behind one address still gets many.
 const SOURCE_SHARE: usize = 4;
 
 /// A bounded set of pending connections.
@@ -22,11 +22,11 @@ pub(super) struct PendingPool {
     /// A connection younger than this is not evicted.
     grace: Duration,
     entries: Mutex<Entries>,
-    left: Notify,
+    slot_freed: Notify,
 }
 
-/// In order of arrival. A scan of a thousand entries takes about a microsecond, an accept takes
-/// ten.
+/// The pending connections, in order of arrival. A linear scan is fine: a thousand entries take
+/// about a microsecond, and an accept takes ten.
 #[derive(Default)]
 struct Entries {
     next_id: u64,
@@ -55,7 +55,7 @@ impl PendingPool {
             capacity: capacity.max(1),
             grace,
             entries: Mutex::default(),
-            left: Notify::new(),
+            slot_freed: Notify::new(),
         })
     }
 
@@ -63,12 +63,12 @@ impl PendingPool {
     /// grace period.
     pub(super) async fn enter(self: &Arc<Self>, addr: IpAddr) -> PendingSlot {
         loop {
-            // Created before the check, so that no departure after it is missed.
-            let left = self.left.notified();
+            // Subscribe before the check, so that a slot freed in between is not missed.
+            let slot_freed = self.slot_freed.notified();
             match self.try_enter(addr, Instant::now()) {
                 Ok(slot) => return slot,
                 Err(retry_at) => tokio::select! {
-                    () = left => {}
+                    () = slot_freed => {}
                     () = tokio::time::sleep_until(retry_at.into()) => {}
                 },
             }
@@ -121,11 +121,12 @@ impl PendingPool {
 }
 
 impl Entries {
-    /// The connection to evict, if one must go: of `source` itself if it has its share, else of the
-    /// largest source. Silent connections go first, and of those the oldest.
+    /// The connection to evict, if one must go. The victim belongs to `source` if that source has
+    /// reached its share, otherwise to the source with the most slots. Silent connections go first,
+    /// and among those the oldest.
     fn victim_for(&self, source: IpAddr, capacity: usize) -> Option<usize> {
         let share = (capacity / SOURCE_SHARE).max(1);
-        let crowded = if self.held_by(source) >= share {
+        let victim_source = if self.held_by(source) >= share {
             source
         } else if self.all.len() >= capacity {
             self.largest_source()?
@@ -133,12 +134,12 @@ impl Entries {
             return None;
         };
 
-        let of_crowded = self
+        let candidates = self
             .all
             .iter()
             .enumerate()
-            .filter(|(_, entry)| entry.source == crowded);
-        of_crowded
+            .filter(|(_, entry)| entry.source == victim_source);
+        candidates
             .min_by_key(|(_, entry)| (entry.is_active, entry.id))
             .map(|(index, _)| index)
     }
@@ -173,7 +174,7 @@ impl PendingSlot {
         self.evicted.cancelled().await;
     }
 
-    /// The caller sent a byte: silent connections are evicted before it.
+    /// Records that the caller sent a byte, so that silent connections are evicted before this one.
     pub(super) fn mark_active(&self) {
         if let Some(entry) = self
             .pool
@@ -190,12 +191,12 @@ impl PendingSlot {
 impl Drop for PendingSlot {
     fn drop(&mut self) {
         self.pool.entries().all.retain(|entry| entry.id != self.id);
-        self.pool.left.notify_waiters();
+        self.pool.slot_freed.notify_waiters();
     }
 }
 
-/// The source that an address counts for: the owner of one IPv6 address has at least the whole /64
-/// (RFC 6177).
+/// The source under which an address is counted. IPv6 addresses are grouped by /64, because whoever
+/// owns one address owns at least the whole /64 (RFC 6177).
 pub(super) fn source_of(addr: IpAddr) -> IpAddr {
     match addr.to_canonical() {
         IpAddr::V4(addr) => IpAddr::V4(addr),

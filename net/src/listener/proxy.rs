@@ -84,7 +84,7 @@ async fn read(stream: &mut TcpStream) -> Result<Origin, Refused> {
         return Err(Refused::probe("closed before the PROXY header"));
     }
 
-    // Not a header, and it may be shorter than one: do not wait for more.
+    // Fail now: this is not a PROXY header, and waiting for 16 bytes might block.
     if head[0] != FIRST_BYTE {
         return Err(refuse(HeaderError::Missing));
     }

@@ -16,9 +16,10 @@ use crate::peer::{Peer, PeerCertificate};
 use crate::tls::incoming::ServerSide;
 use crate::tls::reload::Generation;
 
-/// The certificate chain of a client, and the reloads after which it is verified again.
+/// A client's certificate chain, and a subscription to the TLS reloads after which the chain is
+/// verified again.
 pub(super) struct ClientProof {
-    /// Leaf first; empty if it showed none.
+    /// Leaf first; empty if the client presented no certificate.
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) reloads: watch::Receiver<Arc<Generation<ServerSide>>>,
 }

@@ -66,8 +66,9 @@ impl Shared {
             .is_some_and(|balancers| balancers.contains(addr.ip()))
     }
 
-    /// A balancer always passes: its client is what counts, and a list that shut out its health
-    /// checks would take every node out of service. See [`super::HealthOnly`].
+    /// Checks the caller's address against the allowlists. A balancer always passes: its client's
+    /// address is checked instead, and blocking its health checks would take every node out of
+    /// service. See [`super::HealthOnly`].
     pub(super) fn check_source(&self, addr: SocketAddr) -> Result<(), Refused> {
         if self.is_balancer(addr) || self.addresses.allows(addr.ip()) {
             return Ok(());

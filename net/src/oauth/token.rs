@@ -11,7 +11,7 @@ use super::json::{self, Object};
 use super::jwk::{Algorithm, Keys};
 use super::settings::OAuth;
 
-/// The end of the year 9999; a later date is an overflow somewhere.
+/// The end of the year 9999. A later date can only result from an overflow.
 const NUMERIC_DATE_MAX: f64 = 253_402_300_799.0;
 
 /// The maximum length of the subject, which ends up in records and log lines.
@@ -24,7 +24,7 @@ pub struct Claims {
     pub issuer: String,
     /// `sub`; for an issuer that leaves it out, `client_id` or `azp`. Without control characters.
     pub subject: String,
-    /// `exp`, in seconds since 1970. The leeway is not in it.
+    /// `exp`, in seconds since 1970, without the leeway.
     pub expires_unix: i64,
     /// Every claim that is a string, a number, a boolean or a list of those, as strings by name.
     /// `scope` and `scp` are split at spaces. More deeply nested claims are left out.
@@ -86,8 +86,8 @@ fn read_header(bytes: &[u8]) -> Result<(Algorithm, Option<String>), JwtError> {
     Ok((algorithm, key_id))
 }
 
-/// RFC 9068, 2.1 and 4, and plain `JWT`, which most issuers still write. A logout token or a DPoP
-/// proof is neither.
+/// Accepts the token types of RFC 9068 (2.1 and 4), and plain `JWT`, which most issuers still
+/// write. This excludes logout tokens and DPoP proofs.
 fn is_access_token(kind: &Value) -> bool {
     kind.as_str().is_some_and(|kind| {
         ["JWT", "at+jwt", "application/at+jwt"]
@@ -131,6 +131,7 @@ pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claim
             seconds: not_before - now,
         });
     }
+    // `iat` is not used, but must be well-formed if present.
     date(claims, "iat", f64::floor, "date of issue")?;
 
     let values = claims
@@ -146,9 +147,9 @@ pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claim
 }
 
 fn check_audience(audience: &Value, expected: &[String]) -> Result<(), JwtError> {
-    let named: Option<Vec<&str>> = one_or_many(audience).iter().map(Value::as_str).collect();
-    let is_ours = |named: &&str| expected.iter().any(|ours| ours == named);
-    if named
+    let audiences: Option<Vec<&str>> = one_or_many(audience).iter().map(Value::as_str).collect();
+    let is_ours = |audiences: &&str| expected.iter().any(|ours| ours == audiences);
+    if audiences
         .ok_or(JwtError::BadClaim("audience"))?
         .iter()
         .any(is_ours)
@@ -208,7 +209,8 @@ fn values(name: &str, value: &Value) -> Option<Vec<String>> {
         ("scope", Some(scopes)) => {
             Some(scopes.split_ascii_whitespace().map(str::to_owned).collect())
         }
-        // Entra ID's name for it. A policy may also name the whole text.
+        // Entra ID calls the scope claim `scp`. The unsplit text is kept too, because a policy may
+        // match on it.
         ("scp", Some(scopes)) if scopes.contains(' ') => Some(
             scopes
                 .split_ascii_whitespace()

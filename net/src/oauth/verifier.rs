@@ -33,15 +33,15 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::fr
 /// How often the file is checked (one system call).
 const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Verifies tokens. [`Self::run`] must run beside it: it fetches the keys.
+/// Verifies tokens. [`Self::run`] must be running concurrently, because it fetches the keys.
 pub struct TokenVerifier {
     settings: OAuth,
     current: ArcSwapOption<Current>,
     /// The number of finished fetches, failed ones included.
     fetches: watch::Sender<u64>,
-    wanted: Notify,
+    fetch_requested: Notify,
     /// When a token last triggered a fetch, and how many fetches had finished by then.
-    wanted_last: Mutex<Option<(Instant, u64)>>,
+    last_fetch_request: Mutex<Option<(Instant, u64)>>,
     error: Mutex<Option<String>>,
 }
 
@@ -83,8 +83,8 @@ impl TokenVerifier {
             settings,
             current: ArcSwapOption::new(current),
             fetches: watch::Sender::new(0),
-            wanted: Notify::new(),
-            wanted_last: Mutex::default(),
+            fetch_requested: Notify::new(),
+            last_fetch_request: Mutex::default(),
             error: Mutex::default(),
         }))
     }
@@ -98,13 +98,13 @@ impl TokenVerifier {
     }
 
     /// Verifies a token (the text after `Bearer `). An unknown key triggers a new fetch, at most
-    /// every 10 s for all callers together; only then does this wait. The error contains no part of
-    /// the token.
+    /// once every 10 s across all callers; that is the only case in which this call waits. The
+    /// error contains no part of the token.
     pub async fn verify(&self, token: &str) -> Result<Claims, JwtError> {
         // Subscribed before the check, so that no fetch after it is missed.
         let mut fetches = self.fetches.subscribe();
-        // Read before the keys, which a fetch stores first: if a fetch succeeds in between, the
-        // token is not to blame.
+        // Read the error flag before the keys. A successful fetch stores the keys and then clears
+        // the flag, so this order never reports an unknown key on the basis of outdated keys.
         let mut is_outdated = lock(&self.error).is_some();
         let mut result = self.verify_now(token);
 
@@ -159,7 +159,7 @@ impl TokenVerifier {
 
     /// Whether a fetch triggered by a token is running, or may start now.
     fn may_refetch(&self) -> bool {
-        let mut last = lock(&self.wanted_last);
+        let mut last = lock(&self.last_fetch_request);
         let now = Instant::now();
         let finished = *self.fetches.borrow();
         if let Some((at, finished_then)) = *last
@@ -169,7 +169,7 @@ impl TokenVerifier {
         }
 
         *last = Some((now, finished));
-        self.wanted.notify_one();
+        self.fetch_requested.notify_one();
         true
     }
 
@@ -183,14 +183,14 @@ impl TokenVerifier {
                 pause = pause.min(backoff.next_pause());
             }
 
-            let _wanted_or_due = timeout(pause, self.wanted.notified()).await;
+            let _wanted_or_due = timeout(pause, self.fetch_requested.notified()).await;
         }
     }
 
     async fn watch(&self, path: &Path) {
         let mut file = FileWatch::new(vec![path.to_owned()]);
         loop {
-            let is_wanted = timeout(FILE_POLL_INTERVAL, self.wanted.notified())
+            let is_wanted = timeout(FILE_POLL_INTERVAL, self.fetch_requested.notified())
                 .await
                 .is_ok();
             if file.poll() || is_wanted {
@@ -202,7 +202,7 @@ impl TokenVerifier {
         }
     }
 
-    /// Whether the key set could be used; if not, the old keys stay.
+    /// Fetches the key set and returns whether that succeeded. On failure the old keys stay in use.
     async fn fetch(&self) -> bool {
         let fetched = fetch::fetch(self.settings.keys.clone()).await;
         let is_ok = fetched.is_ok();

@@ -10,13 +10,14 @@ const DAY: i64 = 86_400;
 /// Daily log lines start this many days ahead: time enough to plan a renewal.
 const NOTICE_DAYS: i64 = 30;
 
-/// With this few days left, automatic renewal has failed.
+/// With this few days left, automatic renewal has probably failed.
 const WARNING_DAYS: i64 = 7;
 
 /// With this little time left, clients will be refused tomorrow.
 const ALARM_DAYS: i64 = 1;
 
-/// Revocation lists live for a day or a week: only one with fewer seconds left than this is late.
+/// Revocation lists are valid for only a day or a week, so warn only when fewer than this many
+/// seconds are left.
 const LIST_LATE_S: i64 = 3600;
 
 /// How close an expiry is.

@@ -27,7 +27,7 @@ pub(crate) struct Authorities {
 }
 
 impl Authorities {
-    /// The trust anchors of two bundles.
+    /// Merges the trust anchors of another bundle into this one.
     pub(super) fn and(mut self, other: &Self) -> Self {
         Arc::make_mut(&mut self.store)
             .roots
@@ -62,7 +62,7 @@ pub(super) fn checked_key(
     der: PrivateKeyDer<'static>,
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, TlsError> {
-    // Done first, because it wipes the bytes of the key.
+    // Load the key before anything else can fail, because loading wipes the key's bytes.
     let signer = provider.key_provider.load_private_key(der);
     let signer = signer.map_err(|reason| {
         TlsError::unusable(
@@ -73,10 +73,10 @@ pub(super) fn checked_key(
     })?;
 
     let public = signer.public_key();
-    let is_own = |der| {
+    let matches_key = |der| {
         parse(cert, der).is_ok_and(|parsed| Some(parsed.public_key().raw) == public.as_deref())
     };
-    if let Some(position @ 1..) = chain.iter().position(is_own) {
+    if let Some(position @ 1..) = chain.iter().position(matches_key) {
         let reason = format!(
             "the chain is in the wrong order: number {} belongs to the key and must be first",
             position + 1

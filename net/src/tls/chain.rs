@@ -11,16 +11,16 @@ use super::certificates::{authorities, bad_certificate};
 use super::error::TlsError;
 use super::protocol::{CipherSuites, TlsVersions, provider};
 
-/// The side of a connection that shows a certificate.
+/// The side of a connection that presents a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
-    /// It needs `serverAuth`.
+    /// The certificate needs the `serverAuth` key usage.
     Server,
-    /// It needs `clientAuth`.
+    /// The certificate needs the `clientAuth` key usage.
     Client,
 }
 
-/// Checks issuers, dates and usage of a chain, leaf first; not its names.
+/// Checks the issuers, dates and key usage of a chain (leaf first). Host names are not checked.
 pub fn verify_chain(chain: &Path, ca: &Path, side: Side) -> Result<(), TlsError> {
     let provider = provider(TlsVersions::default(), &CipherSuites::default())?;
     let roots = authorities(ca)?.store;

@@ -15,9 +15,8 @@ use super::settings::ClientTls;
 
 /// A client's configuration, and when the certificates in it expire.
 pub struct LoadedClient {
-    /// The configuration.
     pub config: Arc<ClientConfig>,
-    /// Those of the CAs and of its own chain.
+    /// The expiry dates of the CAs and of the client's own certificate chain.
     pub expiries: Vec<Expiry>,
 }
 

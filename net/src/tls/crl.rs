@@ -48,11 +48,12 @@ pub(crate) struct Crl {
     signer: Signer,
     /// The raw issuing distribution point: lists that differ in it cover different certificates.
     scope: Option<Vec<u8>>,
-    /// When it was issued, and its number.
+    /// The issue time and the CRL number, which together order the lists.
     version: (i64, Option<BigUint>),
-    /// Whether it was issued in the future. If so, the previous list still counts too.
+    /// Whether the issue time is in the future. If so, the previous list stays in effect too.
     is_early: bool,
-    /// Its expiry, or why it is unusable. The error matters only if no better list replaces it.
+    /// The list's expiry, or why the list is unusable. The error matters only if no newer list
+    /// replaces this one.
     end: Result<Option<Expiry>, TlsError>,
 }
 
@@ -71,7 +72,7 @@ enum Signer {
 impl Crls {
     /// The certificates that any of the lists revokes.
     pub(super) fn named(&self) -> RevokedSerials {
-        let mut named = HashSet::new();
+        let mut revoked_serials = HashSet::new();
         for der in self.choices.iter().flatten() {
             // `load` has rejected every list that fails to parse.
             let Ok((_, list)) = CertificateRevocationList::from_der(der) else {
@@ -79,14 +80,14 @@ impl Crls {
             };
 
             let issuer: Arc<[u8]> = list.tbs_cert_list.issuer.as_raw().into();
-            let of_issuer = |serial: &[u8]| (issuer.clone(), significant(serial).into());
-            named.extend(
+            let with_issuer = |serial: &[u8]| (issuer.clone(), significant(serial).into());
+            revoked_serials.extend(
                 list.iter_revoked_certificates()
-                    .map(|revoked| of_issuer(revoked.raw_serial())),
+                    .map(|revoked| with_issuer(revoked.raw_serial())),
             );
         }
 
-        RevokedSerials(named)
+        RevokedSerials(revoked_serials)
     }
 }
 
@@ -143,7 +144,8 @@ pub(super) fn load(
     })
 }
 
-/// A CA's key may leave the bundle before its list leaves the files.
+/// Drops lists signed by a CA's former key, if the CA has another, trusted list. An operator may
+/// remove a key from the bundle before removing its list.
 fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
     let is_trusted = |list: &&Crl| matches!(list.signer, Signer::Trusted(_));
     let trusted: HashSet<Vec<u8>> = lists
@@ -163,8 +165,8 @@ fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
     lists
 }
 
-/// The newest list of each key and scope; of equal ones, the last. Sorted newest first, because
-/// webpki uses the first match.
+/// Keeps the newest list of each key and scope; on a tie, the one that was loaded last. The result
+/// is sorted newest first, because webpki uses the first match.
 fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
     lists.reverse();
     lists.sort_by_key(|list| Reverse(list.version.clone()));
@@ -175,6 +177,8 @@ fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
             let is_alike = newer.issuer == list.issuer
                 && newer.signer == list.signer
                 && newer.scope == list.scope;
+            // `false < true`: a future-dated list replaces a current one only if the current one is
+            // unusable.
             is_alike && (newer.is_early <= list.is_early || list.end.is_err())
         };
         if !newest.iter().any(replaces) {
@@ -194,30 +198,30 @@ fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
 /// are combined in every pairing, because a chain may need one of each.
 fn choices(lists: &[Crl]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
     let is_trusted = |list: &Crl| !matches!(list.signer, Signer::Intermediate(_));
-    let turns = |of_trusted: bool| {
-        let alike = lists.iter().filter(|list| is_trusted(list) == of_trusted);
-        alike
+    let group_count = |of_trusted: bool| {
+        let matching = lists.iter().filter(|list| is_trusted(list) == of_trusted);
+        matching
             .map(|list| groups(lists, &list.issuer).len())
             .max()
             .unwrap_or(1)
     };
 
     let mut choices = Vec::new();
-    for trusted in 0..turns(true) {
-        for intermediate in 0..turns(false) {
-            let has_turn = |list: &&Crl| {
+    for trusted in 0..group_count(true) {
+        for intermediate in 0..group_count(false) {
+            let is_selected = |list: &&Crl| {
                 let groups = groups(lists, &list.issuer);
-                let turn = if is_trusted(list) {
+                let group_index = if is_trusted(list) {
                     trusted
                 } else {
                     intermediate
                 };
-                groups.get(turn % groups.len()) == Some(&list.group())
+                groups.get(group_index % groups.len()) == Some(&list.group())
             };
             choices.push(
                 lists
                     .iter()
-                    .filter(has_turn)
+                    .filter(is_selected)
                     .map(|list| list.der.clone())
                     .collect(),
             );
@@ -228,7 +232,7 @@ fn choices(lists: &[Crl]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
 }
 
 impl Crl {
-    /// Lists that differ in this need separate verifiers.
+    /// Lists with different values of this key need separate verifiers.
     const fn group(&self) -> (&Signer, bool, bool) {
         (&self.signer, self.scope.is_some(), self.is_early)
     }
@@ -249,7 +253,7 @@ fn groups<'l>(lists: &'l [Crl], issuer: &[u8]) -> Vec<(&'l Signer, bool, bool)> 
     groups
 }
 
-/// Checks everything about one list but whether it is the newest.
+/// Parses and validates one list. Whether a newer list replaces it is decided later.
 pub(crate) fn check(
     path: &Path,
     der: &CertificateRevocationListDer<'static>,
@@ -271,10 +275,10 @@ pub(crate) fn check(
         .build()
         .map_err(|error| unusable(error.to_string()))?;
 
-    let unsigned = || unusable(format!("the signature is not that of {}", parsed.issuer()));
-    let signer = signer(&parsed, authorities, provider).ok_or_else(unsigned)?;
+    let bad_signature = || unusable(format!("the signature is not that of {}", parsed.issuer()));
+    let signer = signer(&parsed, authorities, provider).ok_or_else(bad_signature)?;
     let end = if signer == Signer::UnknownKey {
-        Err(unsigned())
+        Err(bad_signature())
     } else {
         end(path, &parsed, stale)
     };
@@ -323,8 +327,11 @@ fn end(
     }))
 }
 
-/// `None` if the list names no key or a trusted CA's key, but no trusted CA signed it. It is then
-/// damaged, and an older list must not replace it unnoticed.
+/// Identifies the key that signed a list.
+///
+/// Returns `None` if the list has a trusted CA's name and names either no key or that CA's key, yet
+/// no trusted CA signed it. Such a list is damaged and must be an error, so that an older list does
+/// not silently take its place.
 fn signer(
     list: &CertificateRevocationList<'_>,
     authorities: &Authorities,
@@ -337,17 +344,20 @@ fn signer(
     let of_this_name = trusted
         .map(|(_, ca)| ca)
         .filter(|ca| ca.subject().as_raw() == list.issuer().as_raw());
-    let namesakes: Vec<_> = of_this_name.collect();
+    let same_name_cas: Vec<_> = of_this_name.collect();
     let key = list.extensions().iter().find_map(issuer_key);
 
-    if namesakes.is_empty() {
+    if same_name_cas.is_empty() {
         return Some(Signer::Intermediate(key.map(<[u8]>::to_vec)));
     }
-    if let Some(ca) = namesakes.iter().find(|ca| is_signed_by(list, ca, provider)) {
+    if let Some(ca) = same_name_cas
+        .iter()
+        .find(|ca| is_signed_by(list, ca, provider))
+    {
         return Some(Signer::Trusted(public_key(ca)));
     }
 
-    let names_trusted_key = namesakes
+    let names_trusted_key = same_name_cas
         .iter()
         .any(|ca| ca.extensions().iter().find_map(own_key) == key);
     (key.is_some() && !names_trusted_key).then_some(Signer::UnknownKey)
@@ -408,8 +418,8 @@ fn warn_about_cas_without_list(authorities: &Authorities, lists: &[Crl]) {
     }
 }
 
-/// webpki does not say for which CA of a chain it lacks a list. Other errors are returned as they
-/// are.
+/// Rewrites webpki's "unknown revocation status" error to name the CA whose list is missing. Other
+/// errors are returned unchanged.
 pub(super) fn name_missing_lists<'c>(
     error: Error,
     chain: impl Iterator<Item = &'c CertificateDer<'c>>,

@@ -16,7 +16,7 @@ const SIGNATURES: &[&str] = &[
     ED25519,
 ];
 const ED25519: &str = "1.3.101.112";
-/// One identifier for key and signature.
+/// ML-DSA uses the same OID for the key and the signature.
 const ML_DSA: &[&str] = &[
     "2.16.840.1.101.3.4.3.17",
     "2.16.840.1.101.3.4.3.18",
@@ -29,7 +29,7 @@ const CURVES: &[&str] = &["1.2.840.10045.3.1.7", "1.3.132.0.34", "1.3.132.0.35"]
 pub(super) const GOOD_KEYS: &str =
     "RSA of 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519";
 
-/// One sentence for each flaw of a chain that a listener shows, leaf first.
+/// Returns one sentence for each flaw in a listener's certificate chain (leaf first).
 pub(super) fn of_chain(chain: &[X509Certificate<'_>]) -> Vec<String> {
     let mut flaws = Vec::new();
     for (position, certificate) in chain.iter().enumerate() {

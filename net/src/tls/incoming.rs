@@ -106,8 +106,8 @@ impl ReloadableTls {
         self.in_use().side.config.clone()
     }
 
-    /// Why this listener would refuse its own certificate from a client, if it would: nodes are
-    /// clients of each other.
+    /// Why this listener would refuse its own certificate if a client presented it; `None` if it
+    /// would accept it. This matters because nodes are clients of each other.
     pub fn rejection_of_own_certificate(&self) -> Option<String> {
         let in_use = self.in_use();
         let message = in_use
@@ -117,7 +117,8 @@ impl ReloadableTls {
             .err()?
             .to_string();
 
-        // Some reasons go on to list every algorithm, in bytes.
+        // Strip the debug context that some errors append, which lists every algorithm as raw
+        // bytes.
         Some(
             message
                 .split_once("Context {")

@@ -20,11 +20,11 @@ pub struct CertificateInfo {
     pub not_before: i64,
     /// End of its validity, in seconds since 1970.
     pub not_after: i64,
-    /// Its whole name, as DER.
+    /// The subject's distinguished name, as DER.
     pub subject: Vec<u8>,
-    /// The whole name of its issuer, as DER.
+    /// The issuer's distinguished name, as DER.
     pub issuer: Vec<u8>,
-    /// Whether it is a CA's, and its key may sign certificates.
+    /// Whether this is a CA certificate whose key may sign certificates.
     pub may_issue: bool,
     /// Its serial number, big-endian.
     pub serial: Vec<u8>,
@@ -35,7 +35,7 @@ pub struct CertificateInfo {
 }
 
 impl CertificateInfo {
-    /// `None` if the bytes are no certificate.
+    /// Returns `None` if the bytes are not a certificate.
     #[must_use]
     pub fn parse(der: &[u8]) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;

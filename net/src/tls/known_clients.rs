@@ -6,8 +6,9 @@
 //! teku1 8E:E0:85:9F:FC:2E:2F:21:31:46:0B:82:4C:A6:88:AB:30:34:9A:C6:EA:4F:04:31:ED:0F:69:A7:B5:C2:2F:A7
 //! ```
 //!
-//! The fingerprint names one certificate, so it needs no CA. As in Web3Signer, only the common name
-//! is checked beside it: not its dates, its purpose or its X.509 version.
+//! The fingerprint identifies one certificate, so no CA is needed. As in Web3Signer, only the
+//! fingerprint and the common name are checked; the certificate's dates, key usage and X.509
+//! version are not.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -51,14 +52,14 @@ impl KnownClients {
 
     /// The clients in the text of this file.
     pub(crate) fn parse(path: &Path, bytes: &[u8]) -> Result<Self, TlsError> {
-        let bad = |index: usize, reason: &str| {
+        let line_error = |index: usize, reason: &str| {
             let location = format!("{}, line {}", path.display(), index + 1);
             TlsError::Unusable(format!(
                 "{location}: {reason}; expected: COMMON-NAME AA:BB:.. (SHA-256)"
             ))
         };
         let text = text::decode(bytes)
-            .map_err(|error| bad(error.line - 1, "not text: save the file as UTF-8"))?;
+            .map_err(|error| line_error(error.line - 1, "not text: save the file as UTF-8"))?;
 
         let mut pinned = Vec::new();
         for (number, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
@@ -70,14 +71,14 @@ impl KnownClients {
 
             // A name may contain `#`, so the line is first tried as a whole, then without its
             // comment.
-            let uncommented = |reason| {
+            let parse_without_comment = |reason| {
                 line.split_once(" #")
                     .map_or(Err(reason), |(line, _)| Pinned::parse(line.trim_end()))
             };
             pinned.push(
                 Pinned::parse(line)
-                    .or_else(uncommented)
-                    .map_err(|reason| bad(number, reason))?,
+                    .or_else(parse_without_comment)
+                    .map_err(|reason| line_error(number, reason))?,
             );
         }
 
@@ -119,6 +120,7 @@ impl Pinned {
             .rsplit_once(char::is_whitespace)
             .ok_or("a common name and a fingerprint are needed")?;
 
+        // A second fingerprint inside the name means that two lines were joined.
         if name.split_whitespace().skip(1).any(|word| {
             digits(word)
                 .get(..64)
@@ -145,7 +147,8 @@ fn digits(fingerprint: &str) -> String {
         .replace(':', "")
 }
 
-/// People put a name with spaces in quotes.
+/// Normalises a name for comparison. Quotes are stripped because people put them around names with
+/// spaces.
 fn comparable(name: &str) -> String {
     name.trim().trim_matches(['"', '\'']).to_lowercase()
 }

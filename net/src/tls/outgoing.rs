@@ -131,7 +131,7 @@ pub(crate) struct ServerProof {
 }
 
 impl ServerProof {
-    /// Returns once the server would not be accepted any more, with the reason.
+    /// Waits until the server's certificate is no longer accepted, and returns the reason.
     pub(crate) async fn lost(mut self) -> Error {
         loop {
             // `in_use` holds the sender, so the channel cannot close.
@@ -197,7 +197,7 @@ impl ServerCertVerifier for InUse {
     ) -> Result<ServerCertVerified, Error> {
         let proof = ServerProof {
             in_use: self.clone(),
-            // Before the verification, so that no reload after it is missed.
+            // Subscribe before verifying, so that no later reload is missed.
             reloads: self.0.subscribe(),
             end_entity: end_entity.clone().into_owned(),
             intermediates: intermediates

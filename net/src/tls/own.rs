@@ -20,7 +20,8 @@ pub struct OwnCertificate {
     pub may_serve: bool,
     /// Whether its extended key usage allows clientAuth.
     pub may_call: bool,
-    /// Whether cipher suites of TLS 1.2 are offered, and none of them works with its key.
+    /// Whether TLS 1.2 cipher suites are offered, but none of them works with the certificate's
+    /// key.
     pub lacks_tls12_suite: bool,
     /// Other reasons why clients may refuse it, one sentence each.
     pub flaws: Vec<String>,
@@ -55,7 +56,7 @@ impl OwnCertificate {
             .iter()
             .filter(|suite| suite.tls13().is_none())
             .collect();
-        let fits = tls12_suites
+        let key_has_tls12_suite = tls12_suites
             .iter()
             .any(|suite| suite.usable_for_signature_algorithm(key.key.algorithm()));
 
@@ -64,16 +65,16 @@ impl OwnCertificate {
             .iter()
             .filter_map(|der| X509Certificate::from_der(der).ok());
         let chain: Vec<_> = chain.map(|(_, parsed)| parsed).collect();
-        let is_alone = chain.len() == 1 && !flaws::is_self_issued(&parsed);
+        let lacks_issuer = chain.len() == 1 && !flaws::is_self_issued(&parsed);
 
         Ok(Self {
             name: as_peer.name(),
             hosts: info::hosts(&parsed),
             may_serve: usage.is_none_or(|usage| usage.server_auth),
             may_call: usage.is_none_or(|usage| usage.client_auth),
-            lacks_tls12_suite: !tls12_suites.is_empty() && !fits,
+            lacks_tls12_suite: !tls12_suites.is_empty() && !key_has_tls12_suite,
             flaws: flaws::of_chain(&chain),
-            absent_issuer: is_alone.then(|| parsed.issuer().to_string()),
+            absent_issuer: lacks_issuer.then(|| parsed.issuer().to_string()),
             not_after_unix: as_peer.not_after_unix,
             chain: key.cert.clone(),
         })

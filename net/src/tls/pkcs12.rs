@@ -38,17 +38,19 @@ pub(super) fn certified_key(
         return result;
     }
 
-    // A tool such as openssl that read this same password file took its byte-order mark or carriage
-    // return as part of the password; `echo` on Windows adds a space.
+    // Try variants of the password. A tool such as openssl that read the same password file treats
+    // a byte-order mark or carriage return as part of the password, and `echo` on Windows adds a
+    // space.
     let raw = std::str::from_utf8(&password_bytes).unwrap_or(password);
-    let marked =
+    let keep_mark_advice =
         "the byte-order mark or carriage return of this file is part of the password: keep it";
-    let padded = "the spaces around the password in this file are not part of it: remove them";
+    let remove_spaces_advice =
+        "the spaces around the password in this file are not part of it: remove them";
 
     for (candidate, advice) in [
-        (raw.lines().next(), marked),
-        (raw.split('\n').next(), marked),
-        (Some(password.trim()), padded),
+        (raw.lines().next(), keep_mark_advice),
+        (raw.split('\n').next(), keep_mark_advice),
+        (Some(password.trim()), remove_spaces_advice),
     ] {
         let Some(candidate) = candidate.filter(|candidate| *candidate != password) else {
             continue;
@@ -70,18 +72,18 @@ pub(crate) fn certified_key_in(
     password: &str,
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, TlsError> {
-    let bad = |reason: &str| TlsError::Pkcs12(file.into(), reason.to_owned());
+    let pkcs12_error = |reason: &str| TlsError::Pkcs12(file.into(), reason.to_owned());
     let store =
         KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|error| {
             if matches!(error, p12_keystore::error::Error::MacError(_)) {
-                return bad(
+                return pkcs12_error(
                     "wrong password (the first line of its file counts), or the file is damaged",
                 );
             }
-            bad(&error.to_string())
+            pkcs12_error(&error.to_string())
         })?;
 
-    let chain = only_key(&store).map_err(bad)?;
+    let chain = only_key(&store).map_err(pkcs12_error)?;
     let certificates: Vec<CertificateDer<'static>> = chain
         .certs()
         .iter()

@@ -16,10 +16,10 @@ use tokio_rustls::TlsConnector;
 /// How far a handshake got.
 #[derive(Debug)]
 pub struct Handshake {
-    /// The server's certificate, if it speaks the version.
+    /// The server's certificate, if the server supports the offered TLS version.
     pub certificate: Option<CertificateInfo>,
-    /// Whether the server finished it. In TLS 1.3 it does so before it has seen the client's
-    /// certificate.
+    /// Whether the server finished the handshake. In TLS 1.3 the server does so before it has seen
+    /// the client's certificate.
     pub completed: bool,
 }
 
@@ -68,8 +68,8 @@ pub async fn anonymous(
     }
 }
 
-/// Records the server's certificate and accepts it unverified: the probe does not know the peers'
-/// CA, and trusts the connection with nothing.
+/// Records the server's certificate and accepts it without verification. The probe does not know
+/// the peers' CA, and never sends any data over the connection.
 #[derive(Debug, Default)]
 struct Recorder(OnceLock<CertificateInfo>);
 

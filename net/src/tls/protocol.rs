@@ -107,12 +107,12 @@ pub(super) fn provider(
     suites: &CipherSuites,
 ) -> Result<Arc<CryptoProvider>, Invalid> {
     let mut provider = aws_lc_rs::default_provider();
-    // The first random bytes of a process cost some 40 ms of CPU: better now than in the first
-    // handshake.
+    // Warm up the random generator: its first use in a process costs about 40 ms of CPU, which
+    // should not delay the first handshake.
     let _fails_again_in_the_handshake = provider.secure_random.fill(&mut [0]);
 
     if let Some(chosen) = &suites.chosen {
-        let has = |version| {
+        let has_suite_for = |version| {
             chosen
                 .iter()
                 .any(|suite| suite.version().version == version)
@@ -123,18 +123,18 @@ pub(super) fn provider(
             ))
         };
 
-        if !has(ProtocolVersion::TLSv1_3) {
+        if !has_suite_for(ProtocolVersion::TLSv1_3) {
             return Err(no_suite("1.3"));
         }
-        if versions.min == TlsVersion::Tls12 && !has(ProtocolVersion::TLSv1_2) {
+        if versions.min == TlsVersion::Tls12 && !has_suite_for(ProtocolVersion::TLSv1_2) {
             return Err(no_suite("1.2"));
         }
 
-        let old = chosen
+        let tls12_suite = chosen
             .iter()
             .find(|suite| suite.version().version == ProtocolVersion::TLSv1_2);
-        if let (TlsVersion::Tls13, Some(old)) = (versions.min, old) {
-            let name = iana_name(old.suite());
+        if let (TlsVersion::Tls13, Some(tls12_suite)) = (versions.min, tls12_suite) {
+            let name = iana_name(tls12_suite.suite());
             return Err(Invalid(format!(
                 "cipher suite {name} is listed, but its TLS version 1.2 is not allowed"
             )));

@@ -23,18 +23,19 @@ pub trait TlsSettings: fmt::Debug + Send + Sync + 'static {
     /// Reads and checks all files. Blocks.
     fn read(&self, alpn: &[Vec<u8>]) -> Result<Generation<Self::Side>, TlsError>;
 
-    /// Refuses a renewed certificate that cannot do what the old one does on this side.
+    /// Refuses a renewed certificate that lacks a key usage which the old one had and this side
+    /// needs.
     fn check_renewal(old: &OwnCertificate, new: &OwnCertificate) -> Result<(), TlsError>;
 }
 
-/// One reading of all files.
+/// The TLS material from one read of all files.
 pub struct Generation<Side> {
     pub(crate) side: Side,
     pub(super) certificate: OwnCertificate,
     pub(super) expiries: Vec<Expiry>,
 }
 
-/// The generation in use. A reload takes all files or none.
+/// Holds the current generation. A reload replaces it only if all files are usable.
 ///
 /// Open connections keep the keys that they began with, but verify the other side again, and are
 /// cut if the new generation would refuse it.

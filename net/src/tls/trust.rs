@@ -7,9 +7,10 @@
 //! known clients/
 //! ```
 //!
-//! A pin counts only if no revocation list names the certificate. That is looked up by issuer and
-//! serial number, because the caller chooses the chain and with it the first error that webpki
-//! finds. Revoking an intermediate CA does not affect a pin: the caller need not send that CA.
+//! A pinned certificate is accepted only if no revocation list names it. This is looked up directly
+//! by issuer and serial number, because the client chooses the chain that it sends, and can thereby
+//! choose which error webpki reports first. Revoking an intermediate CA does not affect a pinned
+//! certificate, because the client need not send that CA.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -36,8 +37,8 @@ use super::known_clients::KnownClients;
 use super::{ClientAuth, ListenerTls, StaleCrl, TlsError};
 
 tokio::task_local! {
-    /// rustls drops a refused certificate before the accepting task sees the error, and the log
-    /// should name it.
+    /// The certificate that the client presented, saved for the log: rustls drops a refused
+    /// certificate before the accepting task sees the error.
     pub(crate) static PRESENTED_LEAF: Cell<Option<CertificateDer<'static>>>;
 }
 
@@ -75,7 +76,7 @@ impl ClientVerifier {
             .map(certificates::authorities)
             .transpose()?;
 
-        let all = match (&clients, &admins) {
+        let all_cas = match (&clients, &admins) {
             (Some(clients), Some(admins)) => {
                 warn_about_shared_cas(clients, admins);
                 Some(clients.clone().and(admins))
@@ -83,8 +84,8 @@ impl ClientVerifier {
             (one, other) => one.as_ref().or(other.as_ref()).cloned(),
         };
 
-        let crls = match &all {
-            Some(all) => crl::load(&tls.crls, tls.stale_crl, all, provider)?,
+        let crls = match &all_cas {
+            Some(all_cas) => crl::load(&tls.crls, tls.stale_crl, all_cas, provider)?,
             None if tls.crls.is_empty() => Crls::default(),
             None => {
                 let reason = "revocation lists are given, but no client CA: remove known clients from their file instead";
@@ -93,8 +94,9 @@ impl ClientVerifier {
         };
 
         expiries.extend(
-            all.iter()
-                .flat_map(|all| &all.expiries)
+            all_cas
+                .iter()
+                .flat_map(|all_cas| &all_cas.expiries)
                 .chain(&crls.expiries)
                 .cloned(),
         );
@@ -113,9 +115,9 @@ impl ClientVerifier {
                 .iter()
                 .map(|list| list.subject.clone())
                 .collect(),
-            hints: all
+            hints: all_cas
                 .filter(|_| known_clients.is_none())
-                .map(|all| all.store.subjects())
+                .map(|all_cas| all_cas.store.subjects())
                 .unwrap_or_default(),
             client_auth: tls.client_auth,
             algorithms: provider.signature_verification_algorithms,
@@ -139,8 +141,8 @@ impl ClientVerifier {
             .is_some_and(|known| known.check(leaf).is_ok())
     }
 
-    /// The bare key of a pinned certificate: webpki cannot read one of version 1 or with an unknown
-    /// critical extension.
+    /// The raw public key of a pinned certificate. Needed because webpki cannot parse a certificate
+    /// of X.509 version 1, or one with an unknown critical extension.
     fn pinned_key<'c>(&self, leaf: &'c CertificateDer<'_>) -> Option<PublicKey<'c>> {
         PublicKey::of(leaf).filter(|_| self.is_pinned(leaf))
     }
@@ -160,7 +162,7 @@ impl ClientVerifier {
     }
 }
 
-/// One for each choice of revocation lists.
+/// Builds one verifier for each set of revocation lists.
 fn ca_verifiers(
     authorities: &Authorities,
     crls: &Crls,
@@ -214,10 +216,11 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<ClientCertVerified, Error> {
         capture::put(&PRESENTED_LEAF, || end_entity.clone().into_owned());
 
-        let all = self.clients.iter().chain(&self.admins);
-        let by_ca =
-            combine_verdicts(all.map(|ca| ca.verify_client_cert(end_entity, intermediates, now)));
-        let Err(ca_error) = by_ca else {
+        let all_verifiers = self.clients.iter().chain(&self.admins);
+        let ca_result = combine_verdicts(
+            all_verifiers.map(|ca| ca.verify_client_cert(end_entity, intermediates, now)),
+        );
+        let Err(ca_error) = ca_result else {
             return Ok(ClientCertVerified::assertion());
         };
 
@@ -231,9 +234,9 @@ impl ClientCertVerifier for ClientVerifier {
             return Err(ca_error);
         };
 
-        // The caller can choose why the CAs refused: an expired junk intermediate hides a
-        // revocation. So look it up directly, but only after the CAs' verdicts, because this lookup
-        // goes by issuer name and two CAs may share one.
+        // The client can influence which error the CAs report: an expired junk intermediate would
+        // hide a revocation. So look up the revocation directly. Do this only after the CAs have
+        // refused, because the lookup goes by issuer name and two CAs may share a name.
         if is_revoked(&ca_error) || self.revoked.has(end_entity) {
             return Err(CertificateError::Revoked.into());
         }
