@@ -1,4 +1,5 @@
-//! HTTP towards the client: admission, body, answer.
+//! The HTTP service that clients talk to: admits a request, reads its body and returns the
+//! response.
 //!
 //! ```text
 //! head -> surface -> room -> body -> slot -> dispatch -> answer
@@ -29,7 +30,7 @@ use tokio::time::timeout_at;
 /// A node's limit on a body; it would refuse a larger one anyway.
 const BODY_BYTES_MAX: usize = 24 << 20;
 
-/// The same for keystores.
+/// A node's limit on the body of a key manager call.
 const KEY_BODY_BYTES_MAX: usize = 32 << 20;
 
 /// How long a call of the key manager API may wait for its turn and send its body.
@@ -39,7 +40,7 @@ const KEY_BODY_TIME: Duration = Duration::from_secs(60);
 /// leaving the rest to duties.
 const KEY_CALLS_MAX: usize = 4;
 
-/// Memory of all bodies together: many small ones, a few blocks.
+/// Memory budget shared by all request bodies: enough for many small ones and a few blocks.
 const BODIES_BYTES_MAX: usize = 256 << 20;
 
 /// Concurrent requests, waiting ones included; each holds a connection or a stream.
@@ -48,9 +49,9 @@ const ADMITTED_MAX: usize = 2048;
 /// Requests in flight to the nodes; the rest queue within their own deadlines.
 const IN_FLIGHT_MAX: usize = 256;
 
-/// The request headers that are forwarded. Not `Authorization`: the sidecar has its own. Not
-/// `User-Agent`, by which a follower would choose to redirect: it should hold the request through
-/// an election instead.
+/// The request headers that are forwarded. `Authorization` is left out because the sidecar has its
+/// own credential. `User-Agent` is left out because a follower uses it to decide whether to
+/// redirect, and for the sidecar it should hold the request through an election instead.
 const REQUEST_HEADERS: [HeaderName; 4] = [
     ACCEPT,
     CONTENT_TYPE,
@@ -163,8 +164,8 @@ impl Shared {
             body: body.bytes(),
         };
 
-        // Health checks do not queue behind duties: the client's health check must not fail because
-        // it signs a lot.
+        // Health checks skip the queue, so that they do not fail just because the client is signing
+        // a lot.
         let _slot = match request.allowed.retry {
             RetryPolicy::OneRound => None,
             RetryPolicy::UntilDeadline => {
@@ -294,7 +295,7 @@ fn passed_on(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
         .collect()
 }
 
-/// Completes a node's error body: older releases leave some fields out.
+/// Fills in the fields that older releases leave out of an error body.
 fn completed_error(response: &Response) -> Option<Bytes> {
     if response.status.is_success() {
         return None;

@@ -1,17 +1,17 @@
 //! Decides which requests are forwarded: Web3Signer's signing API, the key manager API if enabled,
 //! and no administration.
 //!
-//! Anyone who reaches the plain socket acts with the sidecar's certificate, so this list is a
-//! security boundary: `/admin` must not pass in any spelling. The cluster's policy applies on top
-//! of it.
+//! Anyone who can reach the plain socket acts with the sidecar's certificate, so this list is a
+//! security boundary: `/admin` must never be forwarded, however the path is spelled. The cluster's
+//! policy applies in addition.
 
 use consigner_net::{HostAllowlist, HostProblem};
 use http::header::ORIGIN;
 use http::request::Parts;
 use http::{Method, StatusCode};
 
-/// Every path below these is forwarded; the nodes know which ones exist. The second is
-/// Commit-Boost's.
+/// Every path under these prefixes is forwarded, and the nodes decide whether it exists. The second
+/// prefix is for Commit-Boost.
 const SIGNER: [&str; 2] = ["/api/v1/eth2/", "/signer/v1/"];
 
 /// The paths of the key manager API.
@@ -30,18 +30,19 @@ pub(crate) struct ServedApis {
 /// How long a request is retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RetryPolicy {
-    /// Each node once: a failure is a valid result, and monitors poll every second.
+    /// Try each node once. For a health check a failure is a valid result, and monitors poll every
+    /// second.
     OneRound,
-    /// As long as the deadline allows: an election is over soon.
+    /// Retry until the deadline, which outlasts an election.
     UntilDeadline,
 }
 
-/// A request that passes.
+/// A request that may be forwarded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AllowedRequest {
     /// The method to send to the node.
     pub(crate) method: Method,
-    /// Normalised, with its query.
+    /// The normalised path, including the query.
     pub(crate) path: String,
     /// How long to retry.
     pub(crate) retry: RetryPolicy,
@@ -49,7 +50,7 @@ pub(crate) struct AllowedRequest {
     pub(crate) manages_keys: bool,
 }
 
-/// Why a request does not pass.
+/// Why a request is not forwarded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RouteError {
     /// The path is not forwarded.
@@ -159,8 +160,9 @@ fn route(path: &str, served: ServedApis) -> Result<(&'static str, RetryPolicy), 
     }
 }
 
-/// The path without empty segments: a base URL that ends in `/` gives `//` (Prysm, Lodestar).
-/// `None` if a proxy in front of the nodes might read it as another path.
+/// Removes empty segments from the path: Prysm and Lodestar send `//` if their base URL ends in
+/// `/`. Returns `None` if a proxy in front of the nodes might interpret the path as a different
+/// one.
 fn normalised(path: &str) -> Option<String> {
     let mut clean = String::with_capacity(path.len());
     for segment in path.split('/').filter(|segment| !segment.is_empty()) {

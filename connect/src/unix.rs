@@ -56,7 +56,8 @@ impl Socket {
         })
     }
 
-    /// Serves until `stop`, then lets requests in flight finish within `drain`.
+    /// Serves until `stop`, then lets requests in flight finish within `drain`. Returns the number
+    /// of connections that were still open after that.
     pub(super) async fn serve(
         self,
         service: impl HttpService,

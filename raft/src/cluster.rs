@@ -27,8 +27,8 @@ use std::sync::{Arc, OnceLock};
 #[derive(Clone)]
 pub struct Cluster(pub(crate) Arc<Handles>);
 
-/// One handle for each concern. None of them knows [`Cluster`]; work that needs several is a method
-/// of it.
+/// The components of a node. None of them refers back to [`Cluster`]; work that needs several
+/// components is a method of [`Cluster`].
 pub struct Handles {
     pub(crate) local: LocalNode,
     pub(crate) consensus: Consensus,
@@ -57,12 +57,12 @@ impl Deref for Cluster {
 }
 
 impl Cluster {
-    /// Gets a permit for each request, in order. `peer` is the authenticated client's name; `admit`
-    /// checks that the applied state allows it a signature. The requests, at most
-    /// [`consigner_rules::SignBatch::KEYS_MAX`], share one log entry.
+    /// Gets a permit for each request, in order. `peer` is the authenticated client's name, and
+    /// `admit` checks that the applied state allows this client to make the request. The requests,
+    /// at most [`consigner_rules::SignBatch::KEYS_MAX`], share one log entry.
     ///
-    /// A request that needs consensus is admitted under the policy version that its record carries:
-    /// a policy change ordered before the record makes it stale, and `admit` runs again. Any other
+    /// A request that needs consensus is logged with the policy version that admitted it. If a
+    /// policy change precedes it in the log, the request is stale and `admit` runs again. Any other
     /// request is admitted by a node with a live lease, before signing and again afterwards, in
     /// [`Cluster::may_release`].
     ///

@@ -1,4 +1,5 @@
-//! Brings all nodes to one order of commands, and mints permits from what was committed.
+//! Replicates commands in the same order to all nodes, and mints permits from the committed
+//! verdicts.
 //!
 //! This crate alone knows openraft. A file either defines a part of [`Cluster`] or adds methods to
 //! it, never both.

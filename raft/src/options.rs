@@ -19,8 +19,8 @@ pub struct ClusterOptions {
     pub node_id: u64,
     /// The cluster this node belongs to.
     pub cluster_id: ClusterId,
-    /// The network that it signs for. With `None` it neither reports nor compares one, like earlier
-    /// versions.
+    /// The network that this node signs for. With `None`, the node neither reports its network nor
+    /// compares it with others', as in earlier releases.
     pub network: Option<NetworkSpec>,
     /// The version of this program, as the status shows it.
     pub version: &'static str,
@@ -28,7 +28,7 @@ pub struct ClusterOptions {
     pub member: Member,
     /// The directory for log, state and snapshots.
     pub data_dir: PathBuf,
-    /// Identity and trust towards the other nodes (ALPN h2).
+    /// The TLS configuration for connecting to the other nodes (ALPN h2).
     pub peer_tls: Arc<ClientConfig>,
     /// Timers.
     pub timing: Timing,
@@ -52,8 +52,8 @@ pub struct ClusterOptions {
     pub on_policy: OnPolicy,
     /// Describes the surrounding process. Called for every status, so it must be quick.
     pub describe: Describe,
-    /// The SHA-256 of the join token that this node has now ([`crate::join_token_hash`]), if it has
-    /// one. Asked when a leader asks who this node is; it may read a file.
+    /// Returns the SHA-256 of this node's current join token ([`crate::join_token_hash`]), if it
+    /// has one. Called when a leader asks this node to identify itself; it may read a file.
     pub join_token: JoinTokenHash,
     /// The newest rules version to which this node lets the cluster upgrade;
     /// [`consigner_rules::RULES_VERSION`] unless an operator holds it back.

@@ -61,7 +61,7 @@ impl Cluster {
         Ok(self.outbox()?.covered_after(after)?)
     }
 
-    /// This node's own chain over the rows that it has removed. Blocking.
+    /// The hash chain that this node has computed over the rows it has removed. Blocking.
     pub fn recorded_base(&self) -> Result<ArchiveCursor, RecordedError> {
         Ok(self.outbox()?.base())
     }

@@ -31,8 +31,8 @@ pub struct Member {
     pub incarnation: String,
 }
 
-/// Followers redirect clients only within half a lease of a renewal, so one renewal may be lost
-/// without a pause.
+/// Followers redirect clients only within half a lease of the last renewal. At this rate, one
+/// renewal can be lost without interrupting redirects.
 pub(crate) const RENEWALS_PER_LEASE: u32 = 5;
 
 /// Raft timers and what follows from them.
@@ -109,8 +109,8 @@ impl Default for Timing {
     }
 }
 
-/// A node's settings for the ceiling and the gap rule. The leader's become part of the replicated
-/// state.
+/// A node's settings for the ceiling and the gap rule. The leader's settings become part of the
+/// replicated state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TimeSettings {
     /// Off in development clusters, and on test networks that opt out.
@@ -122,7 +122,8 @@ pub struct TimeSettings {
 }
 
 impl TimeSettings {
-    /// The rules that this node sets when it leads. Without a genesis time it keeps the cluster's.
+    /// The time rules that this node proposes when it leads. If it does not know the genesis time,
+    /// it keeps the cluster's slot clock.
     pub(crate) fn rules(&self, state: &State) -> Option<TimeRules> {
         let timeline = state.timeline();
         let clock = self.clock.or(timeline.rules().map(|rules| rules.clock))?;
@@ -207,7 +208,7 @@ pub struct NodeStatus {
     /// operator holds it back. 0 if the binary does not report one.
     #[serde(default)]
     pub rules_max: u32,
-    /// Which start of its data directory this is, counted from 1.
+    /// How many times a node has booted from this data directory, including this boot.
     #[serde(default)]
     pub boot_counter: u64,
     /// Ids of the members without a vote as it knows them.
@@ -216,8 +217,8 @@ pub struct NodeStatus {
     /// Rows that wait for the archive.
     #[serde(default)]
     pub outbox_rows: u64,
-    /// Why it acknowledges nothing although it answers: it is not admitted yet, or its disk is
-    /// full.
+    /// Why the node cannot acknowledge entries although it answers: it is waiting to rejoin, or its
+    /// disk is full.
     #[serde(default)]
     pub agrees_to_nothing: Option<String>,
     /// The surrounding process's description.
@@ -238,8 +239,8 @@ impl NodeStatus {
     }
 }
 
-/// An answer of the replicated state, and the log index of the entry that it answers: for records,
-/// never for a decision.
+/// An answer of the replicated state, with the log index of the entry that produced it. The index
+/// is only recorded; no decision may depend on it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Logged<T> {
     /// Log index.

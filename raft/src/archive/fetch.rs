@@ -1,9 +1,10 @@
 //! Fetches outbox rows from any members that have them, for a hole in this node's outbox or a
 //! database that lost rows.
 //!
-//! All members, this node included, are asked for the same page. An answer counts only for the
-//! range that the member has completely. Rows are equal on every node, so a member that contradicts
-//! any row of this node is excluded; if other members contradict each other, all of them are.
+//! All members, including this node, are asked for the same page. An answer counts only for the
+//! range in which the member has every row. Rows are identical on every node, so a member that
+//! contradicts a row of this node is excluded. If other members contradict each other and this node
+//! has no copy to compare with, all of them are excluded.
 
 use super::serve::{ROWS_MAX, read};
 use super::{MemberRows, OutboxTaskError, on_disk};
@@ -109,8 +110,9 @@ impl Cluster {
         None
     }
 
-    /// This node may have some rows of a page although it could not answer for all of it. An outbox
-    /// that cannot be read contradicts nobody.
+    /// The first log index at which the page contradicts this node's outbox. This node may have
+    /// some of the page's rows even though it could not supply the whole page. An unreadable outbox
+    /// counts as no contradiction.
     async fn first_contradiction(&self, page: &PeerRows) -> Option<u64> {
         if page.nodes.contains(&self.node_id()) {
             return None;
@@ -195,8 +197,8 @@ fn member_status(reply: &Result<Rows, String>) -> MemberRows {
     }
 }
 
-/// The page ends where the shortest answer ends, so that every row is compared with every copy of
-/// it.
+/// Combines the members' replies into one page. The page ends where the shortest reply ends, so
+/// that all copies of each row are compared.
 fn combine(
     replies: BTreeMap<u64, Rows>,
     request: AskRows,
@@ -300,12 +302,14 @@ fn first_difference(left: &[Row], right: &[Row], upto: u64) -> Option<u64> {
     let right = &right[..upto(right)];
 
     let mismatch = left.iter().zip(right).find(|(a, b)| a != b);
-    let longer = || {
+    let first_extra_row = || {
         left.get(right.len())
             .or_else(|| right.get(left.len()))
             .map(|row| row.index)
     };
-    mismatch.map(|(a, b)| a.index.min(b.index)).or_else(longer)
+    mismatch
+        .map(|(a, b)| a.index.min(b.index))
+        .or_else(first_extra_row)
 }
 
 #[cfg(test)]

@@ -11,7 +11,8 @@ use crate::disk::guard::MARGIN;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 
-/// Concurrent answers; each holds a thread for as long as the disk hangs. Further callers retry.
+/// Limit on concurrent outbox reads for other members, since each blocks a thread for as long as
+/// the disk hangs. Further callers must retry.
 const ANSWERS_MAX: usize = 2;
 
 /// The thresholds of the levels, in percent of the share.

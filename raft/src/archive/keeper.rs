@@ -18,8 +18,9 @@ const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 /// A status lists at most this many faults; more mean a broken disk anyway.
 const FAULTS_MAX: usize = 16;
 
-/// Rows stay at least this long after their confirmation, however old they are: a standby lags most
-/// while a backlog is written.
+/// Rows are kept at least this long after the archive confirmed them, however old they are. A
+/// standby database lags most while a backlog of old rows is being written, so a failover could
+/// lose just those.
 const SETTLE: Duration = Duration::from_secs(15 * 60);
 
 impl Cluster {
@@ -60,13 +61,14 @@ impl Cluster {
         let applied = self.applied_index();
         let options = &self.outbox.options;
         let confirmed = purgeable(&options.mode, cursor, applied);
-        let before = self.outbox.status();
+        let previous_status = self.outbox.status();
 
-        // Copies of archived rows must not fill the disk, but a few of them make no difference.
-        let has_room =
-            self.disk.has_room_for_repair() || before.kept_bytes < self.disk().free_bytes / 100;
+        // Keep copies of archived rows only while the disk has room, or while they take less than 1
+        // % of the free space and so make no difference.
+        let has_room = self.disk.has_room_for_repair()
+            || previous_status.kept_bytes < self.disk().free_bytes / 100;
         let keeps_confirmed = has_room && !options.keep_confirmed.is_zero();
-        let keep = keeps_confirmed.then(|| Keep {
+        let keep_policy = keeps_confirmed.then(|| Keep {
             age: options.keep_confirmed,
             bytes: self
                 .outbox
@@ -77,19 +79,19 @@ impl Cluster {
 
         let plan = TidyPlan {
             confirmed,
-            keep,
+            keep: keep_policy,
             // A segment is written before its rows are removed, so spilling waits while the disk is
             // nearly full.
             spill: (!self.disk.is_starved()).then_some(options.spill),
-            // Rows of entries that no durable snapshot covers are written again when the log is
-            // replayed after a crash.
+            // Spill only rows that a durable snapshot covers. Later rows would be written again
+            // when the log is replayed after a crash.
             spill_upto: self.durable_index(),
             retention: match &options.mode {
                 OutboxMode::Archived => None,
                 OutboxMode::Embedded(retention) => Some(*retention),
             },
             now_ms: now_ms(),
-            before,
+            before: previous_status,
         };
 
         on_disk(self, move |outbox| Ok(plan.run(outbox))).await
@@ -141,7 +143,7 @@ fn purgeable(
 /// Trails the cursor by at least [`SETTLE`].
 struct Settled {
     index: u64,
-    /// The next cursor to settle, and when it was seen.
+    /// The cursor value that `index` will take next, and when it was observed.
     next: (u64, Instant),
 }
 
@@ -162,7 +164,7 @@ impl Settled {
     }
 }
 
-/// Which confirmed rows stay, for a database that fails over or is restored from a backup.
+/// Which confirmed rows to keep, in case the database loses them in a failover or a restore.
 #[derive(Clone, Copy)]
 struct Keep {
     age: Duration,
@@ -243,9 +245,9 @@ impl TidyPlan {
             return outbox.purge(cursor).map(drop);
         };
 
-        // Holes below the cursor are never repaired, so keeping restarts after them. But only once
-        // they have settled: a member that was down may have the only copy of rows that the
-        // database lost.
+        // Holes below the cursor are never repaired, so purge up to the cursor and start keeping
+        // rows afresh. Wait until the hole has settled, though: a member that was down may have the
+        // only copy of rows that the database lost.
         if outbox
             .holes()?
             .iter()

@@ -51,8 +51,8 @@ pub enum OutboxMode {
     Embedded(Retention),
 }
 
-/// Two hours of a thousand validators. Rows in the store stay in memory and are read at every
-/// start; segments are not.
+/// About two hours of rows for a thousand validators. Rows in the store are held in memory and
+/// loaded at every startup, whereas segments are not.
 const SPILL: SpillLimits = SpillLimits {
     rows: 50_000,
     bytes: 2 * 1024 * 1024,

@@ -11,14 +11,14 @@ use consigner_base::error::one_line;
 use consigner_storage::Outbox;
 use std::time::{Duration, Instant};
 
-/// No new page is fetched after this long, so that purging and spilling get their turn. Twice the
-/// wait for a member that hangs, so that the others are still asked.
+/// No new page is fetched after this long, so that purging and spilling get their turn. It is twice
+/// the timeout of one call, so that a member that hangs leaves time to ask the others.
 const REPAIR_BUDGET: Duration = Duration::from_secs(10);
 
 impl Cluster {
-    /// Repairs for one turn, and returns the first hole that is left.
+    /// Runs one repair pass, and returns the first hole that remains.
     pub(super) async fn repair_outbox(&self) -> Option<RepairStatus> {
-        // The keeper reports an outbox that cannot be read.
+        // The error can be ignored here: housekeeping already reports an unreadable outbox.
         let holes = on_disk(self, Outbox::holes).await.ok()?;
         let archived = match self.outbox.options.mode {
             OutboxMode::Archived => self.archive_cursor().map_or(0, |cursor| cursor.index),
@@ -34,7 +34,8 @@ impl Cluster {
                 break;
             }
 
-            // A page from the middle splits the hole; the next turn sees the parts.
+            // Stop if a page does not begin at `after`. Such a page splits the hole in two, and the
+            // next pass handles the parts.
             while after < upto
                 && Instant::now() < deadline
                 && let Some(filled) = self
@@ -67,7 +68,8 @@ impl Cluster {
         answers: &mut PeerAnswers,
     ) -> Option<(u64, u64)> {
         if !self.disk.has_room_for_repair() {
-            // The status still shows who has the rows.
+            // There is no room to store rows. Ask for none, so that the status still shows which
+            // members have them.
             self.ask_members(
                 AskRows {
                     after,

@@ -20,13 +20,14 @@ const BYTES_MAX: usize = 1024 * 1024;
 const READ_ROWS: usize = 128;
 
 impl Cluster {
-    /// Answers a member. Reads off the async threads.
+    /// Answers a member's request for rows. The disk is read on a blocking thread.
     pub(crate) async fn rows_for_peer(&self, request: AskRows) -> Result<Rows, OutboxTaskError> {
         let permit = Arc::clone(&self.outbox.answers)
             .try_acquire_owned()
             .map_err(|_| OutboxTaskError::Busy)?;
 
-        // Read before the rows: every entry applied by now has its row in the store.
+        // Read the applied index before the rows, so that every entry up to it already has its row
+        // in the store.
         let applied = self.applied_index();
         on_disk(self, move |outbox| {
             // Held until the disk has answered, even if the caller gives up before.

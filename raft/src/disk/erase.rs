@@ -16,9 +16,9 @@ use tokio::time::Instant;
 const POLL: Duration = Duration::from_millis(50);
 
 impl Cluster {
-    /// Erases from this node's files whatever the cluster had removed from its state when this was
-    /// called. The node can then no longer send that to a new member either. It is safe to
-    /// interrupt and to repeat.
+    /// Erases from this node's files everything that the cluster had removed from its state before
+    /// this call. Afterwards the node cannot send the removed data to a new member either. It is
+    /// safe to interrupt and to repeat.
     ///
     /// # Errors
     /// The disk has no room for a snapshot, or the node does not catch up and compact its log
@@ -66,7 +66,8 @@ async fn replace_log_by_snapshot(consensus: &Consensus, until: Instant) -> Resul
     loop {
         let snapshot = consensus.raft.metrics().borrow().snapshot;
         let pending = if snapshot.is_none_or(|snapshot| snapshot.index < last) {
-            // Ignored while a snapshot is being built, which may be an older one.
+            // openraft ignores this request while it is building a snapshot, which may be an older
+            // one. So repeat it on every pass.
             consensus.make_snapshot().await;
             "the snapshot is not written yet"
         } else if *consensus.wal.segment_numbers().start() < new_segment {

@@ -3,9 +3,9 @@
 //! ```text
 //! Fine --(use >= warn)--> Warned --(use >= stop, or hardly a segment left)--> Stopped --(3 points below, room)--> ..
 //! ```
-//! A failed write to the log stops the node for good. So a node stops leading and proposing while
-//! there is still room for what the others commit, and at the very end refuses their appends: it
-//! falls behind, but stays up.
+//! A failed write to the log is fatal. So a node stops leading and proposing while there is still
+//! room for the entries that the others commit. When almost no space is left it also refuses their
+//! appends: it falls behind, but stays up.
 
 use consigner_storage::{DataUse, DiskSpace, SpaceProbe, disk_space};
 use serde::{Deserialize, Serialize};
@@ -76,7 +76,7 @@ pub(crate) const STARVED_FREE: u64 = 12 * 1024 * 1024;
 /// Hysteresis in percentage points, so that one snapshot more or less does not decide who leads.
 pub(crate) const MARGIN: u8 = 3;
 
-/// About two seconds of a leader that is as busy as a slow disk allows.
+/// A leader that is as busy as a slow disk allows writes this much in about two seconds.
 const SNAPSHOT_BYTES: u64 = 64 * 1024 * 1024;
 
 const WARN_PERCENT: u8 = 80;
@@ -110,19 +110,24 @@ impl fmt::Debug for DiskOptions {
 
 impl DiskOptions {
     /// The level after a measurement, given the level before.
-    fn next(&self, before: DiskLevel, space: &DiskSpace) -> DiskLevel {
+    fn next(&self, previous: DiskLevel, space: &DiskSpace) -> DiskLevel {
         let used = space.used_percent();
-        let (margin, room) = if before == DiskLevel::Stopped {
+        // Hysteresis: leaving a level takes more free space than was left on entering it.
+        let (margin, min_free_bytes) = if previous == DiskLevel::Stopped {
             (MARGIN, STOP_FREE * 2)
         } else {
             (0, STOP_FREE)
         };
 
-        if is_reached(used, self.stop_percent, margin) || space.free < room {
+        if is_reached(used, self.stop_percent, margin) || space.free < min_free_bytes {
             return DiskLevel::Stopped;
         }
 
-        let margin = if before == DiskLevel::Fine { 0 } else { MARGIN };
+        let margin = if previous == DiskLevel::Fine {
+            0
+        } else {
+            MARGIN
+        };
         if is_reached(used, self.warn_percent, margin) {
             DiskLevel::Warned
         } else {
@@ -131,7 +136,8 @@ impl DiskOptions {
     }
 }
 
-/// Whether usage is at or above `mark` minus `margin`.
+/// Whether usage has reached `mark` or, with a non-zero `margin`, is less than `margin` points
+/// below it.
 const fn is_reached(used: u8, mark: u8, margin: u8) -> bool {
     if margin == 0 {
         used >= mark
@@ -209,14 +215,14 @@ impl DiskGuard {
         self.is_starved.load(Ordering::Relaxed)
     }
 
-    /// Whether there is room for rows fetched from other members: adding them must not reach the
-    /// stop threshold and end this node's leadership. The warning level does not prevent it: the
-    /// rows would be here anyway had nothing been lost, and a disk that stays at 85 % would never
-    /// get its copy.
+    /// Whether there is room for outbox rows fetched from other members. Storing them must not push
+    /// the disk to the stop threshold, which would end this node's leadership. The warning level is
+    /// no obstacle: the rows would be here anyway had nothing been lost, and a disk that stays at
+    /// 85 % would otherwise never be repaired.
     pub(crate) fn has_room_for_repair(&self) -> bool {
         let status = self.lock();
-        let is_near = is_reached(status.used_percent, self.options.stop_percent, MARGIN);
-        !is_near && (status.total_bytes == 0 || status.free_bytes >= STOP_FREE * 2)
+        let is_near_stop = is_reached(status.used_percent, self.options.stop_percent, MARGIN);
+        !is_near_stop && (status.total_bytes == 0 || status.free_bytes >= STOP_FREE * 2)
     }
 
     /// If this node rejects proposals, the reason.

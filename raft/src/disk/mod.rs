@@ -1,4 +1,4 @@
-//! The data directory: recovering it at a start, erasing earlier states from it, and what happens
+//! The data directory: recovering it at startup, erasing earlier states from it, and what happens
 //! when it fills up.
 
 mod erase;

@@ -31,7 +31,8 @@ const STORE: &str = "state store refused";
 const UNREADABLE_DATA: &str = "stored data cannot be read by this version";
 const UNREADABLE_STATE: &str = "stored state cannot be read by this version";
 
-/// Nothing is ever applied without a vote, and a log never becomes empty again.
+/// A node saves a vote before it applies anything, and a log never becomes empty again. So a
+/// missing vote means that the log was lost.
 const VOTE_MISSING: &str =
     "this node has run before but has no vote in its log: the log was lost; replace this node";
 
@@ -41,7 +42,8 @@ pub struct Recovered {
     pub dir: DataDir,
     /// Log and vote.
     pub wal: Arc<Wal>,
-    /// Written before the first record of the log is acknowledged.
+    /// The marker file that proves that this data directory has been used. It is written before the
+    /// first record of the log is acknowledged.
     pub past: Arc<PastMarker>,
     pub snapshots: Arc<SnapshotStore>,
     /// The state store; a clean stop writes the state into it.
@@ -52,9 +54,9 @@ pub struct Recovered {
     pub state: State,
     /// The log position and membership of `state`.
     pub applied_meta: AppliedMeta,
-    /// This start, counted on the disk.
+    /// Identifies this boot: the disk's incarnation and its boot counter.
     pub boot: Boot,
-    /// The newest known start of each peer.
+    /// The newest known boot of each peer.
     pub incarnations: Arc<PeerIncarnations>,
     /// The members that must vouch for this node's disk.
     pub rejoin_quorum: RejoinQuorum,
@@ -149,7 +151,8 @@ pub fn recover(
     );
 
     let rejoin_quorum = rejoin_quorum(node_id, &applied_meta, &wal, dir.incarnation())?;
-    // The boot counter advances only after all checks, so a refused start uses no number.
+    // Advance the boot counter only after all checks, so that a refused startup does not use up a
+    // number.
     let incarnations = Arc::new(PeerIncarnations::new(dir.peers().context(DATA_DIR)?));
     let boot = dir.next_boot().context(DATA_DIR)?;
 
@@ -169,7 +172,8 @@ pub fn recover(
     })
 }
 
-/// The newest membership on this disk; an error if it names another disk for this node.
+/// Derives the rejoin quorum from the newest membership on this disk. Fails if that membership
+/// names a different disk for this node.
 fn rejoin_quorum(
     node: u64,
     applied_meta: &AppliedMeta,
@@ -188,7 +192,7 @@ fn rejoin_quorum(
     Ok(rejoin_quorum)
 }
 
-/// The state store, and its state unless that must be rebuilt.
+/// Opens the state store. Also returns the stored state, unless that must be rebuilt.
 fn open_store(
     dir: &DataDir,
     wal: &Wal,
@@ -299,11 +303,14 @@ fn rebuild(snapshots: &SnapshotStore) -> Result<Base, Error> {
 /// If this node led when it stopped, durably replaces its vote with a vote for nobody in the next
 /// term.
 ///
-/// With a committed vote, openraft 0.9 would make it leader again at once, in the old term. After a
-/// disk rollback it would propose new entries at old indexes, which followers skip by log id and
-/// acknowledge: a "quorum" without the record. An election compares logs first. The new vote is for
-/// node 0, which does not exist, so it ranks below every real vote of that term and does not depose
-/// a successor elected meanwhile.
+/// With a committed vote, openraft 0.9 would make this node leader again at once, in the old term.
+/// After a disk rollback it would then propose new entries under log ids that it has used before.
+/// Followers would acknowledge those as duplicates without storing them, so an entry would count as
+/// committed although no quorum has it. An election prevents this, because it compares the logs
+/// first.
+///
+/// The new vote is for node 0, which does not exist, so it ranks below every real vote of that term
+/// and does not depose a successor elected meanwhile.
 pub async fn renounce_leadership(wal: &Wal, node_id: u64) -> Result<(), Error> {
     let Some(vote) = log_store::read_vote(wal).context(UNREADABLE_DATA)? else {
         return Ok(());

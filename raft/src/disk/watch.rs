@@ -46,7 +46,7 @@ impl Cluster {
     pub(crate) async fn watch_disk(self) {
         let mut tick = Ticker::new(MEASURE_INTERVAL);
         let mut measurements = 0_u32;
-        let mut bound = LogBound::default();
+        let mut throttle = LogBound::default();
 
         loop {
             tick.tick().await;
@@ -60,7 +60,7 @@ impl Cluster {
             if self.disk.is_starved() {
                 self.check_store().await;
             } else {
-                self.bound_log(&mut bound).await;
+                self.bound_log(&mut throttle).await;
             }
         }
     }
@@ -133,8 +133,9 @@ impl Cluster {
         }
     }
 
-    /// sled writes in the background and reports a failure with the next write. A starved node
-    /// makes no writes, so without this check it would stop just when the operator has freed space.
+    /// Stops the node now if the state store has failed. sled writes in the background and reports
+    /// a failure only on the next write. A node with a full disk makes no writes, so without this
+    /// check it would fail only later, just when the operator has freed space.
     async fn check_store(&self) {
         let Some(store) = self.recovered(|recovered| Arc::clone(&recovered.store)) else {
             return;
@@ -165,7 +166,7 @@ impl Cluster {
 
     /// Takes a snapshot when enough log has accumulated, and limits the log kept behind it to the
     /// same size.
-    async fn bound_log(&self, bound: &mut LogBound) {
+    async fn bound_log(&self, throttle: &mut LogBound) {
         let limit = self.disk.options.snapshot_bytes;
         let wal = &self.consensus.wal;
         let snapshot = self
@@ -177,28 +178,30 @@ impl Cluster {
             .map(|snapshot| snapshot.index);
 
         let since_snapshot = wal.bytes_after(snapshot);
-        let live = wal.bytes_after(None);
+        let live_bytes = wal.bytes_after(None);
         gauge("consigner_log_since_snapshot_bytes", since_snapshot);
-        gauge("consigner_log_live_bytes", live);
+        gauge("consigner_log_live_bytes", live_bytes);
         gauge("consigner_log_segments", wal.segments() as u64);
 
-        if since_snapshot >= limit && bound.should_request(snapshot, Instant::now()) {
+        if since_snapshot >= limit && throttle.should_request(snapshot, Instant::now()) {
             self.consensus.make_snapshot().await;
         }
 
-        // openraft keeps a number of entries behind a snapshot, however large they are.
+        // openraft limits the entries kept behind a snapshot by count only, so enforce the byte
+        // limit here.
         let upto = wal
             .before_last(limit)
             .map(|position| position.index)
             .min(snapshot);
         let purged = wal.purged().map(|position| position.index);
-        if let Some(upto) = upto.filter(|upto| live > limit && Some(*upto) > purged) {
+        if let Some(upto) = upto.filter(|upto| live_bytes > limit && Some(*upto) > purged) {
             self.consensus.purge_log(upto).await;
         }
     }
 }
 
-/// The newest snapshot at the time another was last requested, and that time.
+/// Rate-limits snapshot requests. Holds the index of the newest snapshot when the last request was
+/// made, and the time of that request.
 #[derive(Debug, Default)]
 struct LogBound(Option<(Option<u64>, Instant)>);
 

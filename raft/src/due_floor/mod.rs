@@ -2,12 +2,12 @@
 //! it signs.
 //!
 //! This happens when a quorum restarts and none of its nodes can know that it has the newest log:
-//! one member is gone, and another was down or rolled back. Everything signed earlier is in the
-//! past by then and cannot conflict with a signature above the floor. The cost is one epoch of
-//! duties.
+//! one member is gone, and another was down or rolled back. Whatever the lost records cover was
+//! signed in the past, so it cannot conflict with a signature above the floor. The cost is one
+//! epoch of duties.
 //!
-//! The gap rule covers this case too, but not during an upgrade from rules 4 or in a cluster that
-//! has turned it off.
+//! The gap rule covers this case too, but not during an upgrade from rules version 4, nor in a
+//! cluster that has turned the gap rule off.
 
 pub mod raise;
 
@@ -41,7 +41,7 @@ pub struct DueFloor {
 }
 
 impl DueFloor {
-    /// Loads the floor that an earlier start left due, if any.
+    /// Loads the floor that was still due when the node last stopped, if any.
     pub fn open(note: Note, floor_at: FloorAt) -> io::Result<Self> {
         let due = note
             .read()?
@@ -61,7 +61,7 @@ impl DueFloor {
         self.get().is_some()
     }
 
-    /// Whether a floor can be computed, which takes the genesis time.
+    /// Whether a floor can be computed, which requires the genesis time.
     pub fn has_clock(&self) -> bool {
         self.by_clock(0).is_some()
     }

@@ -59,8 +59,8 @@ fn is_below(validator: &Validator, floor: Floor) -> bool {
         || vote.is_none_or(|mark| mark.max_source < floor.source || mark.max_target < floor.target)
 }
 
-/// The commands that are still needed to reach the floor. Older rules can only merge it into the
-/// histories.
+/// The commands that are still needed to reach the floor. Older rules versions have no cluster-wide
+/// floor, so there it is imported into each validator's history instead.
 fn below(state: &State, floor: Floor) -> Vec<Command> {
     if state.has_timeline() {
         let is_reached = state
@@ -84,7 +84,7 @@ fn below(state: &State, floor: Floor) -> Vec<Command> {
 }
 
 impl Cluster {
-    /// Why this node cannot report what was signed last, if it cannot.
+    /// If this node's records of what was signed may be incomplete, the reason.
     #[must_use]
     pub fn lacks_records(&self) -> Option<&'static str> {
         if self.read(State::awaits_first_resume) {
@@ -99,7 +99,8 @@ impl Cluster {
             .or_else(|| self.open_gap())
     }
 
-    /// Whether the floor is set. The state proves nothing while entries remain to be applied.
+    /// Whether the floor is set. Requires a live lease, because otherwise the local state may be
+    /// behind the log and proves nothing.
     fn has_reached(&self, floor: Floor) -> bool {
         self.liveness.lease.is_alive() && self.read(|state| below(state, floor).is_empty())
     }
@@ -125,9 +126,10 @@ impl Cluster {
         }
     }
 
-    /// A node that cannot store the due floor must not take part.
-    fn wrote_floor(&self, written: Result<io::Result<()>, tokio::task::JoinError>) -> bool {
-        match written {
+    /// Returns whether the write of the floor file succeeded. A failure stops the node, which must
+    /// not take part in the cluster unless it can remember a due floor.
+    fn wrote_floor(&self, write_result: Result<io::Result<()>, tokio::task::JoinError>) -> bool {
+        match write_result {
             Ok(Ok(())) => return true,
             Ok(Err(error)) => self.tasks.stop_for(&error),
             Err(panic) => self.tasks.stop_for(&panic),
@@ -135,8 +137,8 @@ impl Cluster {
         false
     }
 
-    /// Durably commits this node to setting a floor at the present before it signs as leader.
-    /// Returns whether that succeeded.
+    /// Durably records that this node must set a floor at the current time before it signs as
+    /// leader. Returns whether that succeeded.
     pub(crate) async fn demand_floor(&self) -> bool {
         let Some(floor) = self.floor.by_clock(1) else {
             tracing::error!(
@@ -152,8 +154,8 @@ impl Cluster {
         self.wrote_floor(tokio::task::spawn_blocking(move || cluster.floor.demand(floor)).await)
     }
 
-    /// Accepts a member's due floor; older versions send none, and the local clock decides. Returns
-    /// whether it was stored.
+    /// Accepts the due floor that another member announced, and returns whether it was accepted.
+    /// Older releases announce no value; the floor is then computed from the local clock.
     pub(crate) async fn take_floor(&self, floor: Option<Floor>) -> bool {
         let Some(floor) = floor else {
             return self.demand_floor().await;
@@ -178,7 +180,8 @@ impl Cluster {
         self.remember_floor(floor).await
     }
 
-    /// Announces the due floor and returns whether the member accepts it. `3fdeff2` cannot.
+    /// Announces the due floor and returns whether the member accepts it. A member that runs commit
+    /// `3fdeff2` never does.
     pub(crate) async fn announce_floor(&self, node: u64, member: &Member) -> bool {
         let Some(floor) = self.floor.get() else {
             return true;
@@ -202,9 +205,10 @@ impl Cluster {
         is_accepted
     }
 
-    /// Whether a candidate would set the floor before it signs. One that never restarted may not
-    /// know of the floor: it is notified in the background, since a vote has no time for a call,
-    /// and gets the vote when it asks again.
+    /// Whether a candidate has accepted the due floor, and so would set it before signing. A
+    /// candidate that never restarted may not know of the floor. It is notified in the background,
+    /// because a vote request cannot wait for a call, and it gets this node's vote when it asks
+    /// again.
     pub(crate) fn knows_of_floor(&self, candidate: u64) -> bool {
         let Some(floor) = self.floor.get() else {
             return true;

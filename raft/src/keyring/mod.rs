@@ -44,7 +44,8 @@ impl KeyringSync {
         }
     }
 
-    /// The answer to another node's call, bounded in time and number.
+    /// Handles another node's request to wait for this keyring. Both the waiting time and the
+    /// number of concurrent requests are limited.
     pub async fn wait_for_peer(&self, consensus: &Consensus, request: wire::Settle) -> Settling {
         match self.waiters.try_acquire() {
             Ok(_permit) => {

@@ -21,12 +21,12 @@ pub enum KeyringUpdate<'a> {
     },
     /// One key was removed: nothing may be signed with it from this call on.
     Removed(&'a PublicKey),
-    /// A data key was added; no key need be sealed under it yet.
+    /// A data key was added. There may be no key sealed under it yet.
     DataKeyAdded(&'a DataKey),
     /// A data key was removed; no key is sealed under it any more.
     DataKeyRemoved(&'a [u8; 16]),
-    /// The whole state was replaced (start, snapshot): rebuild from it. What it does not hold is
-    /// removed.
+    /// The whole state was replaced, at startup or by a snapshot. The keyring must be rebuilt from
+    /// it, dropping any key that the new state does not hold.
     Replaced(&'a State),
 }
 

@@ -1,12 +1,18 @@
 //! Waits until every node has applied a change of keys or policy, and checks each signature before
 //! it leaves.
 //!
-//! Why a member that cannot be reached releases nothing after a strict wait: it signs only under a
-//! live serving lease, of length X. A ping sent after the deletion was committed renews the lease
-//! only once the deletion is applied, and earlier renewals end after X. The answer of a leader that
-//! was deposed unnoticed counts from X/2 after its last quorum at the latest, so it ends 1.5 X
-//! after the successor's election, which lies before the barrier. Waiting 2 X after the barrier
-//! leaves X/2 for clock drift. X is the longest lease of all nodes that have called this one.
+//! After a strict wait, even an unreachable member releases no signature with a deleted key:
+//!
+//! A member signs only under a live serving lease, of length X. A ping sent after the deletion was
+//! committed renews the lease only once the deletion is applied, and earlier renewals expire after
+//! X.
+//!
+//! A leader that was deposed without noticing can still renew leases, but such a renewal counts
+//! from at most X/2 after that leader last heard from a quorum. It therefore expires at most 1.5 X
+//! after the successor's election, which precedes the barrier.
+//!
+//! Waiting 2 X after the barrier covers both cases and leaves X/2 for clock drift. X is the longest
+//! lease of all nodes that have called this one.
 
 use crate::clock;
 use crate::cluster::Cluster;
@@ -37,8 +43,8 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(1);
 /// Pause between attempts to reach one member.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Lease lengths after which a member that was not reached releases nothing from before the
-/// barrier; see above.
+/// How many lease lengths a strict wait allows for an unreachable member's lease to expire. The
+/// module documentation explains why this is enough.
 pub const LEASES_WAITED: u32 = 2;
 
 /// How long an unresponsive member is retried, on the clock that leases use.
@@ -55,25 +61,25 @@ impl Grace {
 }
 
 impl Cluster {
-    /// Waits until every member in contact (voters, learners, this node) has applied what was
-    /// committed when this was called and its keyring follows. Members that give no answer are
-    /// named in the result and not waited for.
+    /// Waits until every reachable member (voters, learners and this node) has applied everything
+    /// that was committed before this call, and has updated its keyring. Members that do not answer
+    /// are listed in the result and not waited for.
     ///
     /// # Errors
-    /// [`Unavailable`] when no leader confirms, or a member answers but has not settled, within
-    /// `deadline` (which may be passed by the second that a last answer may take).
+    /// [`Unavailable`] if no leader confirms, or a member answers but has not settled, within
+    /// `deadline`. The call may overrun `deadline` by one second while it waits for a last answer.
     pub async fn settle(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
         // One lost connection is no reason to leave a member out.
         self.wait_for_members(deadline, self.liveness.lease.length() / 2)
             .await
     }
 
-    /// As [`Cluster::settle`], but waits, for members that give no answer, until their serving
-    /// leases must have run out: afterwards no node releases a signature of a key whose deletion
-    /// was agreed before.
+    /// Like [`Cluster::settle`], but also waits until the serving leases of unreachable members
+    /// must have expired. Afterwards no node releases a signature for a key whose deletion was
+    /// committed before this call.
     ///
     /// # Errors
-    /// As [`Cluster::settle`]; also when `deadline` ends before such a lease must have.
+    /// As [`Cluster::settle`]; also if `deadline` passes before such a lease must have expired.
     pub async fn settle_strictly(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
         let grace = self.peers.links.longest_lease() * LEASES_WAITED;
         let until = Instant::now() + deadline;
@@ -97,9 +103,9 @@ impl Cluster {
     /// Whether the signature of each request may be released now: the lease is alive, the key is
     /// still held, and the client is still admitted.
     ///
-    /// The order of the checks matters. With a live lease, this node has applied every deletion and
+    /// The lease must be checked first. With a live lease, this node has applied every deletion and
     /// policy change that may have been acknowledged. So a process that was frozen between signing
-    /// and responding finds the key or the right gone.
+    /// and responding sees that the key or the client's permission is gone.
     ///
     /// # Errors
     /// The lease is not alive at the deadline, or a restored cluster waits for its floor.
@@ -163,8 +169,8 @@ impl Cluster {
         }
     }
 
-    /// Whether the member settled (or could not be asked until the end of `grace`), or why that is
-    /// not known.
+    /// Returns `true` if the member settled, and `false` if it stayed unreachable until `grace`
+    /// ended. Returns an error with the reason if `until` comes first.
     async fn wait_for_member(
         &self,
         id: u64,
@@ -174,8 +180,8 @@ impl Cluster {
         grace: Grace,
     ) -> Result<bool, String> {
         loop {
-            // The wait fits into the remaining time, so a member that only has to wait still
-            // answers in time.
+            // Limit the member's wait to the remaining time, so that it still answers before the
+            // deadline.
             let wait = until
                 .saturating_duration_since(Instant::now())
                 .min(WAIT_MAX);

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a stopping node waits for a successor. A transfer usually takes about 20 ms, and this
-/// is the second attempt.
+/// How long a stopping node waits for a successor. It can be short: a transfer usually takes about
+/// 20 ms, and one attempt has already been made earlier in the shutdown.
 const HAND_OVER_DEADLINE: Duration = Duration::from_millis(1_500);
 
 /// How long a stopping node waits for the last users of its store. Writing one segment takes less.
@@ -75,7 +75,7 @@ impl Cluster {
         let applied = Arc::clone(&self.consensus.applied);
         let is_full = self.disk.is_stopped();
         let save = move |store: &StateStore| {
-            // The state might take the room that the next start needs.
+            // A copy of the state might use up the space that the next startup needs.
             if is_full {
                 store.flush_durable()?;
                 bail!("the disk is too full for a copy of the state");

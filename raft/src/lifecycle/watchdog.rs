@@ -10,8 +10,8 @@ use tokio::time::Instant;
 /// How often metrics are published.
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a leader that hears its quorum may fail to commit its log. openraft's replication tasks
-/// can end silently; a new leader starts new ones.
+/// How long a leader that is in contact with its quorum may fail to commit before the node is
+/// stopped. openraft's replication tasks can end silently, and only a new leader starts new ones.
 const STUCK_MAX: Duration = Duration::from_secs(10);
 
 pub async fn publish_metrics(cluster: Cluster) {
@@ -43,7 +43,8 @@ pub async fn publish_metrics(cluster: Cluster) {
             );
         }
 
-        // A term that is published late looks like an election at a time when there was none.
+        // Publish at once when the term or the leader changes. Otherwise the metrics would show the
+        // election later than it happened.
         let mut metrics = cluster.consensus.raft.metrics();
         let elected = metrics.wait_for(|current| {
             (current.current_term, current.current_leader) != (status.term, status.leader)

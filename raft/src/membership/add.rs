@@ -51,8 +51,8 @@ impl Cluster {
             return Err(MembershipRefusal::NotVoter { node: old }.into());
         }
 
-        // Checked before any change. The new node is not a member yet and is not asked; it will
-        // have caught up.
+        // Check before making any change. The new node is not a member yet, so it is not probed and
+        // counts as up: it will have caught up by the time it votes.
         self.check_live_quorum(&successors(&view, old, new.node), &view.nodes)
             .await?;
 
@@ -62,13 +62,15 @@ impl Cluster {
 
         // A sole voter first gives the new node a vote and then the leadership. The new leader
         // finishes the replacement here.
-        let is_second_half = view.voters == BTreeSet::from([old, new.node]);
+        let is_resuming_handover = view.voters == BTreeSet::from([old, new.node]);
         let member = match view.nodes.get(&new.node) {
-            Some(member) if is_second_half && member.peer_addr == new.peer_addr => member.clone(),
+            Some(member) if is_resuming_handover && member.peer_addr == new.peer_addr => {
+                member.clone()
+            }
             Some(_) | None => {
-                // The same machine with a new disk keeps its address and name. Calls carry the id
-                // and the disk that they are meant for, so the new node never answers for the old
-                // one.
+                // A machine that got a new disk may reuse the old node's address and name, provided
+                // that the old node no longer answers. Every call names the node id and disk that
+                // it is meant for, so the new node cannot answer in the old one's place.
                 let is_gone = self.fetch_status(old, replaced).await.is_err();
                 self.add_learner_and_catch_up(new, &view, is_gone.then_some(old))
                     .await?
@@ -76,7 +78,8 @@ impl Cluster {
         };
 
         if old == self.node_id() {
-            // The only voter: the new one must vote before it can lead, and goes on as the leader.
+            // This node is the only voter. The new node must become a voter before it can take over
+            // as leader and finish the replacement.
             self.agree_members(ChangeMembers::AddVoterIds(BTreeSet::from([new.node])))
                 .await?;
             return self.step_down().await;
@@ -84,9 +87,9 @@ impl Cluster {
 
         // A node may have joined or left while the new one caught up.
         let view = MembersView::of(&self.consensus);
-        let after = successors(&view, old, new.node);
-        self.check_live_quorum(&after, &view.nodes).await?;
-        self.agree_members(ChangeMembers::ReplaceAllVoters(after))
+        let new_voters = successors(&view, old, new.node);
+        self.check_live_quorum(&new_voters, &view.nodes).await?;
+        self.agree_members(ChangeMembers::ReplaceAllVoters(new_voters))
             .await?;
 
         warnings.extend(self.retire(old).await);
@@ -131,7 +134,7 @@ impl Cluster {
         self.make_voters(nodes).await
     }
 
-    /// The last step, for all nodes at once. The resulting voters must have a live quorum.
+    /// Promotes all these learners in one step. The resulting voters must have a live quorum.
     async fn make_voters(&self, nodes: BTreeSet<u64>) -> Result<(), MembershipError> {
         let view = MembersView::of(&self.consensus);
         for node in &nodes {
@@ -140,8 +143,8 @@ impl Cluster {
             check_distinct(&view.without(&[*node]), view.member(*node)?)?;
         }
 
-        let after = view.voters.union(&nodes).copied().collect();
-        self.check_live_quorum(&after, &view.nodes).await?;
+        let new_voters = view.voters.union(&nodes).copied().collect();
+        self.check_live_quorum(&new_voters, &view.nodes).await?;
         self.agree_members(ChangeMembers::AddVoterIds(nodes)).await
     }
 
@@ -177,8 +180,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Adds the node at an address as a learner. An interrupted change continues with the learner
-    /// that it left.
+    /// Adds the node at an address as a learner. If an interrupted change has already added it,
+    /// that learner is reused.
     ///
     /// `gone` is the member being replaced, whose address and name the new node may reuse.
     async fn add_learner(
@@ -208,8 +211,8 @@ impl Cluster {
         let member = check_identity(new, &identified)?;
         check_distinct(&others, &member)?;
 
-        let needed = self.read(consigner_rules::State::rules_version);
-        if identified.rules_max < needed {
+        let rules_version = self.read(consigner_rules::State::rules_version);
+        if identified.rules_max < rules_version {
             let Identified {
                 version,
                 rules_max: supported,
@@ -219,7 +222,7 @@ impl Cluster {
                 node: new.node,
                 version,
                 knows: supported,
-                needed,
+                needed: rules_version,
             }
             .into());
         }
@@ -228,7 +231,8 @@ impl Cluster {
         let admitted_disk =
             self.read(|state| state.node_record(new.node).map(|record| record.incarnation));
         match admitted_disk {
-            // Already admitted by a leader that did not reach the second step.
+            // An earlier attempt admitted this disk, but was interrupted before it added the
+            // learner.
             Some(Some(admitted_disk)) if admitted_disk == incarnation => {}
             Some(_) => return Err(MembershipRefusal::IdUsed { node: new.node }.into()),
             None => {
@@ -293,8 +297,8 @@ impl Cluster {
         Err(progress.into_error(node, new.catch_up, outcome))
     }
 
-    /// Why a new voter is not ready yet: it opens its keys with its own sealers, and adding does
-    /// not wait for that.
+    /// A warning if the new voter cannot serve yet. It still has to decrypt the keys with its own
+    /// sealers, and adding a node does not wait for that.
     async fn not_ready_yet(&self, node: u64, member: &Member) -> Option<String> {
         let reason = match self.fetch_status(node, member).await {
             Ok(status) => status.description.not_ready.or(status.not_ready)?,
@@ -332,9 +336,13 @@ pub(super) fn check_not_taken(
     view: &MembersView,
     what: &str,
     value: &str,
-    of: impl Fn(&Member) -> &String,
+    field_of: impl Fn(&Member) -> &String,
 ) -> Result<(), MembershipRefusal> {
-    match view.nodes.iter().find(|(_, member)| of(member) == value) {
+    match view
+        .nodes
+        .iter()
+        .find(|(_, member)| field_of(member) == value)
+    {
         Some((member, _)) => Err(MembershipRefusal::Taken {
             member: *member,
             what: what.to_owned(),

@@ -28,7 +28,7 @@ pub(super) struct CatchUp {
 }
 
 impl CatchUp {
-    /// `then` says what became of the node.
+    /// `then` tells the operator what happened to the node afterwards.
     pub fn into_error(self, node: u64, catch_up: Duration, then: String) -> MembershipError {
         let Self {
             applied,
@@ -59,20 +59,21 @@ impl Cluster {
     ) -> Result<Result<(), CatchUp>, MembershipError> {
         let until = Instant::now() + catch_up;
         let mut progress = CatchUp::default();
-        let mut passes = 0;
+        let mut consecutive_passes = 0;
 
         loop {
             let started = Instant::now();
             if self.has_caught_up(node, member, &mut progress).await {
-                passes += 1;
+                consecutive_passes += 1;
             } else {
-                passes = 0;
+                consecutive_passes = 0;
             }
-            if passes == CONSECUTIVE_CHECKS {
+            if consecutive_passes == CONSECUTIVE_CHECKS {
                 return Ok(Ok(()));
             }
 
-            // According to Raft alone: a leader that briefly misses its quorum continues.
+            // Use Raft's own view, so that a leader that briefly loses contact with its quorum does
+            // not abort the change.
             if self.leadership_in_raft() != Leadership::This {
                 return Err(MembershipError::NotLeader {
                     node: self.node_id(),

@@ -84,7 +84,8 @@ impl Cluster {
                 // Leadership is moving, perhaps because of this change, which continues at the next
                 // leader.
                 Err(MembershipError::NotLeader { .. }) => {}
-                // The leader may already be committing the move that was noted here.
+                // The leader may be busy committing this very move, which this node announced
+                // above.
                 Err(MembershipError::Busy)
                     if matches!(change, Change::Move { .. })
                         && started.elapsed() < AGREE_DEADLINE => {}
@@ -207,7 +208,8 @@ impl Cluster {
         }
     }
 
-    /// Proposes one change to openraft (two entries if voters change) and waits until it is agreed.
+    /// Proposes one change to openraft (two entries if voters change) and waits until it is
+    /// committed.
     pub(super) async fn agree_members(
         &self,
         change: ChangeMembers<u64, Member>,

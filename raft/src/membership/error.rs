@@ -42,7 +42,7 @@ pub enum MembershipError {
         applied: u64,
         /// The cluster's commit index then.
         committed: u64,
-        /// Why it could not be asked, if so.
+        /// Why the node's status could not be fetched; empty if it could.
         why: String,
         /// What happened to the node afterwards.
         then: String,
@@ -173,7 +173,7 @@ pub enum MembershipRefusal {
         /// The current members.
         members: String,
     },
-    /// It has no vote.
+    /// The node is a learner.
     #[error("node {node} is a learner; promote it first: `consigner cluster promote --id {node}`")]
     NotVoter { node: u64 },
     /// The last voter cannot be removed.

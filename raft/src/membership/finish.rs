@@ -24,8 +24,8 @@ impl Cluster {
             .await
     }
 
-    /// Retires the ids of former members. The leader that removed them may have died first, or been
-    /// refused.
+    /// Retires the ids of former members. The leader that removed them may have died before
+    /// retiring them, or its proposal may have been rejected.
     async fn retire_removed_nodes(&self) {
         let view = MembersView::of(&self.consensus);
         if view.joint {
@@ -56,8 +56,8 @@ pub(crate) async fn finish_joint_changes(cluster: Cluster) {
     let mut leader = cluster.liveness.elections.watch_leader();
 
     loop {
-        // A member's new address is committed at once: the next member may be stopped as soon as
-        // this one is ready.
+        // Wake at once when a member's address changes: in a rolling move, the operator may stop
+        // the next member as soon as this one is ready.
         tokio::select! {
             () = tick.tick() => {}
             () = cluster.peers.links.moved.news.notified() => {}

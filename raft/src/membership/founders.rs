@@ -71,7 +71,8 @@ impl Cluster {
             return Err(InitialiseError::AlreadyInitialised);
         }
 
-        // An earlier call may have been interrupted between the two steps; the second step follows.
+        // If Raft is already initialised, an earlier call may have been interrupted before it
+        // committed the identity. Skip ahead to that step.
         if self.consensus.is_fresh() {
             let members = self.identify_founders(members).await?;
             match self.consensus.raft.initialize(members).await {
@@ -123,7 +124,7 @@ impl Cluster {
             )));
         }
 
-        let unique = |values: Vec<&String>| {
+        let all_distinct = |values: Vec<&String>| {
             let mut sorted = values.clone();
             sorted.sort_unstable();
             sorted.dedup();
@@ -131,7 +132,7 @@ impl Cluster {
         };
         let names = members.values().map(|member| &member.name).collect();
         let addresses = members.values().map(|member| &member.peer_addr).collect();
-        if !unique(names) || !unique(addresses) {
+        if !all_distinct(names) || !all_distinct(addresses) {
             return Err(InitialiseError::Members(
                 "two members have the same name or peer address".to_owned(),
             ));

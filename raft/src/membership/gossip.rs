@@ -1,7 +1,8 @@
-//! Members tell each other who joined while one was down, and who has moved.
+//! Spreads membership news outside the log: which nodes joined while a member was down, and which
+//! changed their address.
 //!
-//! A node only deals with the members in its own log. A node that joined later is a stranger to it,
-//! and if the members that it knows are gone, nobody can send it a newer log. An operator may then
+//! A node talks only to the members in its own log. A node that joined later is a *stranger* to it,
+//! and if all members that it knows are gone, nobody can send it a newer log. An operator may then
 //! vouch for the stranger; Raft still compares the logs.
 
 use super::add::check_not_taken;
@@ -23,7 +24,8 @@ use std::time::Duration;
 /// Timeout for an announcement, during which the receiver checks whether members have moved.
 const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(8);
 
-/// Timeout for a member at its known address, allowing for a new connection from another continent.
+/// How long to wait for a member at its known address. Allows for opening a new connection from
+/// another continent.
 const OLD_ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a node must have been without a leader before it listens to a stranger.
@@ -32,7 +34,8 @@ const STRANGERS_WAIT: Duration = Duration::from_secs(5);
 /// The most members that a stranger may name.
 const MEMBERS_MAX: usize = 64;
 
-/// The longest name that a stranger may use: the limit for a certificate.
+/// The longest member name accepted from a stranger, which is the limit for a name in a
+/// certificate.
 const NAME_LENGTH_MAX: usize = 64;
 
 impl Cluster {
@@ -56,7 +59,7 @@ impl Cluster {
         )
     }
 
-    /// Sends a member the membership. Returns whether that is done.
+    /// Sends the membership to a member. Returns `false` if it should be sent again.
     pub(crate) async fn send_membership(&self, node: u64, member: &Member) -> bool {
         let gossip = self.membership_as_reached();
         let response = self
@@ -95,8 +98,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Keeps a stranger's claim for the operator to decide: its certificate may be that of a
-    /// removed node.
+    /// Records a stranger's claim to be a member, for the operator to decide on. The call is
+    /// refused either way, because the stranger's certificate may belong to a removed node.
     fn receive_claim(
         &self,
         from: Admitted,
@@ -114,21 +117,22 @@ impl Cluster {
         let knows_this_disk = members
             .get(&me.node_id)
             .is_some_and(|own| own.incarnation == me.boot.incarnation_hex());
-        let is_itself = members.get(&from.node).is_some_and(|caller| {
+        let names_caller_correctly = members.get(&from.node).is_some_and(|caller| {
             caller.name == certificate && caller.incarnation == from.boot.incarnation_hex()
         });
 
-        // Known members keep their identities, so that nobody gets a second vote, or another's.
+        // The claim must not change a known member's disk or reuse its name under another id.
+        // Otherwise a node could gain a second vote, or take over another node's vote.
         let known = self.consensus.members();
         let keeps_identities = members.iter().all(|(node, gossip)| {
-            let is_same = |(id, member): (&u64, &Member)| {
+            let is_consistent = |(id, member): (&u64, &Member)| {
                 if id == node {
                     is_disk_of(member, gossip)
                 } else {
                     member.name != gossip.name
                 }
             };
-            gossip.name.len() <= NAME_LENGTH_MAX && known.iter().all(is_same)
+            gossip.name.len() <= NAME_LENGTH_MAX && known.iter().all(is_consistent)
         });
 
         let is_newer = gossip.log_id()
@@ -140,7 +144,7 @@ impl Cluster {
                 .membership_config
                 .log_id();
 
-        let is_credible = knows_this_disk && is_itself && keeps_identities && is_newer;
+        let is_credible = knows_this_disk && names_caller_correctly && keeps_identities && is_newer;
         if is_credible && self.liveness.lease.silence() >= STRANGERS_WAIT {
             self.rejoin.guard.hear_claim(MembershipClaim {
                 here: me.node_id,
@@ -161,11 +165,12 @@ impl Cluster {
         };
 
         let links = &self.peers.links;
-        let reached = links
+        let last_reached = links
             .moved
             .now(node, &known)
             .unwrap_or_else(|| known.clone());
-        let is_same = reported.peer_addr == reached.peer_addr && reported.name == reached.name;
+        let is_same =
+            reported.peer_addr == last_reached.peer_addr && reported.name == last_reached.name;
         if is_same || !is_disk_of(&known, reported) {
             return;
         }
@@ -180,8 +185,10 @@ impl Cluster {
             return;
         }
 
-        if reported.peer_addr == reached.peer_addr
-            || links.serves_at((node, &reached), OLD_ADDRESS_TIMEOUT).await
+        if reported.peer_addr == last_reached.peer_addr
+            || links
+                .serves_at((node, &last_reached), OLD_ADDRESS_TIMEOUT)
+                .await
         {
             return;
         }
@@ -193,8 +200,8 @@ impl Cluster {
         }
     }
 
-    /// Records a move and announces it. The member that moved could notify only the members that it
-    /// reached.
+    /// Records a member's new address and announces it to the others, because the member that moved
+    /// may not have reached all of them.
     fn note_moved(&self, node: u64, known: Member, current: Member) {
         self.peers.links.moved.note(node, known, current);
         self.rejoin.guard.reannounce();
@@ -228,8 +235,9 @@ impl Cluster {
         ))
     }
 
-    /// Adopts a member's own description at this address. A new name is accepted only from this
-    /// node's operator: another member could use it to give the vote to somebody else.
+    /// Asks the member at this address how it describes itself, and adopts that description. A new
+    /// name is accepted only if the request comes from this node's operator, because another member
+    /// could use a rename to hand the vote to a different machine.
     pub(super) async fn follow_move(
         &self,
         node: u64,
@@ -320,7 +328,8 @@ fn as_reached(known: &Member, reported: Member) -> Member {
     }
 }
 
-/// Memberships from before incarnations existed match any disk.
+/// Whether both describe the same disk. A member that was recorded before incarnations were
+/// introduced matches any disk.
 fn is_disk_of(known: &Member, reported: &Member) -> bool {
     known.incarnation.is_empty() || known.incarnation == reported.incarnation
 }

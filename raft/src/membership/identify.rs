@@ -43,7 +43,7 @@ pub struct Identified {
     pub version: String,
     /// Proof that it has a join token, if it has one.
     pub join_proof: Option<[u8; 32]>,
-    /// The network that it is configured for; earlier versions do not say.
+    /// The network that it is configured for; `None` from earlier releases.
     #[serde(default)]
     pub network: Option<NetworkSpec>,
 }
@@ -142,8 +142,8 @@ impl Cluster {
         }
 
         let certificate = server.map(|server| server.name()).unwrap_or_default();
-        // Peers check every call against this name: on a mismatch it would have a vote but be
-        // refused by all.
+        // Peers check the certificate of every call against the member's name. With a mismatch, the
+        // node would count as a voter but all peers would refuse its calls.
         if certificate != identified.member.name {
             let name = &identified.member.name;
             return Err(wrong_identity(format!(
@@ -153,7 +153,8 @@ impl Cluster {
             .into());
         }
 
-        // Not a new refusal variant: an older node that forwards the change could not decode one.
+        // Reuse an existing refusal variant, because an older node that forwards the change could
+        // not decode a new one.
         if let Err(difference) = self.network.check_newcomer(identified.network.as_ref()) {
             return Err(wrong_identity(format!(
                 "it is configured for a different network than node {}: {difference}. Give all \

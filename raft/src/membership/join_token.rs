@@ -24,7 +24,7 @@ const LIFETIME_MIN: Duration = Duration::from_secs(10);
 /// Limits how long a forgotten token stays valid.
 const LIFETIME_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// How long making or revoking one may take.
+/// Timeout for committing a command, such as creating or revoking a token.
 const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// A newly created token. Its text is in no log and in no record of the cluster.
@@ -88,7 +88,7 @@ impl Cluster {
         self.propose_one(proposal::revoke_join_token(id)).await
     }
 
-    /// The token that the node proved to have.
+    /// Verifies the node's proof of a join token, and returns the id of that token.
     pub(super) fn token_shown(
         &self,
         identified: &Identified,

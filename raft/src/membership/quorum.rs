@@ -71,8 +71,8 @@ impl Cluster {
         Ok(check_quorum(voters, &down)?)
     }
 
-    /// Checks that a voter answers and takes part. One that is not admitted, or whose disk is full,
-    /// acknowledges nothing.
+    /// Checks that a voter answers and can acknowledge entries. It cannot while it waits to rejoin
+    /// or while its disk is full.
     async fn check_voter(&self, node: u64, member: &Member) -> Result<(), String> {
         match self.fetch_status(node, member).await?.agrees_to_nothing {
             None => Ok(()),

@@ -19,17 +19,18 @@ impl Cluster {
             return Ok(self.retire(node).await);
         }
 
-        let after: BTreeSet<u64> = view
+        let remaining_voters: BTreeSet<u64> = view
             .voters
             .iter()
             .copied()
             .filter(|voter| *voter != node)
             .collect();
-        if after.is_empty() {
+        if remaining_voters.is_empty() {
             return Err(MembershipRefusal::LastVoter { node }.into());
         }
 
-        self.check_live_quorum(&after, &view.nodes).await?;
+        self.check_live_quorum(&remaining_voters, &view.nodes)
+            .await?;
         if node == self.node_id() {
             return self.step_down().await;
         }

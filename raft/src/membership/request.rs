@@ -7,12 +7,12 @@ use std::time::Duration;
 /// A node that should become a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddMember {
-    /// Its id, which no node ever had.
+    /// Its id, which must never have been used before.
     pub node: u64,
     /// Where the other nodes reach it, `host:port`. In a replacement, empty means the address of
-    /// the node that goes.
+    /// the node being replaced.
     pub peer_addr: String,
-    /// Where clients reach it; empty: as it advertises itself.
+    /// Where clients reach it. If empty, the URL that the node advertises is used.
     pub api_url: String,
     /// How long it may take to catch up.
     pub catch_up: Duration,
@@ -37,7 +37,7 @@ pub enum Change {
         /// How long each may take to catch up.
         catch_up: Duration,
     },
-    /// A member is reached elsewhere, or has another name.
+    /// Records a member's new address or name.
     Move {
         node: u64,
         /// Where it answers, `host:port`.

@@ -1,4 +1,4 @@
-//! The membership as this node's Raft has it, which may not be agreed yet.
+//! The membership that this node's Raft acts on, which may not be committed yet.
 
 use super::MembershipRefusal;
 use crate::consensus::{Consensus, raft_types};
@@ -58,7 +58,7 @@ impl MembersView {
     }
 }
 
-/// `1, 2, 3`.
+/// Formats node ids as `1, 2, 3`.
 pub(super) fn list<'n>(nodes: impl IntoIterator<Item = &'n u64>) -> String {
     nodes
         .into_iter()

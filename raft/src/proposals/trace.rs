@@ -8,8 +8,8 @@ use consigner_rules::{Ruling, Verdict};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::collections::BTreeMap;
 
-/// Most traced intents in one call: their header takes half of the 32 KiB that every release
-/// accepts.
+/// The most traced intents in one call. Their header then takes at most half of the 32 KiB of
+/// headers that every release accepts.
 pub const TRACED_MAX: usize = 256;
 
 /// The header for the contexts of a call's intents; `None` if none is traced.
@@ -25,7 +25,8 @@ pub fn header(
     }
 
     let mut value = HeaderValue::try_from(entries.join(",")).ok()?;
-    // It never repeats, and would only push the other headers out of HTTP/2's table.
+    // Keep the value out of HTTP/2's header compression table: it never repeats, and would only
+    // evict the other headers.
     value.set_sensitive(true);
     Some((HeaderName::from_static(HEADER_TRACES), value))
 }

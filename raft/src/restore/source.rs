@@ -1,7 +1,7 @@
 //! Reads one source of a restore, a backup or a surviving node's disk, without writing to it.
 //!
-//! Of a survivor the newest snapshot counts, and **every** log entry after it, committed or not:
-//! the others may have known that the last ones were committed, and signed.
+//! A survivor contributes its newest snapshot and **every** log entry after it, committed or not:
+//! other nodes may have known that the last entries were committed, and signed accordingly.
 
 use crate::consensus::digests::{Divergence, RecentDigests};
 use crate::consensus::raft_types::{self, SnapshotMeta};
@@ -23,7 +23,7 @@ use std::path::Path;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SourceKind {
-    /// A file of `cluster backup`.
+    /// A file written by `cluster backup`.
     Backup,
     /// The data directory of a node.
     Survivor,
@@ -44,7 +44,8 @@ pub struct Source {
     pub uncommitted: u64,
     /// Its state.
     pub state: State,
-    /// Its newest time and the members that it names, for the note in the new data directory.
+    /// Its newest timestamp and the members that it names. These are written to the file `restored`
+    /// in the new data directory.
     pub restored: Restored,
     /// Set if its entries produce a different state than their leader had.
     pub diverged: Option<Divergence>,
@@ -107,10 +108,10 @@ impl Source {
             .identity()
             .cloned()
             .context("it holds no cluster: its node was never initialised, or its log is empty")?;
-        let marker = ClusterId(survivor.identity.cluster_id);
-        if identity.cluster_id != marker {
+        let marker_cluster = ClusterId(survivor.identity.cluster_id);
+        if identity.cluster_id != marker_cluster {
             bail!(
-                "its marker names cluster {marker}, its state cluster {}",
+                "its marker names cluster {marker_cluster}, its state cluster {}",
                 identity.cluster_id
             );
         }
@@ -123,17 +124,18 @@ impl Source {
         let name = dir.display().to_string();
 
         let newest_ms = match state.timeline().rules().and(state.timeline().newest_ms()) {
-            // Unlike entries and files, this forgets a wrong time when the operator corrects it.
+            // Prefer the replicated time: unlike the timestamps of entries and files, it is reset
+            // when the operator corrects a wrong clock.
             Some(agreed_ms) => agreed_ms,
-            // Purged entries took their timestamps with them, but the remaining files were written
-            // later.
+            // The timestamps of purged entries are lost, but the remaining files were written after
+            // them, so use the files' times too.
             None => newest_ms.max(survivor.last_written_ms()?),
         };
 
-        let mut restored = note(&name, marker, newest_ms, members);
+        let mut restored = note(&name, marker_cluster, newest_ms, members);
         if state.awaits_first_resume() {
-            // It was restored and never signed, so nobody has checked that the cluster before it is
-            // gone.
+            // This cluster came from a restore and was never resumed, so nobody has checked that
+            // its predecessor is gone. Carry that restore's record over.
             let earlier = Restored::read(dir)
                 .context("its note of that restore (`restored`) cannot be read")?;
             restored.merge(earlier.unwrap_or_default());
@@ -212,32 +214,32 @@ impl Replayed {
 /// Loads the snapshot, then applies the whole log.
 fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
     let mut replayed = Replayed::of_snapshot(survivor)?;
-    let covered = replayed.position;
-    let snapshot = covered.map(|position| position.index);
+    let snapshot_position = replayed.position;
+    let snapshot_index = snapshot_position.map(|position| position.index);
 
-    let gap = |first: u64| {
+    let gap_error = |first: u64| {
         Error::new(format!(
             "the log begins at index {first}, and no valid snapshot reaches that index (the \
-             newest ends at {snapshot:?})"
+             newest ends at {snapshot_index:?})"
         ))
     };
 
     if let Some(first) = survivor.wal.first().map(|first| first.index)
-        && first > snapshot.map_or(0, |snapshot| snapshot.saturating_add(1))
+        && first > snapshot_index.map_or(0, |snapshot_index| snapshot_index.saturating_add(1))
     {
-        return Err(gap(first));
+        return Err(gap_error(first));
     }
     if survivor.wal.first().is_none()
         && let Some(purged) = survivor
             .wal
             .purged()
-            .filter(|purged| Some(purged.index) > snapshot)
+            .filter(|purged| Some(purged.index) > snapshot_index)
     {
-        return Err(gap(purged.index.saturating_add(1)));
+        return Err(gap_error(purged.index.saturating_add(1)));
     }
 
     let mut digests = RecentDigests::default();
-    let mut next = snapshot.map_or(0, |snapshot| snapshot.saturating_add(1));
+    let mut next = snapshot_index.map_or(0, |snapshot_index| snapshot_index.saturating_add(1));
     loop {
         let entries = survivor
             .wal
@@ -251,7 +253,9 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
         // Entries that lost an election may remain after an installed snapshot. Their leader is
         // older than the committed position, so they never were and never will be committed.
         let is_superseded = |at: &LogPosition| {
-            covered.is_some_and(|covered| (at.term, at.node) < (covered.term, covered.node))
+            snapshot_position.is_some_and(|snapshot_position| {
+                (at.term, at.node) < (snapshot_position.term, snapshot_position.node)
+            })
         };
         for (at, bytes) in entries.iter().filter(|(at, _)| !is_superseded(at)) {
             match raft_types::decode_entry(at, bytes)

@@ -1,8 +1,8 @@
 //! Writes the data directory of the first node of a restored cluster.
 //!
-//! It holds a snapshot, a log purged up to it, and a vote for nobody. It is built in
-//! `DIR/restoring` and moved up, the `initialized` marker last, so that no node starts from an
-//! interrupted restore.
+//! It holds a snapshot, a log purged up to that snapshot, and a vote for nobody. The files are
+//! built in `DIR/restoring` and then moved into `DIR`. The `initialized` marker moves last, so that
+//! no node can start from an interrupted restore.
 
 use crate::consensus::raft_types::{self, NOBODY, SnapshotMeta, StoredMembership, Vote};
 use crate::types::Member;
@@ -44,7 +44,7 @@ const fn beginning(node: u64) -> LogPosition {
     }
 }
 
-/// In the root of a fresh file system.
+/// The root of a fresh file system contains this directory, so it does not count as content.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Checks that a restore may write here. Call it before anything else.
@@ -79,8 +79,8 @@ pub fn check_vacant(dir: &Path) -> Result<(), Error> {
     )
 }
 
-/// Makes the data directory: all of it, durably, or nothing that starts. `restored` is noted in it
-/// for the resume.
+/// Creates the data directory. Either all of it is written durably, or no node can start from it.
+/// `restored` is stored in it for the checks of `cluster resume`.
 pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), Error> {
     let dir = &node.data_dir;
     check_vacant(dir)?;

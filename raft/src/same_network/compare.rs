@@ -9,15 +9,16 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How often the members are asked: one may have been started with another fork schedule.
+/// How often the members are polled. Polling never ends, because a member may be restarted with a
+/// different fork schedule.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Replaces [`POLL_INTERVAL`] until enough members have answered for the network to be recorded.
 const INITIAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Covers the moment between applying the identity of another network and the stop that
-    /// follows.
+    /// Fails if the applied state belongs to a different network than the configured one. The node
+    /// then stops anyway; this check prevents signing in the moment before it does.
     pub(crate) fn signs_for_its_network(&self) -> Result<(), Unavailable> {
         let network = &self.network;
         if network.is_noted() {
@@ -63,9 +64,11 @@ impl Cluster {
         }
     }
 
-    /// Asks the members, and returns whether most voters share this node's network. If most
-    /// contradict a network that is not recorded yet, this node stops. A recorded one was the
-    /// cluster's, so a member that differs has changed or missed a fork.
+    /// Polls the members, and returns whether a majority of the voters shares this node's network.
+    ///
+    /// If a majority contradicts it and it is not recorded on disk yet, this node stops. A recorded
+    /// network was once confirmed as the cluster's, so in that case it is the differing member that
+    /// has changed or missed a fork.
     async fn compare_networks(&self) -> bool {
         let network = &self.network;
         let Some(own) = &network.own else {
@@ -74,13 +77,13 @@ impl Cluster {
 
         let voters: Vec<u64> = self.consensus.membership().voter_ids().collect();
         let mut agreeing = 0;
-        let mut against = Vec::new();
+        let mut voter_conflicts = Vec::new();
         let mut differing = BTreeMap::new();
 
         for (node, status) in self.status_of(self.consensus.members()).await {
             let Ok(status) = status else { continue };
 
-            // An older version does not say, and has no objection.
+            // Older releases do not report their network. Assume that they agree.
             let peer_network = status.description.network.as_ref().unwrap_or(own);
             let differences = own.differences(peer_network).join(", ");
             let compatibility = own.check(peer_network, now_ms());
@@ -99,17 +102,18 @@ impl Cluster {
 
             match compatibility {
                 _ if !voters.contains(&node) => {}
-                // A member that lacks a past fork does not object, but does not share it either.
-                // While most lack it, the note stays one that their version can start with.
+                // A member that lacks a past fork is compatible, but does not count as agreeing. So
+                // while most voters lack the fork, the network recorded on disk remains one that
+                // their release can start with.
                 Ok(()) => agreeing += usize::from(peer_network.shares_past_with(own, now_ms())),
-                Err(other) => against.push(other),
+                Err(other) => voter_conflicts.push(other),
             }
         }
 
         *network.differing() = differing;
-        if against.len() * 2 > voters.len()
+        if voter_conflicts.len() * 2 > voters.len()
             && !network.is_noted()
-            && let Some(other) = against.pop()
+            && let Some(other) = voter_conflicts.pop()
         {
             self.leave_for(&WrongNetwork::Cluster(Box::new(other)));
         }

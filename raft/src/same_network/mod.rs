@@ -1,5 +1,5 @@
-//! A node signs only for the network of its cluster: it compares its own with its disk, the state
-//! and the other members.
+//! Ensures that a node signs only for its cluster's network. The configured network is compared
+//! with the one recorded on disk, with the replicated state, and with the other members'.
 
 mod compare;
 
@@ -21,7 +21,7 @@ pub enum WrongNetwork {
          genesis-validators-root and genesis-time"
     )]
     Cluster(Box<OtherNetwork>),
-    /// It differs from the note on the disk.
+    /// It differs from the network recorded in the data directory.
     #[error(
         "the configuration names another network than the data in {dir}: {other}. Set network, genesis-validators-root and \
          genesis-time as they were; to correct a value of the same chain, stop all nodes and remove {dir}/network on each",
@@ -35,8 +35,9 @@ pub enum WrongNetwork {
     },
 }
 
-/// Checks a network against a data directory's note, and returns whether they are identical. An
-/// unreadable note counts as none; the state and the members are still compared.
+/// Checks a network against the one recorded in a data directory, and returns whether they are
+/// identical. An unreadable record is treated as missing; the state and the members are still
+/// compared.
 pub fn check_noted_network(dir: &Path, network: &NetworkSpec) -> Result<bool, WrongNetwork> {
     let Ok(Some(noted)) = note::read(dir) else {
         return Ok(false);
@@ -92,15 +93,15 @@ impl SameNetwork {
         self.is_noted.load(Ordering::Relaxed)
     }
 
-    /// By node id.
+    /// A warning for each member whose network differs, by node id.
     pub fn differing(&self) -> MutexGuard<'_, BTreeMap<u64, String>> {
         self.differing
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a node may become a member beside this one. An older version does not say which
-    /// network it has.
+    /// Checks that a joining node's network is compatible with this node's. Older releases do not
+    /// report their network, and are accepted.
     pub fn check_newcomer(&self, newcomer: Option<&NetworkSpec>) -> Result<(), Box<OtherNetwork>> {
         let Some((own, newcomer)) = self.own.as_ref().zip(newcomer) else {
             return Ok(());

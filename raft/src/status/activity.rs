@@ -11,13 +11,13 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 /// The length of a minute.
 pub const MINUTE_MS: u64 = 60_000;
 
-/// The minutes that are counted, the running one included.
+/// How many minutes are kept, including the current one.
 pub const MINUTES: u64 = 60;
 
-/// The length of each list.
+/// The most entries kept in each list of refusals or elections.
 const EVENTS_MAX: usize = 8;
 
-/// Names and reasons quote what callers sent.
+/// Limit on client names and reasons, which may quote anything that a caller sent.
 const TEXT_CHARS_MAX: usize = 300;
 
 /// Sign requests by their answer.
@@ -27,7 +27,7 @@ pub struct Counts {
     pub signed: u64,
     /// With 4xx: slashable, forbidden, malformed, or for an unknown key.
     pub refused: u64,
-    /// With 5xx, or not before the client gave up.
+    /// With 5xx, or not at all because the client gave up first.
     pub failed: u64,
 }
 
@@ -69,7 +69,7 @@ pub struct Refusal {
     pub epoch: Option<u64>,
 }
 
-/// A leader that took office.
+/// The election of a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Elected {
     /// When this node learned of it, in Unix milliseconds.
@@ -86,7 +86,7 @@ pub struct Elected {
 pub struct Activity {
     /// Its clock, in Unix milliseconds.
     pub now_ms: u64,
-    /// The start of its process; it remembers nothing earlier.
+    /// When the process started, in Unix milliseconds. Nothing earlier is recorded.
     pub since_ms: u64,
     /// By minutes since 1970; those without requests are left out.
     pub minutes: BTreeMap<u64, Counts>,
@@ -100,8 +100,8 @@ pub struct Activity {
     pub export_trouble: Option<String>,
 }
 
-/// A count for each minute of the last hour, without a lock. A cell holds its minute in the upper
-/// half.
+/// A lock-free counter for each minute of the last hour. Each cell holds its minute in the upper 32
+/// bits and the count in the lower 32, so a count from an earlier hour is recognised and reset.
 struct Ring([AtomicU64; MINUTES as usize]);
 
 impl Ring {
@@ -148,7 +148,8 @@ pub struct ActivityLog {
     signed: Ring,
     refused: Ring,
     failed: Ring,
-    /// Kept in a separate list, so that an outage does not push them out.
+    /// Slashable refusals have their own list, so that the failures of an outage do not push them
+    /// out.
     slashable: Mutex<VecDeque<Refusal>>,
     other_refusals: Mutex<VecDeque<Refusal>>,
     elections: Mutex<VecDeque<Elected>>,
@@ -174,8 +175,8 @@ impl ActivityLog {
         self.signed.add(now_ms / MINUTE_MS);
     }
 
-    /// Counts and lists a request without a signature. Those of one client and cause form a series;
-    /// if they are slashable, only those of one validator.
+    /// Records a request that got no signature. Requests with the same client and cause are merged
+    /// into one series; slashable ones only if they are also for the same validator.
     pub fn not_signed(&self, mut refusal: Refusal) {
         let ring = if refusal.failed {
             &self.failed

@@ -10,7 +10,8 @@ use serde_bytes::ByteBuf;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A member that is frozen must not cost the whole time of a search.
+/// A member must answer a status call within this time before it is searched, so that a frozen
+/// member does not use up the whole timeout of the search.
 const ALIVE_WITHIN: Duration = Duration::from_secs(3);
 
 impl Cluster {

@@ -9,17 +9,17 @@ use std::sync::Arc;
 /// Facts about a node from outside this crate.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
-    /// Why the process does not serve although its cluster does: keys are imported or not open, it
-    /// is stopping.
+    /// Why the process does not serve although its cluster does: it is importing keys, has not
+    /// decrypted them yet, or is stopping.
     #[serde(default)]
     pub not_ready: Option<String>,
     /// The sealers that are set up.
     #[serde(default)]
     pub sealers: Vec<SealerHealth>,
-    /// Keys of the cluster that are open here.
+    /// How many of the cluster's keys this node has decrypted.
     #[serde(default)]
     pub keys_open: u64,
-    /// Keys of the cluster that are not.
+    /// How many of the cluster's keys this node has not decrypted yet.
     #[serde(default)]
     pub keys_waiting: u64,
     /// The certificate that expires first.
@@ -44,10 +44,11 @@ pub struct Description {
     /// Microseconds of its serving lease.
     #[serde(default)]
     pub lease_us: Option<u64>,
-    /// Microseconds that it gives each other member for an append or a vote, by node id.
+    /// The timeout for an append or a vote request to each other member, in microseconds, by node
+    /// id.
     #[serde(default)]
     pub timeouts_us: BTreeMap<u64, u64>,
-    /// Links that are too long or lossy, and a disk that is too slow, with their figures.
+    /// Warnings about slow or lossy links and a slow disk, with the measured values.
     #[serde(default)]
     pub warnings: Vec<String>,
     /// The network that it signs for.
@@ -72,11 +73,11 @@ impl Description {
 /// The ceiling and the gap rule on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeStatus {
-    /// Whether its configuration asks for them.
+    /// Whether the node's configuration enables the ceiling and the gap rule.
     pub is_enabled: bool,
-    /// Whether it can tell the slot from the time.
+    /// Whether the node knows the genesis time, and so can compute the current slot.
     pub has_genesis_time: bool,
-    /// Whether the cluster applies them.
+    /// Whether the cluster enforces the ceiling and the gap rule.
     pub is_in_force: bool,
     /// Whether, under this node as leader, the cluster waits for its operator after a long gap.
     pub pauses: bool,
@@ -84,27 +85,30 @@ pub struct TimeStatus {
     pub floor_alert: Option<String>,
 }
 
-/// A sealer and whether it opens what it should.
+/// A sealer, and whether it can unwrap its data keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SealerHealth {
     /// Its kind.
     pub kind: String,
-    /// Why data keys that it wrapped are not open, or would not open after a restart.
+    /// Why data keys that it wrapped are not decrypted, or could not be decrypted after a restart.
     pub error: Option<String>,
 }
 
-/// What a node wraps new data keys under, and which data keys it opens.
+/// The master key with which a node wraps new data keys, and the status of each data key on that
+/// node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sealing {
     /// Kind of the sealer in use.
     pub in_use: String,
-    /// Its master key, named alike by all nodes that have it; `None` while the node does not know.
+    /// An identifier of its master key that is the same on all nodes that use this key; `None`
+    /// while unknown.
     pub master: Option<String>,
     /// What is wrong with that sealer, apart from its data keys.
     pub error: Option<String>,
     /// The data keys of the cluster, by id in hexadecimal.
     pub data_keys: BTreeMap<String, DataKeyHealth>,
-    /// Why its keyholder is not connected. Then it cannot tell what it can open.
+    /// Why its keyholder is not connected. Without the keyholder, the node cannot tell which data
+    /// keys it can decrypt.
     #[serde(default)]
     pub keyholder_error: Option<String>,
 }
@@ -112,7 +116,7 @@ pub struct Sealing {
 /// A data key on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataKeyHealth {
-    /// Whether it is open.
+    /// Whether the node has decrypted it.
     pub open: bool,
     /// Whether it is wrapped under the master key in use.
     pub current: bool,
@@ -121,7 +125,7 @@ pub struct DataKeyHealth {
 }
 
 impl Sealing {
-    /// Names each node with its master key, if they do not all have the same.
+    /// If the nodes do not all use the same master key, a message that lists each node's.
     #[must_use]
     pub fn disagreement<'a>(nodes: impl IntoIterator<Item = (u64, &'a Self)>) -> Option<String> {
         let nodes: Vec<(u64, &Self)> = nodes.into_iter().collect();

@@ -40,13 +40,13 @@ impl Cluster {
         let latencies = &self.peers.links.latencies;
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let links = self.link_qualities();
-        let sound = links.iter().filter(|(_, link)| !link.is_lossy());
+        let reliable_links = links.iter().filter(|(_, link)| !link.is_lossy());
         let timeout = |node| micros(latencies.time_limit(node, Work::Write, CALL_TIMEOUT_MIN));
         let description = Description {
             disk,
             disk_used_percent,
             disk_write_us: latencies.usual(self.node_id(), Work::Write).map(micros),
-            round_trips_us: sound
+            round_trips_us: reliable_links
                 .filter_map(|(node, link)| Some((*node, micros(link.round_trip?))))
                 .collect(),
             lease_us: Some(micros(self.liveness.lease.length())),
@@ -116,13 +116,14 @@ impl Cluster {
         }
     }
 
-    /// Where this node notes its answers to sign requests.
+    /// The record of this node's recent answers to sign requests.
     #[must_use]
     pub fn activity(&self) -> &ActivityLog {
         &self.activity
     }
 
-    /// Notes the leader of each term after `known_term`, until it is cancelled.
+    /// Records the leader of each term after `known_term` in the activity log. Runs until it is
+    /// cancelled.
     pub(crate) async fn note_elections(self, known_term: u64) {
         let mut server = self.consensus.raft.server_metrics();
         loop {

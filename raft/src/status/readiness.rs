@@ -46,17 +46,18 @@ impl Cluster {
         self.takes_proposals()
     }
 
-    /// What monitors and load balancers are told: a restored cluster is ready for its operator, and
-    /// signs nothing yet.
+    /// The readiness that monitors and load balancers see. It is stricter than [`Cluster::ready`]:
+    /// a restored cluster, for example, accepts its operator's commands but does not sign until it
+    /// is resumed.
     ///
     /// # Errors
     /// Why this node does not sign.
     pub fn ready_to_sign(&self) -> Result<(), Unavailable> {
         self.ready()?;
-        let wait = self
+        let reason_to_wait = self
             .read(awaited_resume)
             .or_else(|| self.open_gap().map(Unavailable::because));
-        wait.map_or(Ok(()), Err)
+        reason_to_wait.map_or(Ok(()), Err)
     }
 
     /// Whether this node is a member and has heard of a leader with a quorum lately. A node that

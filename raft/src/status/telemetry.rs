@@ -159,7 +159,8 @@ pub fn links(links: &BTreeMap<u64, Quality>) {
     }
 }
 
-/// How many fsyncs took up to each bound, as Prometheus has its buckets: each holds those below it.
+/// The number of fsyncs that took at most each bound. The counts are cumulative, like Prometheus
+/// buckets.
 fn cumulative(wal: &WalStats) -> impl Iterator<Item = (String, u64)> {
     let bounds = FSYNC_BUCKETS_US
         .iter()

@@ -5,8 +5,8 @@ use crate::status::description::TimeStatus;
 use consigner_base::time::now_ms;
 use consigner_rules::State;
 
-/// How long a refused vote is reported at least, so that monitoring sees it even where epochs are
-/// short.
+/// The minimum time for which an attestation blocked by a floor is reported, so that monitoring
+/// sees it even on networks with short epochs.
 const ALERT_MIN_MS: u64 = 120_000;
 
 impl Cluster {
@@ -24,7 +24,8 @@ impl Cluster {
         })
     }
 
-    /// Why a floor will not end by itself soon, with the command that corrects it.
+    /// An alert if a floor will keep blocking signatures unless the operator acts, with the command
+    /// that corrects it.
     fn floor_alert(&self, state: &State) -> Option<String> {
         if state.awaiting_floor() {
             return None;
@@ -42,7 +43,8 @@ impl Cluster {
             ));
         }
 
-        // A validator that is still blocked asks again in every epoch.
+        // A validator that is still blocked retries in every epoch, so drop the alert once the last
+        // blocked attestation is older than that.
         let (source, target) = timeline.blocked_vote()?;
         let earlier_epoch = self
             .local
@@ -60,7 +62,8 @@ impl Cluster {
         ))
     }
 
-    /// Gives a reason while the next entry may still show a gap, and with it a floor or a pause.
+    /// The reason not to sign while the newest log entry is so old that the next one may reveal a
+    /// gap, which would set a floor or pause the cluster.
     pub(crate) fn open_gap(&self) -> Option<&'static str> {
         self.read(|state| self.local.time.needs_agreed_time(state) && state.timeline().is_gap(now_ms(), None)).then_some(
             "this node has no recent log entry, so records may be missing; if that lasts, check the clocks and the disks",

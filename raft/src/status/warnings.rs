@@ -1,5 +1,5 @@
-//! Probes the links to the other members; warns of one that is gone, and of a link or a disk that
-//! is too bad to serve on.
+//! Probes the links to the other members. Warns when a member is unreachable, or when a link or the
+//! disk is too slow or unreliable to serve on.
 
 use crate::cluster::Cluster;
 use crate::peer::error::CallError;
@@ -16,7 +16,8 @@ use tokio::time::Instant;
 
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 
-/// One late probe ends stability, and with it this interval.
+/// The interval while the cluster is stable. A single late probe ends stability and restores the
+/// shorter interval.
 const PROBE_EVERY_WHILE_STABLE: Duration = Duration::from_millis(1_500);
 
 /// Far beyond any usable latency, so that a warning shows the true figure.
@@ -159,8 +160,8 @@ impl Cluster {
             published.extend(self.link_qualities());
             crate::status::telemetry::links(&published);
 
-            // A peer that is gone was logged already, and its link looks lossy for a while after
-            // its return.
+            // Suppress the warning about a lossy link while a peer is down, and for a while after
+            // it returns: the outage has been logged already.
             let gone = published.keys().filter(|node| presence.is_gone(**node));
             logged.extend(gone.map(|node| (WarningKind::Lossy(*node), Instant::now())));
             self.log_warnings(&mut logged);
