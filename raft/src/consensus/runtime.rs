@@ -100,8 +100,8 @@ impl AsyncRuntime for LenientRuntime {
     }
 }
 
-/// The longest timeout that the measured latencies can produce: twice the sum of 300 ms of network
-/// latency and 300 ms of disk latency, rounded up.
+/// Upper limit on the timeouts that are derived from measured latency. It allows for twice the sum
+/// of 300 ms of network latency and 300 ms of disk latency.
 pub const CALL_TIMEOUT_MAX: Duration = Duration::from_millis(1_500);
 
 #[cfg(test)]
