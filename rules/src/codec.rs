@@ -53,7 +53,7 @@ impl DecodeError {
         Self::Malformed(error)
     }
 
-    /// Whether a newer binary may be able to read it.
+    /// Whether a newer release may be able to read the record.
     #[must_use]
     pub const fn is_newer(&self) -> bool {
         match self {

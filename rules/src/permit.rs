@@ -68,8 +68,8 @@ impl SignPermit {
         }
     }
 
-    /// Attaches what the signing root is made of. A keyholder signs nothing without it, and checks
-    /// it.
+    /// Attaches the object and domain from which the signing root is computed. A keyholder checks
+    /// them, and signs nothing without them.
     pub const fn made_of(mut self, signable: Signable) -> Self {
         self.signable = Some(signable);
         self

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// The result of one command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The cluster has its identity now.
+    /// The cluster's identity was set.
     Initialised,
     /// The verdict on a sign intent.
     Judged(Verdict),
@@ -19,13 +19,13 @@ pub enum Outcome {
     /// The key is held and enabled.
     KeyImported {
         public_key: PublicKey,
-        /// Whether it was held before; its history was merged either way.
+        /// Whether the cluster already held the key. The history was merged either way.
         duplicate: bool,
     },
     /// History was merged.
     HistoryMerged {
         public_key: PublicKey,
-        /// Whether any watermark rose (or a newest root became unrepeatable).
+        /// Whether any watermark rose, or the newest signed message can no longer be signed again.
         raised: bool,
     },
     /// The global high watermark was set or cleared.
@@ -229,7 +229,7 @@ pub enum Rejection {
         /// The cursor's log index; 0 if nothing is archived.
         index: u64,
     },
-    /// The operator's correction reached the log too late.
+    /// The operator's floor correction reached the log too late.
     #[error(
         "the request was delayed, or the clock of the node that took it is wrong; check the clocks and repeat it"
     )]
@@ -356,9 +356,9 @@ pub enum Change {
         /// The node that received the request ([`crate::primitives::RequestId::node`]).
         node: u64,
     },
-    /// A floor has a new value, which replaces the one before.
+    /// A floor was set to a new value, which replaces the previous one.
     FloorSet {
-        /// The validator; `None` for the floor of all.
+        /// The validator; `None` for the cluster-wide floor.
         public_key: Option<PublicKey>,
         floor: ActiveFloor,
     },

@@ -44,8 +44,8 @@ pub struct JoinToken {
     pub expires_ms: u64,
 }
 
-/// A log position that a node's disk is known to have reached. Always committed: other entries may
-/// be truncated.
+/// A log position that a node's disk is known to have reached. It always names a committed entry,
+/// because uncommitted entries may legitimately be truncated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodePosition {
     /// Term of the entry.

@@ -76,7 +76,8 @@ pub enum Command {
     ImportHistory(HistoryImport),
     /// Sets or clears the global high watermark, at or above which nothing is signed.
     SetHighWatermark(Option<HighWatermark>),
-    /// Makes every admission under an older policy stale.
+    /// Raises the policy version, so that requests admitted under an older version are treated as
+    /// stale.
     RenewPolicy,
     /// Removes one validator's sealed key. Its history is kept forever.
     DeleteKey {
@@ -89,7 +90,7 @@ pub enum Command {
     Reseal(Vec<ResealedKey>),
     /// Removes a data key under which no key is sealed any more.
     RemoveDataKey(#[serde(with = "serde_bytes")] [u8; 16]),
-    /// Replaces the access policy and makes every admission under the older one stale.
+    /// Replaces the access policy. Requests admitted under the previous policy become stale.
     SetPolicy {
         /// The new policy.
         policy: Box<Policy>,
@@ -104,7 +105,7 @@ pub enum Command {
         /// duplicated or delayed proposal cannot restore a revoked token.
         policy_version: u64,
     },
-    /// Removes a bearer token and makes every admission before it stale.
+    /// Removes a bearer token. Requests admitted before the revocation become stale.
     RevokeToken {
         #[serde(with = "serde_bytes")]
         id: [u8; 8],
@@ -135,8 +136,8 @@ pub enum Command {
     },
     /// Records that a node left: its id cannot be reused, and its position is dropped.
     RetireNode { node: u64 },
-    /// Records the nodes' log positions, to detect a node that restarts with less. Positions only
-    /// rise.
+    /// Records the nodes' log positions, to detect a node that restarts with a shorter log than it
+    /// once had. Positions never decrease.
     NotePositions(BTreeMap<u64, NodePosition>),
     /// Ends the wait after a restore, under rules 2 to 4: raises all histories to a floor and lets
     /// the keys sign.
@@ -168,7 +169,7 @@ pub enum Command {
         history: Option<HistoryImport>,
         /// As in [`Command::ImportKey`].
         deletions_seen: u64,
-        /// What it may have signed.
+        /// The floor that covers whatever else the key may have signed.
         floor: Floor,
     },
 }

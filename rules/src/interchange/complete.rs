@@ -12,9 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Adds the records of one change and returns their number.
 ///
-/// Ignores floors, which can be corrected or apply to all validators. A caller with all of a
-/// cluster's changes uses [`Complete`]. A caller with only some adds the minimal export of the live
-/// state, which includes the floor.
+/// Floors are ignored here, because they can be corrected later or apply to all validators. A
+/// caller that has all of a cluster's changes should use [`Complete`], which handles floors. A
+/// caller that has only some changes should add the minimal export of the live state, which
+/// includes the floor.
 pub fn add_change(file: &mut Interchange, change: &Change) -> usize {
     if let Some(record) = change.signed() {
         return add_signed(file, &record);
@@ -108,7 +109,8 @@ impl Complete {
         add_change(&mut self.file, change)
     }
 
-    /// Adds the baseline of a gap, which stands in for lost changes.
+    /// Adds a history from a gap's baseline: the watermarks that were stored in place of the lost
+    /// changes.
     pub fn add_history(&mut self, history: &HistoryImport) -> usize {
         add_history(&mut self.file, history)
     }

@@ -113,19 +113,19 @@ fn object(text: &[u8], path: &Path<'_>) -> Result<raw::File, InterchangeError> {
 }
 
 fn not_json(text: &[u8], error: &serde_json::Error) -> InterchangeError {
-    let place = format!("line {} column {}", error.line(), error.column());
+    let location = format!("line {} column {}", error.line(), error.column());
     let mut documents = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
     let mut has_document = || documents.next().is_some_and(|document| document.is_ok());
 
     InterchangeError::Json(match text.trim_ascii_start().first() {
         None => "is empty".to_owned(),
         Some(b'<') => "is a web page or XML, not JSON".to_owned(),
-        Some(_) if error.is_eof() => format!("is truncated: its JSON ends at {place}"),
-        Some(_) if error.is_data() => format!("has the same field twice, at {place}"),
+        Some(_) if error.is_eof() => format!("is truncated: its JSON ends at {location}"),
+        Some(_) if error.is_data() => format!("has the same field twice, at {location}"),
         Some(b'{') if has_document() && has_document() => {
-            format!("holds a second document at {place}: put each into a file of its own")
+            format!("holds a second document at {location}: put each into a file of its own")
         }
-        Some(_) => format!("is not valid JSON at {place}"),
+        Some(_) => format!("is not valid JSON at {location}"),
     })
 }
 
@@ -234,9 +234,9 @@ where
     }
 }
 
-/// A signing root is optional. One of the wrong length is counted and treated as unknown. That is
-/// safe: it cannot equal any of our roots, and an unknown root conflicts with every message at its
-/// slot or target.
+/// Parses the optional signing root. A root of the wrong length is counted in `unusable` and
+/// treated as unknown. That is safe: it cannot equal any of our roots, and an unknown root
+/// conflicts with every message at its slot or target.
 fn signing_root(
     raw: Given<Scalar>,
     record: &Path<'_>,

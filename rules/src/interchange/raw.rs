@@ -72,7 +72,8 @@ pub(super) struct Record {
     pub(super) source_epoch: Given<Decimal>,
     pub(super) target_epoch: Given<Decimal>,
     pub(super) signing_root: Given<Scalar>,
-    /// Unknown fields count too: they may hold the record under other names.
+    /// Whether the object has any field at all. Unknown fields count too, because they may hold the
+    /// record under other names.
     has_fields: bool,
 }
 
@@ -87,8 +88,8 @@ enum RecordField {
     Unknown,
 }
 
-/// An array, truncated after its first invalid item. That item rejects the file anyway, and an item
-/// in memory is much larger than `0,` in a file.
+/// An array, truncated after its first invalid item. That item causes the file to be rejected
+/// anyway, and keeping the rest would let a small file (`[0,0,0,...]`) use a great deal of memory.
 #[derive(Debug)]
 pub(super) struct List<T>(pub(super) Vec<Given<T>>);
 

@@ -125,12 +125,13 @@ pub(super) fn report(public_key: PublicKey, records: &Records) -> ValidatorRepor
 
 /// Whether any slot or target has two different roots.
 fn contradict(records: impl Iterator<Item = (u64, Option<Root>)>) -> bool {
-    let mut known = BTreeMap::new();
-    let mut rooted = records.filter_map(|(at, root)| Some((at, known_root(root)?)));
-    rooted.any(|(at, root)| *known.entry(at).or_insert(root) != root)
+    let mut first_roots = BTreeMap::new();
+    let mut rooted =
+        records.filter_map(|(slot_or_epoch, root)| Some((slot_or_epoch, known_root(root)?)));
+    rooted.any(|(slot_or_epoch, root)| *first_roots.entry(slot_or_epoch).or_insert(root) != root)
 }
 
-/// Some signers export zeros for a root that they do not know.
+/// The root, unless it is all zeros: some signers export zeros for a root that they do not know.
 fn known_root(root: Option<Root>) -> Option<Root> {
     root.filter(|root| *root != Root([0; 32]))
 }
@@ -139,11 +140,12 @@ impl Records {
     /// Whether one of these records is slashable together with the newest block or attestation that
     /// was signed here.
     ///
-    /// Call this before merging, which forgets the roots that were contradicted.
+    /// Call this before merging the records into the history, because merging discards the roots
+    /// that they contradict.
     #[must_use]
-    pub fn contradict(&self, own: &History) -> bool {
+    pub fn contradict(&self, history: &History) -> bool {
         let block_conflicts = |block: &SignedBlock| {
-            let mark = own.block?;
+            let mark = history.block?;
             Some(
                 block.slot == mark.max_slot
                     && known_root(block.signing_root)? != mark.signed_root?,
@@ -151,7 +153,7 @@ impl Records {
         };
 
         let vote_conflicts = |vote: &SignedAttestation| {
-            let mark = own.attestation?;
+            let mark = history.attestation?;
             let newest = mark.newest?;
             let root = known_root(vote.signing_root)?;
             Some(match vote.target_epoch.cmp(&mark.max_target) {
@@ -219,9 +221,9 @@ fn may_differ<T: PartialEq>(group: &[T], has_root: impl Fn(&T) -> bool) -> bool 
 
 /// Finds surrounded votes: `outer.source < inner.source` and `inner.target < outer.target`.
 ///
-/// Scans in source order, keeping as witness the vote with the greatest target among all smaller
-/// sources. A vote is surrounded if and only if the witness has a greater target. O(n log n), since
-/// files are long.
+/// Scans the votes in source order and tracks `widest`, the vote with the greatest target among
+/// those with a smaller source. A vote is surrounded if and only if `widest` has a greater target.
+/// This takes O(n log n), which matters because files are long.
 fn surrounds(attestations: &[SignedAttestation]) -> Vec<Warning> {
     let mut sorted = attestations.to_vec();
     sorted.sort_unstable_by_key(|vote| vote.source_epoch);

@@ -60,36 +60,42 @@ impl Interchange {
     }
 }
 
-/// Adapts the file to other signers' importers. For a validator with anything signed or raised
-/// here, a newest block or vote whose root is unknown moves one slot or epoch later.
+/// Adjusts a validator's history so that other signers can import it.
 ///
-/// The original signer holds those records with their roots. Web3Signer cannot store a second
-/// record for the same slot or target, and then imports nothing for the validator. Nimbus rejects a
-/// file whose greatest source equals its greatest target.
+/// The signer that the validator originally came from still holds the imported records, with their
+/// roots. Web3Signer cannot store a second record for the same slot or target, and then imports
+/// nothing for that validator. Nimbus rejects a file whose greatest source equals its greatest
+/// target.
+///
+/// To avoid both problems, a newest block or attestation whose root is unknown is moved one slot or
+/// epoch later. This applies only if this cluster has signed something for the validator or raised
+/// its watermarks; otherwise the history is returned unchanged.
 #[must_use]
 pub fn for_other_signers(mut history: HistoryImport) -> HistoryImport {
-    let is_from_here = |votes: ImportedAttestation| {
-        votes.at_max_target.is_some() || votes.max_source_epoch >= votes.max_target_epoch
+    // A known root indicates a signature made here; a source that has reached the target indicates
+    // watermarks that were raised here.
+    let was_signed_or_raised_here = |maxima: ImportedAttestation| {
+        maxima.at_max_target.is_some() || maxima.max_source_epoch >= maxima.max_target_epoch
     };
-    let has_block = history
+    let has_block_root = history
         .block
         .is_some_and(|block| block.signing_root.is_some());
-    if !has_block && !history.attestation.is_some_and(is_from_here) {
+    if !has_block_root && !history.attestation.is_some_and(was_signed_or_raised_here) {
         return history;
     }
 
-    if let Some(block) = history.block.as_mut().filter(|_| !has_block) {
+    if let Some(block) = history.block.as_mut().filter(|_| !has_block_root) {
         block.slot = block.slot.saturating_add(1);
     }
 
-    let is_unknown =
-        |votes: &&mut ImportedAttestation| covering_attestation(votes).signing_root.is_none();
-    if let Some(votes) = history.attestation.as_mut().filter(is_unknown) {
-        votes.max_target_epoch = votes
+    let lacks_root =
+        |maxima: &&mut ImportedAttestation| covering_attestation(maxima).signing_root.is_none();
+    if let Some(maxima) = history.attestation.as_mut().filter(lacks_root) {
+        maxima.max_target_epoch = maxima
             .max_target_epoch
-            .max(votes.max_source_epoch)
+            .max(maxima.max_source_epoch)
             .saturating_add(1);
-        votes.at_max_target = None;
+        maxima.at_max_target = None;
     }
 
     history
@@ -102,12 +108,15 @@ const fn newest_block(block: &ImportedBlock) -> SignedBlock {
     }
 }
 
-/// One attestation that covers both maxima, which may come from different attestations.
+/// Builds one attestation record that covers both the maximum source and the maximum target, which
+/// may come from different attestations.
 ///
-/// It has a root only if it is exactly the newest signed one, because an importer might allow a
-/// repeat of it. If an import left the source above the target, the target is raised to match: some
-/// signers reject a source after its target, and only a vote with equal epochs could be signed in
-/// between.
+/// The record gets a signing root only if it is exactly the newest signed attestation, because an
+/// importer may allow a message with that root to be signed again.
+///
+/// If an import left the source above the target, the target is raised to the source, because some
+/// signers reject a source after its target. This costs little: it only rules out a vote whose
+/// source equals its target.
 fn covering_attestation(maxima: &ImportedAttestation) -> SignedAttestation {
     let source_epoch = maxima.max_source_epoch;
     let target_epoch = maxima.max_target_epoch.max(source_epoch);

@@ -37,7 +37,8 @@ impl SignBatch {
         let message = body.field("signing_request")?;
         check_batchable(&message.field("type")?)?;
 
-        // No signing root depends on the key that signs it.
+        // The signing root does not depend on the key, so parse the message once with a placeholder
+        // key.
         let common = SignRequest::read(PublicKey([0; PublicKey::LENGTH]), &message, network)?;
         let requests = keys
             .into_iter()
@@ -67,10 +68,10 @@ fn identifiers(list: &Cursor<'_, '_>) -> Result<Vec<(String, PublicKey)>, ParseE
         )));
     }
 
-    let mut seen = BTreeMap::new();
+    let mut first_positions = BTreeMap::new();
     let read = |(position, element): (usize, Cursor<'_, '_>)| {
         let key = PublicKey(element.bytes()?);
-        match seen.insert(key, position) {
+        match first_positions.insert(key, position) {
             None => Ok((element.text()?.to_owned(), key)),
             Some(first) => Err(element.error(format!(
                 "{key} repeats identifiers[{first}]; name each key once"
@@ -80,8 +81,8 @@ fn identifiers(list: &Cursor<'_, '_>) -> Result<Vec<(String, PublicKey)>, ParseE
     elements.enumerate().map(read).collect()
 }
 
-fn check_batchable(at: &Cursor<'_, '_>) -> Result<(), ParseError> {
-    let requested = signing_type(at)?;
+fn check_batchable(type_field: &Cursor<'_, '_>) -> Result<(), ParseError> {
+    let requested = signing_type(type_field)?;
     if requested.is_batchable() {
         return Ok(());
     }
@@ -91,7 +92,7 @@ fn check_batchable(at: &Cursor<'_, '_>) -> Result<(), ParseError> {
         .filter(|known| known.is_batchable())
         .map(|known| known.name())
         .collect();
-    Err(at.error(format!(
+    Err(type_field.error(format!(
         "{requested} is a message of one validator: send it to /api/v1/eth2/sign/{{identifier}}. A batch takes {}",
         batchable.join(", ")
     )))

@@ -119,7 +119,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
         }
 
         let text = self.text()?;
-        // `parse` would accept a sign.
+        // Check the digits explicitly, because `parse` would accept a leading `+`.
         let all_digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         match text.parse() {
             Ok(value) if all_digits => Ok(value),

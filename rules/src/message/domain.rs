@@ -53,16 +53,17 @@ impl ForkInfo {
     }
 }
 
-/// Rejects a version unknown to the network. A request for another chain passes here and is
-/// rejected later for its root, which is the more useful error.
+/// Rejects a fork version that the network does not have. A request for another chain passes this
+/// check, so that it is rejected later for its genesis validators root, which is the more useful
+/// error.
 pub(super) fn check_known(
     version: Version,
-    chain: Root,
+    requested_chain: Root,
     network: &Network,
 ) -> Result<(), ParseError> {
     let is_other_chain = network
         .genesis_validators_root()
-        .is_some_and(|own| own != chain);
+        .is_some_and(|network_root| network_root != requested_chain);
     if is_other_chain || network.fork_of_version(version).is_some() {
         return Ok(());
     }

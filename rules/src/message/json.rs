@@ -40,9 +40,12 @@ pub(super) enum Json<'a> {
 impl<'a> Json<'a> {
     /// Reads a whole body.
     pub(super) fn read(body: &'a [u8]) -> Result<Self, ParseError> {
-        let values = Cell::new(VALUES_MAX);
+        let remaining_values = Cell::new(VALUES_MAX);
         let mut deserializer = serde_json::Deserializer::from_slice(body);
-        let json = Tree { values: &values }.deserialize(&mut deserializer);
+        let json = Tree {
+            values: &remaining_values,
+        }
+        .deserialize(&mut deserializer);
         json.and_then(|json| deserializer.end().map(|()| json))
             .map_err(|error| ParseError::Json(error.to_string()))
     }

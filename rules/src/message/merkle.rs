@@ -15,7 +15,7 @@ pub(super) const CHUNK_BYTES: usize = 32;
 /// zero padding and need no memory.
 const DATA_LEVELS: usize = 26;
 
-/// [`depth_of`] gives 0 to 64.
+/// The number of possible tree depths: [`depth_of`] returns 0 to 64.
 const DEPTHS: usize = u64::BITS as usize + 1;
 
 /// Hashes two nodes into their parent.
@@ -148,6 +148,8 @@ impl Nodes {
     fn root(&self, depth: u32) -> Chunk {
         let mut right: Option<Chunk> = None;
         for level in 0..depth as usize {
+            // Bit `level` of the count is set if a complete left subtree of that height is waiting
+            // for its sibling.
             let has_pending = self.count >> level & 1 == 1;
             right = match (has_pending, right) {
                 (true, right) => Some(hash_pair(

@@ -18,7 +18,8 @@ pub(super) struct Message {
 }
 
 impl Message {
-    /// A message of a slot, under the fork version that the body's `fork_info` gives for it.
+    /// A message for `slot`, signed under the fork version that the body's `fork_info` gives for
+    /// that slot.
     pub(super) fn at_slot(
         object: impl Into<SignedObject>,
         kind: DomainType,

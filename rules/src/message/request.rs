@@ -15,7 +15,7 @@ use super::types::{SignPath, SigningType, UnslashableType, commit_boost};
 use crate::network::Network;
 use crate::primitives::{PublicKey, Root};
 
-/// Lodestar has a client for this type; a validator's signing key must never answer it.
+/// Lodestar can send this type, but it must never be signed with a validator's signing key.
 const BLS_TO_EXECUTION_CHANGE: &str = "BLS_TO_EXECUTION_CHANGE";
 
 /// A parsed sign request.
@@ -94,16 +94,16 @@ impl SignRequest {
             .map_err(|error| unknown_fork(body, network).unwrap_or(error))?;
         let signing_root = message.signable.signing_root();
 
-        let is_confirmed = compare_with_claim(body, signing_root);
-        // An unknown fork may have changed any container; only a matching root from the client
-        // shows otherwise.
-        if is_confirmed != Ok(true)
+        let client_root_matches = compare_with_claim(body, signing_root);
+        // An unknown fork may have changed any container, so our signing root could be wrong.
+        // Accept an unknown fork only if the client sent a signing root and it matches ours.
+        if client_root_matches != Ok(true)
             && let Some((version, chain)) =
                 message.fork_version.zip(message.genesis_validators_root)
         {
             domain::check_known(version, chain, network)?;
         }
-        is_confirmed?;
+        client_root_matches?;
 
         let Message {
             signable,
@@ -136,14 +136,14 @@ impl SignRequest {
     }
 }
 
-pub(super) fn signing_type(at: &Cursor<'_, '_>) -> Result<SigningType, ParseError> {
-    let name = at.text()?;
+pub(super) fn signing_type(type_field: &Cursor<'_, '_>) -> Result<SigningType, ParseError> {
+    let name = type_field.text()?;
     if name.eq_ignore_ascii_case(BLS_TO_EXECUTION_CHANGE) {
         return Err(ParseError::BlsToExecutionChange);
     }
 
     let known = SigningType::ALL.iter().map(|known| known.name());
-    SigningType::by_name(name).ok_or_else(|| at.unknown("signing type", name, known))
+    SigningType::by_name(name).ok_or_else(|| type_field.unknown("signing type", name, known))
 }
 
 /// Compares the client's root, under either field name, with the computed one. Returns `false` if

@@ -193,8 +193,9 @@ fn bitvector_root(at: &Cursor<'_, '_>, bits: u64) -> Result<Chunk, ParseError> {
     let digits = at.hex_digits()?;
     check_length(at, bits.div_ceil(8), digits)?;
 
-    let used_in_last = bits % 8;
-    if used_in_last > 0 && last_byte(at, digits)? >> used_in_last != 0 {
+    let bits_in_last_byte = bits % 8;
+    // SSZ requires the unused high bits of the last byte to be zero.
+    if bits_in_last_byte > 0 && last_byte(at, digits)? >> bits_in_last_byte != 0 {
         return Err(at.error(format!("bits beyond the length of {bits} bits are set")));
     }
 
@@ -203,7 +204,8 @@ fn bitvector_root(at: &Cursor<'_, '_>, bits: u64) -> Result<Chunk, ParseError> {
     Ok(tree.root())
 }
 
-/// A bit list in its serialized form ends with a delimiter bit, which is not part of the tree.
+/// The root of a bit list. Its serialized form ends with a delimiter bit, which marks the length
+/// and is not part of the tree.
 fn bitlist_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseError> {
     let digits = at.hex_digits()?;
     let last = if digits.is_empty() {
@@ -225,15 +227,15 @@ fn bitlist_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseE
 
     // Push the chunks before the delimiter's, then the last chunk without the delimiter. Skip that
     // chunk if it holds no other bits: it would change the shape of a progressive tree.
-    let last_chunk = (digits.len() - 1) / (2 * CHUNK_BYTES) * 2 * CHUNK_BYTES;
-    push_bytes(&mut tree, at, &digits[..last_chunk])?;
+    let last_chunk_start = (digits.len() - 1) / (2 * CHUNK_BYTES) * 2 * CHUNK_BYTES;
+    push_bytes(&mut tree, at, &digits[..last_chunk_start])?;
 
     let mut chunk = [0_u8; CHUNK_BYTES];
-    let rest = &digits[last_chunk..];
-    let used = rest.len() / 2;
-    at.decode(rest, &mut chunk[..used])?;
-    chunk[used - 1] ^= 1 << delimiter;
-    if used > 1 || delimiter > 0 {
+    let rest = &digits[last_chunk_start..];
+    let last_chunk_bytes = rest.len() / 2;
+    at.decode(rest, &mut chunk[..last_chunk_bytes])?;
+    chunk[last_chunk_bytes - 1] ^= 1 << delimiter;
+    if last_chunk_bytes > 1 || delimiter > 0 {
         tree.push(chunk);
     }
 

@@ -1,5 +1,5 @@
-//! A message in the form that the keyholder checks: never a bare signing root, but what is hashed
-//! into it.
+//! A message in the form that the keyholder checks: the object and domain from which the signing
+//! root is computed, never a bare signing root.
 //!
 //! Blocks, attestations and exits carry their fields, so the signing root proves their slot or
 //! epochs and the keyholder need not trust the caller.
@@ -44,7 +44,7 @@ pub enum SignedObject {
     },
     /// `VoluntaryExit`.
     Exit { epoch: Epoch, validator_index: u64 },
-    /// The root of a message that needs no agreement.
+    /// The root of a message that is signed without going through the log.
     Other(Root),
 }
 
@@ -82,7 +82,8 @@ impl From<Chunk> for SignedObject {
 }
 
 impl SignedObject {
-    /// What the slashing rule judges; `None` for a message that needs no agreement.
+    /// The part of the message that the slashing rule checks; `None` for a message that is signed
+    /// without going through the log.
     #[must_use]
     pub const fn duty(&self) -> Option<AgreedDuty> {
         match *self {

@@ -66,14 +66,16 @@ pub(super) fn schema_of(
 
     let scheduled = network.fork_at_slot(slot);
     let on_chain = match network.fork_of_version(version) {
-        // Dates up to Deneb's no longer move, and a network file may give several forks one
-        // version.
+        // From Deneb on, the fork that `fork_info` names overrides our schedule. The dates of
+        // earlier forks no longer move, so the schedule is used for them. It is also used if the
+        // scheduled fork has this same version, because a network file may give one version to
+        // several forks.
         Some(named) if named >= Fork::Deneb && network.fork_version(scheduled) != Some(version) => {
             named
         }
         Some(_) | None => scheduled,
     };
-    let fits = |fork: Fork| {
+    let has_expected_schema = |fork: Fork| {
         [on_chain, scheduled]
             .into_iter()
             .any(|other| std::ptr::eq(schema(fork), schema(other)))
@@ -84,9 +86,13 @@ pub(super) fn schema_of(
             check_known(version, fork_info.genesis_validators_root, network)?;
             Ok(schema(on_chain))
         }
-        Some((fork, at)) if network.is_scheduled(*fork) && !fits(*fork) => Err(at.error(format!(
-            "{fork} does not fit slot {slot}, which belongs to {on_chain} on this network"
-        ))),
+        Some((fork, version_field))
+            if network.is_scheduled(*fork) && !has_expected_schema(*fork) =>
+        {
+            Err(version_field.error(format!(
+                "{fork} does not fit slot {slot}, which belongs to {on_chain} on this network"
+            )))
+        }
         Some((fork, _)) => Ok(schema(*fork)),
     }
 }

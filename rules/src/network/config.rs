@@ -55,6 +55,8 @@ pub enum NetworkError {
 
 pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
     let mut keys: Keys = parse(text).map_err(|error| NetworkError::Yaml(Box::new(error)))?;
+    // No known key at the top level: this may be a beacon node's response, which wraps the keys in
+    // `data`.
     if keys.values.is_empty()
         && let Ok(SpecResponse { data }) = parse(text)
     {
@@ -95,18 +97,20 @@ pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
 }
 
 fn check_slot_length_is_constant(keys: &Keys, network: &Network) -> Result<(), NetworkError> {
-    for (name, unit_ms) in SLOT_LENGTHS {
-        let differs = |length: u64| length.saturating_mul(unit_ms) != network.slot_duration_ms();
+    for (length_key, unit_ms) in SLOT_LENGTHS {
+        let differs_from_initial =
+            |length: u64| length.saturating_mul(unit_ms) != network.slot_duration_ms();
 
+        // Keys such as `SLOT_DURATION_MS_<FORK>` change the slot length from that fork on.
         for key in keys.values.keys() {
             let Some(fork) = key
-                .strip_prefix(name)
+                .strip_prefix(length_key)
                 .and_then(|suffix| suffix.strip_prefix('_'))
             else {
                 continue;
             };
             if let Some(epoch) = scheduled_epoch(keys, network, fork)?
-                && keys.uint64(key)?.is_some_and(differs)
+                && keys.uint64(key)?.is_some_and(differs_from_initial)
             {
                 return Err(NetworkError::SlotLengthChanges {
                     key: key.clone(),
@@ -115,9 +119,12 @@ fn check_slot_length_is_constant(keys: &Keys, network: &Network) -> Result<(), N
             }
         }
 
+        // So do the entries of `SLOT_DURATION_SCHEDULE`, each from its own epoch on.
         for entry in &keys.slot_schedule {
             let epoch = entry.number("EPOCH", numbers::epoch)?.unwrap_or_default();
-            if !means_never(network, epoch) && entry.uint64(name)?.is_some_and(differs) {
+            if !means_never(network, epoch)
+                && entry.uint64(length_key)?.is_some_and(differs_from_initial)
+            {
                 return Err(NetworkError::SlotLengthChanges {
                     key: SLOT_SCHEDULE.to_owned(),
                     epoch,
@@ -147,7 +154,8 @@ fn check_forks_are_known(keys: &Keys, network: &Network) -> Result<(), NetworkEr
     Ok(())
 }
 
-/// The first epoch of a fork, unless the file leaves it open.
+/// The first epoch of a fork; `None` if the file omits it, leaves it empty or gives a value that
+/// means "never".
 fn scheduled_epoch(
     keys: &Keys,
     network: &Network,
@@ -164,14 +172,16 @@ fn scheduled_epoch(
     Ok((!means_never(network, epoch)).then_some(epoch))
 }
 
-/// Test networks often write a large number for "never". The usual one is decades away even with
-/// the shortest epochs.
+/// Whether an epoch is a placeholder for "never". Test networks often write an arbitrary large
+/// number instead of `FAR_FUTURE_EPOCH`. The usual one, 99,999,999, is decades away even with the
+/// shortest epochs; any epoch a century or more after genesis counts too.
 const fn means_never(network: &Network, epoch: Epoch) -> bool {
     const CENTURY_MS: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
     epoch >= 99_999_999 || epoch.saturating_mul(network.epoch_duration_ms()) >= CENTURY_MS
 }
 
-/// Tolerates a huge number that was saved as `.inf`.
+/// Parses YAML. `.inf` is read as a string instead of being rejected, because a tool that rewrote
+/// the file may have saved a huge epoch that way.
 fn parse<T: DeserializeOwned>(text: &str) -> Result<T, serde_saphyr::Error> {
     let options = serde_saphyr::options! { non_finite_float_policy: serde_saphyr::NonFiniteFloatPolicy::AsString };
     serde_saphyr::from_str_with_options(text, options)
@@ -211,8 +221,8 @@ fn preset(keys: &Keys) -> Result<Preset, NetworkError> {
 }
 
 fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
-    let genesis = keys.version(Fork::Phase0)?;
-    if genesis.is_none() {
+    let genesis_version = keys.version(Fork::Phase0)?;
+    if genesis_version.is_none() {
         return Err(NetworkError::Invalid(
             "GENESIS_FORK_VERSION: missing".to_owned(),
         ));
@@ -220,7 +230,7 @@ fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
 
     let mut forks = [ForkEntry::UNKNOWN; Fork::COUNT];
     forks[Fork::Phase0 as usize] = ForkEntry {
-        version: genesis,
+        version: genesis_version,
         epoch: 0,
     };
 
@@ -260,10 +270,11 @@ struct SpecResponse {
     data: Keys,
 }
 
-/// The keys that matter.
+/// The entries of a network file that Consigner uses, by their upper-case key.
 #[derive(Default)]
 struct Keys {
-    /// As text: a YAML number would lose the form of `0x00000001`.
+    /// The values are kept as text, because parsing `0x00000001` as a YAML number would lose its
+    /// form.
     values: BTreeMap<String, String>,
     /// The entries of `SLOT_DURATION_SCHEDULE`.
     slot_schedule: Vec<Self>,
@@ -317,12 +328,12 @@ impl Keys {
             return Ok(None);
         };
 
-        let all: Vec<&str> = Fork::ALL
+        let all_versions: Vec<&str> = Fork::ALL
             .iter()
             .filter_map(|fork| self.text(&version_key(*fork)))
             .collect();
         let readings = Readings::of(text);
-        match (readings.settle(&all), readings.decimal) {
+        match (readings.settle(&all_versions), readings.decimal) {
             (Some(version), _) => Ok(Some(version)),
             (None, Some(decimal)) => Err(NetworkError::Invalid(format!(
                 "{key}: {text} is {decimal} if a program saved it as a decimal number, or 0x{text} without its prefix; \

@@ -13,7 +13,8 @@ pub(super) struct Readings {
 
 impl Readings {
     pub(super) fn of(text: &str) -> Self {
-        // No program writes a number with a sign or leading zeros.
+        // Accept only the canonical decimal form: a tool that rewrote the number would not add a
+        // sign or leading zeros.
         let number = text
             .parse::<u32>()
             .ok()
@@ -24,17 +25,20 @@ impl Readings {
         }
     }
 
-    /// Eight digits are valid both as decimal and as hexadecimal. Chooses between the two from
-    /// `all` versions in the file, starting with that of genesis.
-    pub(super) fn settle(self, all: &[&str]) -> Option<Version> {
+    /// Picks the intended reading. A text of eight digits is valid both as decimal and as
+    /// hexadecimal, so the choice is inferred from `all_versions` in the file, which begins with
+    /// the genesis version. Returns `None` if the text is invalid or stays ambiguous.
+    pub(super) fn settle(self, all_versions: &[&str]) -> Option<Version> {
         if self.hexadecimal.is_none() || self.decimal.is_none() {
             return self.hexadecimal.or(self.decimal);
         }
 
-        let has_decimal = all.iter().any(|text| Self::of(text).hexadecimal.is_none());
+        let has_decimal = all_versions
+            .iter()
+            .any(|text| Self::of(text).hexadecimal.is_none());
         match (
-            has_decimal || differ_in_first_byte(all),
-            lacks_prefixes(all),
+            has_decimal || differ_in_first_byte(all_versions),
+            lacks_prefixes(all_versions),
         ) {
             (true, false) => self.decimal,
             (false, true) => self.hexadecimal,
@@ -43,41 +47,48 @@ impl Readings {
     }
 }
 
-/// Whether these are decimal versions of a network that counts its forks in the first byte, as most
-/// do.
-fn differ_in_first_byte(all: &[&str]) -> bool {
-    let end = |text: &&str| Readings::of(text).decimal.map(|Version([_, end @ ..])| end);
-    let [genesis, later @ ..] = all else {
+/// Whether these versions, read as decimal, differ from the genesis version only in their first
+/// byte. Most networks number their forks that way.
+fn differ_in_first_byte(all_versions: &[&str]) -> bool {
+    let last_three_bytes = |text: &&str| {
+        Readings::of(text)
+            .decimal
+            .map(|Version([_, rest @ ..])| rest)
+    };
+    let [genesis, later @ ..] = all_versions else {
         return false;
     };
 
     !later.is_empty()
-        && later
-            .iter()
-            .all(|text| text != genesis && end(text).is_some() && end(text) == end(genesis))
+        && later.iter().all(|text| {
+            text != genesis
+                && last_three_bytes(text).is_some()
+                && last_three_bytes(text) == last_three_bytes(genesis)
+        })
 }
 
 /// Whether these are hexadecimal versions without `0x`.
-fn lacks_prefixes(all: &[&str]) -> bool {
-    let [genesis, later @ ..] = all else {
+fn lacks_prefixes(all_versions: &[&str]) -> bool {
+    let [genesis, later @ ..] = all_versions else {
         return false;
     };
 
-    let is_bare = |text: &&str| text.len() == 8 && Readings::of(text).decimal.is_none();
+    let is_unprefixed_hex = |text: &&str| text.len() == 8 && Readings::of(text).decimal.is_none();
     let mut public = Network::NAMES
         .iter()
         .filter_map(|name| Network::by_name(name));
     let is_public =
         public.any(|network| network.genesis_fork_version().to_string() == format!("0x{genesis}"));
 
-    // Most networks count their forks in the first byte, which changes every digit of a decimal
-    // number.
+    // Most networks number their forks in the first byte. In hexadecimal that changes only the
+    // first two digits, whereas in decimal it changes every digit.
     let share_suffix = !later.is_empty()
         && later
             .iter()
             .all(|text| text != genesis && text.get(2..) == genesis.get(2..));
 
-    all.iter().any(is_bare) || (genesis.len() == 8 && (is_public || share_suffix))
+    all_versions.iter().any(is_unprefixed_hex)
+        || (genesis.len() == 8 && (is_public || share_suffix))
 }
 
 /// Parses an integer, also if it was rewritten as a float.

@@ -38,7 +38,8 @@ pub struct OtherNetwork {
 }
 
 impl NetworkSpec {
-    /// `has_clock`: whether the network's genesis time is that of this chain.
+    /// Describes a network. The genesis time is included only if `has_clock` is set, meaning that
+    /// it is known to be the genesis time of this chain.
     #[must_use]
     pub fn of(network: &Network, has_clock: bool) -> Self {
         let preset = network.preset();
@@ -116,12 +117,12 @@ impl NetworkSpec {
     /// forks that are still to come or later than Deneb, because schedules are corrected one node
     /// at a time. Deneb's is the last date that a signature depends on.
     pub fn check(&self, expected: &Self, now_ms: u64) -> Result<(), OtherNetwork> {
-        let is_settled = |name: &str| {
+        let has_fixed_date = |name: &str| {
             Fork::ALL
                 .iter()
                 .any(|fork| *fork <= Fork::Deneb && fork.name() == name)
         };
-        self.compare(expected, now_ms, is_settled)
+        self.compare(expected, now_ms, has_fixed_date)
     }
 
     /// Like [`Self::check`], but every fork that has begun must have the same date, as earlier
@@ -149,28 +150,33 @@ impl NetworkSpec {
             .into_iter()
             .chain(self.values.keys().map(String::as_str))
         {
-            if let (Some(found), Some(wanted)) = (self.values.get(key), expected.values.get(key))
-                && found != wanted
+            if let (Some(found), Some(expected_entry)) =
+                (self.values.get(key), expected.values.get(key))
+                && found != expected_entry
             {
-                return Err(mismatch(key, found.clone(), wanted.clone()));
+                return Err(mismatch(key, found.clone(), expected_entry.clone()));
             }
         }
 
         let now = self.epoch_at(now_ms).or_else(|| expected.epoch_at(now_ms));
-        for (fork, wanted) in &expected.forks {
+        for (fork, expected_entry) in &expected.forks {
             let found = self.forks.get(fork);
-            let first = found.map_or(wanted.1, |found| found.1.min(wanted.1));
+            let earliest_epoch =
+                found.map_or(expected_entry.1, |found| found.1.min(expected_entry.1));
             // Without a clock, a fork counts as started if both sides schedule it, or if it is
             // active at genesis.
-            let has_begun = now.map_or(found.is_some() || first == 0, |now| first <= now);
-            let has_other_version = found.is_some_and(|found| found.0 != wanted.0);
+            let has_begun = now.map_or(found.is_some() || earliest_epoch == 0, |now| {
+                earliest_epoch <= now
+            });
+            let has_other_version = found.is_some_and(|found| found.0 != expected_entry.0);
 
-            if has_begun && (has_other_version || (found != Some(wanted) && needs_same_date(fork)))
+            if has_begun
+                && (has_other_version || (found != Some(expected_entry) && needs_same_date(fork)))
             {
                 return Err(mismatch(
                     &format!("fork {fork}"),
                     schedule(found),
-                    schedule(Some(wanted)),
+                    schedule(Some(expected_entry)),
                 ));
             }
         }

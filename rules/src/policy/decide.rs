@@ -111,7 +111,8 @@ impl Policy {
         self.rights(caller)?.admit(request, now)
     }
 
-    /// The name and rate limit of the first client that the caller matches, or else of its token.
+    /// The name and rate limit of the first client that the caller matches, or else of the caller's
+    /// token.
     #[must_use]
     pub fn identify(&self, caller: &Caller<'_>) -> Option<(String, Option<Rate>)> {
         let rights = self.rights(caller).ok()?;
@@ -139,10 +140,10 @@ impl Policy {
             )
         });
 
-        let mut first = None;
+        let mut first_match = None;
         let mut entitled = Vec::new();
         for (client, rate, roles) in clients.chain(token) {
-            first.get_or_insert_with(|| (client.clone(), rate));
+            first_match.get_or_insert_with(|| (client.clone(), rate));
             // A token may name a role that was removed from the policy; that role grants nothing.
             let roles = roles
                 .iter()
@@ -155,7 +156,7 @@ impl Policy {
             }));
         }
 
-        match first {
+        match first_match {
             Some((client, rate)) => Ok(Rights {
                 policy: self,
                 entitled,
@@ -239,12 +240,16 @@ impl Rights<'_> {
         };
 
         let now = now.ok_or(Denial::NoClock)?;
-        let asked = moment.slot();
-        // A client asks at the start of its slot, when a clock that is a little behind still shows
-        // the slot before.
-        let latest = now.saturating_add(bound).saturating_add(1);
-        if asked > latest {
-            Err(Denial::TooFarAhead { asked, bound, now })
+        let requested_slot = moment.slot();
+        // Allow one extra slot: a client sends its request at the start of a slot, when a clock
+        // that is slightly behind still shows the previous one.
+        let latest_allowed = now.saturating_add(bound).saturating_add(1);
+        if requested_slot > latest_allowed {
+            Err(Denial::TooFarAhead {
+                asked: requested_slot,
+                bound,
+                now,
+            })
         } else {
             Ok(())
         }
@@ -289,10 +294,10 @@ impl GrantedRole<'_> {
 impl Role {
     /// Whether the role grants an operation, ignoring keys. Signing implies listing.
     fn grants(&self, operation: Operation) -> bool {
-        let lists = operation == Operation::ListKeys;
+        let is_listing = operation == Operation::ListKeys;
         self.operations
             .iter()
-            .any(|grant| grant.includes(operation) || (lists && grant.signs()))
+            .any(|grant| grant.includes(operation) || (is_listing && grant.signs()))
     }
 
     /// Whether the role covers this key, or any key if none is given.
@@ -332,6 +337,8 @@ impl PolicyClient {
                 .is_some_and(|presented| required.is(presented))
         });
 
+        // `None` means that the credential is not required, `Some(false)` that it is required but
+        // does not match.
         matches!(
             (certificate, jwt),
             (Some(true), None | Some(true)) | (None, Some(true))
@@ -374,7 +381,8 @@ impl JwtMatch {
                 .is_some_and(|values| wanted.iter().all(|value| values.contains(value)))
         };
 
-        // The issuer alone proves only that somebody has an account there.
+        // Require a subject or a claim: the issuer alone proves only that the caller has an account
+        // with that issuer.
         (self.subject.is_some() || !self.claims.is_empty())
             && presented.issuer == self.issuer
             && self

@@ -67,7 +67,7 @@ fn by_name(policy: &Policy) -> BTreeMap<String, &PolicyClient> {
         .collect()
 }
 
-/// The clients of one policy that the other has too, in order.
+/// The names of the clients of `policy` that `other` also has, in the order of `policy`.
 fn order<'p>(policy: &'p Policy, other: &Policy) -> Vec<&'p str> {
     let others: BTreeSet<&str> = other
         .clients
@@ -127,7 +127,8 @@ impl Lines {
     }
 }
 
-/// `+a, b -c`, long lists cut.
+/// One line for the added items (`+ a, b`) and one for the removed items (`- c`). Long lists are
+/// truncated.
 fn set_changes<T: Ord + Display>(name: &str, old: &BTreeSet<T>, new: &BTreeSet<T>) -> Vec<String> {
     let prefix = if name.is_empty() {
         String::new()

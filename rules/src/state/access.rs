@@ -44,7 +44,7 @@ impl State {
 }
 
 impl Step<'_> {
-    /// Makes every admission so far stale.
+    /// Raises the policy version, which makes every request admitted so far stale.
     pub(super) fn raise_policy_version(&mut self) -> u64 {
         let cluster = self.state.cluster.clone();
         let version = cluster.policy_version.saturating_add(1);
@@ -163,7 +163,8 @@ impl Step<'_> {
         }
     }
 
-    /// An anchor only advances, so a truncated or rewritten log cannot reset it.
+    /// Stores the anchor of an audit log. An anchor can only advance, so a node whose log was
+    /// truncated or rewritten cannot reset it.
     pub(super) fn anchor_audit(&mut self, anchor: &AuditAnchor) -> Outcome {
         let existing = self.state.audit_anchors.get(&anchor.public_key);
         match existing {

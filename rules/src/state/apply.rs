@@ -15,7 +15,7 @@ const RULES_VERSION_WITH_NODE_IDS: u32 = 3;
 impl State {
     /// Applies one committed batch. Each command sees the effects of those before it.
     pub fn apply(&mut self, batch: &CommandBatch) -> Applied {
-        let timeline = self.timeline.clone();
+        let timeline_before = self.timeline.clone();
         let mut step = Step {
             state: self,
             now_ms: batch.proposed_at_ms,
@@ -30,7 +30,7 @@ impl State {
             .iter()
             .map(|command| step.command(command))
             .collect();
-        step.record_timeline(&timeline);
+        step.record_timeline(&timeline_before);
 
         let Step {
             changes,
@@ -65,9 +65,11 @@ impl Step<'_> {
         if self.state.cluster.identity.is_none() {
             return Outcome::Rejected(Rejection::NotInitialised);
         }
-        let needed = command.rules_needed();
-        if needed > self.state.rules_version() {
-            return Outcome::Rejected(Rejection::NeedsRules { needed });
+        let required_version = command.rules_needed();
+        if required_version > self.state.rules_version() {
+            return Outcome::Rejected(Rejection::NeedsRules {
+                needed: required_version,
+            });
         }
 
         match command {
@@ -243,6 +245,7 @@ impl Step<'_> {
     }
 
     pub(super) fn replace_cluster(&mut self, cluster: Cluster) {
+        // A default cluster has no record, so there is nothing to remove from the digest.
         let before = (self.state.cluster != Cluster::default())
             .then(|| records::cluster_record(&self.state.cluster));
         self.state
@@ -257,6 +260,7 @@ impl Step<'_> {
             return;
         }
 
+        // An empty history has no record, so there is nothing to remove from the digest.
         let before = (validator.history != History::default())
             .then(|| records::history_record(public_key, &validator.history));
         validator.history = history;
@@ -267,7 +271,7 @@ impl Step<'_> {
 }
 
 /// The outbox change for a ruling, if any, in the form of the given rules version.
-fn change_for_ruling(intent: &SignIntent, ruling: &Ruling, rules: u32) -> Option<Change> {
+fn change_for_ruling(intent: &SignIntent, ruling: &Ruling, rules_version: u32) -> Option<Change> {
     let SignIntent {
         request_id,
         public_key,
@@ -279,7 +283,7 @@ fn change_for_ruling(intent: &SignIntent, ruling: &Ruling, rules: u32) -> Option
     let peer = intent.peer.clone();
 
     match *ruling {
-        Ruling::Safe if rules < RULES_VERSION_WITH_NODE_IDS => Some(Change::Signed {
+        Ruling::Safe if rules_version < RULES_VERSION_WITH_NODE_IDS => Some(Change::Signed {
             public_key,
             duty,
             signing_root,
@@ -292,7 +296,7 @@ fn change_for_ruling(intent: &SignIntent, ruling: &Ruling, rules: u32) -> Option
             peer,
             node,
         }),
-        Ruling::Refused(violation) if rules < RULES_VERSION_WITH_NODE_IDS => {
+        Ruling::Refused(violation) if rules_version < RULES_VERSION_WITH_NODE_IDS => {
             Some(Change::Refused {
                 public_key,
                 duty,

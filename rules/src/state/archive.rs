@@ -2,7 +2,8 @@
 //!
 //! Every node purges its outbox up to the cursor, so moving it back or skipping ahead would lose
 //! rows. The proposer ensures beforehand that the rows are archived. Advancing emits no
-//! [`crate::Change`], which would itself need archiving, forever.
+//! [`crate::Change`]: that change would itself have to be archived, which would advance the cursor
+//! again, without end.
 
 use super::State;
 use super::apply::Step;
@@ -29,7 +30,8 @@ impl Step<'_> {
         }
 
         let index = current.map_or(0, |current| current.index);
-        // The row count may fall: an archive that was lost and started again counts from zero.
+        // The row count is not checked, because it may fall: an archive that was lost and started
+        // again counts from zero.
         if after != index || mark.index <= after {
             return Outcome::Rejected(Rejection::ArchiveMoved { index });
         }

@@ -1,8 +1,8 @@
 //! An order-independent digest over records, updated in O(1) when one record changes.
 //!
-//! The sum, lane by lane modulo 2^64, of the SHA-256 of every record. It detects divergence between
-//! honest nodes and damaged disks; it is no defence against somebody who may choose records at
-//! will.
+//! The digest is the sum of the SHA-256 hashes of all records, added as four 64-bit lanes modulo
+//! 2^64. It detects divergence between honest nodes and damaged disks. It is not collision
+//! resistant against an attacker who can choose the records.
 
 use super::Record;
 use crate::primitives::Root;

@@ -1,5 +1,6 @@
-//! A restored cluster, which signs nothing until it has a floor above anything that its sources may
-//! have missed. Rules 2 to 4 merged that floor into the histories.
+//! The state of a restored cluster. Such a cluster signs nothing until it has a floor that covers
+//! whatever was signed but is missing from the restored data. Rules versions 2 to 4 merged that
+//! floor into the histories.
 
 use super::apply::Step;
 use super::records;
@@ -99,7 +100,8 @@ impl State {
 }
 
 impl Step<'_> {
-    /// A history above the floor is left unchanged; it blocks only its own validator.
+    /// Ends the wait after a restore by raising all histories to `floor`. A history that is already
+    /// above the floor is left unchanged; it blocks only its own validator.
     pub(super) fn resume(&mut self, floor: &Floor) -> Outcome {
         match self.state.floor {
             Some(RestoreFloor::Awaited) => {}
@@ -129,8 +131,8 @@ impl Step<'_> {
         Outcome::Resumed { raised }
     }
 
-    /// Raises one history to the floor, if any, and returns whether it rose. Only
-    /// [`Change::Resumed`] reports this.
+    /// Raises one history to the restore floor, if there is one, and returns whether the history
+    /// rose. Emits no change of its own, because [`Change::Resumed`] already records the floor.
     pub(super) fn raise_to_floor(&mut self, public_key: &PublicKey) -> bool {
         let Some(floor) = self.state.floor() else {
             return false;

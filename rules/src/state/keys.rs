@@ -66,7 +66,8 @@ impl Step<'_> {
         }
     }
 
-    /// Refuses while the data key is in use: the keys sealed under it could never be opened again.
+    /// Removes a data key. Rejected while the data key is in use, because the keys sealed under it
+    /// could never be decrypted again.
     pub(super) fn remove_data_key(&mut self, id: &[u8; 16]) -> Outcome {
         let keys = self.state.keys_under(id);
         if keys > 0 {
@@ -150,6 +151,8 @@ impl Step<'_> {
 
         let deletions = validator.deletions;
         let has_floor = self.state.timeline.floor_with(validator.floor).is_some();
+        // The flag is true if there is neither a history nor a floor, and so nothing to export for
+        // this key.
         let status = match (
             &validator.key,
             validator.history == History::default() && !has_floor,
@@ -179,16 +182,16 @@ impl Step<'_> {
     }
 
     pub(super) fn reseal(&mut self, resealed: &[ResealedKey]) -> Outcome {
-        let mut moved: BTreeMap<[u8; 16], u64> = BTreeMap::new();
+        let mut counts_by_data_key: BTreeMap<[u8; 16], u64> = BTreeMap::new();
         for ResealedKey { from, sealed } in resealed {
             if self.replace_sealing(from, sealed) {
-                *moved.entry(sealed.data_key).or_default() += 1;
+                *counts_by_data_key.entry(sealed.data_key).or_default() += 1;
             }
         }
 
-        let replaced: u64 = moved.values().sum();
+        let replaced: u64 = counts_by_data_key.values().sum();
         self.changes.extend(
-            moved
+            counts_by_data_key
                 .into_iter()
                 .map(|(data_key, keys)| Change::KeysResealed { data_key, keys }),
         );

@@ -57,8 +57,8 @@ pub struct State {
     cluster: Cluster,
     data_keys: BTreeMap<[u8; 16], DataKey>,
     validators: BTreeMap<PublicKey, Validator>,
-    /// How many keys are sealed under each data key. Derived, like the digest, so that no probe
-    /// walks all validators.
+    /// How many keys are sealed under each data key. Derived from the records and kept up to date,
+    /// so that health probes need not iterate over all validators.
     key_counts: BTreeMap<[u8; 16], u64>,
     policy: Option<StoredPolicy>,
     tokens: BTreeMap<[u8; 8], Arc<TokenRecord>>,
@@ -80,7 +80,7 @@ pub struct Cluster {
     pub identity: Option<ClusterIdentity>,
     /// The rules version that `apply` uses; raised only by a command.
     pub rules_version: u32,
-    /// Version of the access policy; admissions under another one are stale.
+    /// Version of the access policy. Requests that were admitted under another version are stale.
     pub policy_version: u64,
     /// The operator's global limit, if set.
     pub high_watermark: Option<HighWatermark>,
@@ -102,10 +102,10 @@ impl Default for Cluster {
 pub struct Validator {
     /// The sealed key, shared with snapshots and keyrings.
     pub key: Option<Arc<SealedKey>>,
-    /// What it signed, here or elsewhere.
+    /// What the validator has signed, here or elsewhere.
     pub history: History,
-    /// What it may have signed before its import. The cluster's floor applies too: see
-    /// [`State::floor_of`].
+    /// Covers what the validator may have signed before its import. The cluster's floor applies
+    /// too: see [`State::floor_of`].
     pub floor: Option<ActiveFloor>,
     /// How often its key was deleted.
     pub deletions: u64,
@@ -124,17 +124,17 @@ struct StoredPolicy {
 /// the wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum RestoreFloor {
-    /// None yet: nothing is signed.
+    /// No floor has been set yet, so nothing is signed.
     Awaited,
-    /// All histories were raised to this. So is that of every key imported later, which may have
-    /// signed in the old cluster after the backup.
+    /// All histories were raised to this floor. The history of a key that is imported later is
+    /// raised too, because that key may have signed in the old cluster after the backup.
     Raised(Floor),
 }
 
 /// One record of the state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// Kind and name.
+    /// One byte for the kind of record, followed by the id of the item, if the kind has one.
     pub key: Vec<u8>,
     /// Encoded content.
     pub value: Vec<u8>,

@@ -174,8 +174,9 @@ impl Step<'_> {
         Outcome::NodeRetired
     }
 
-    /// Positions only rise, and a late update must not recreate that of a retired node. Emits no
-    /// [`Change`]: this runs every few seconds and is irrelevant to the archive.
+    /// Records the nodes' log positions. A position never decreases, and a delayed update must not
+    /// recreate the position of a retired node. Emits no [`Change`], because this runs every few
+    /// seconds and is irrelevant to the archive.
     pub(super) fn note_positions(&mut self, positions: &BTreeMap<u64, NodePosition>) -> Outcome {
         for (node, position) in positions {
             let current = self.state.positions.get(node).copied();

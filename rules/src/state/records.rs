@@ -225,8 +225,8 @@ impl State {
         let anchors = self.audit_anchors.values().map(audit_anchor_record);
         let access = policy.into_iter().chain(tokens).chain(anchors);
 
-        // A follower checks the timeline in the first part of a snapshot, before it gives up its
-        // own log.
+        // The timeline comes first, because a follower must check it in the first part of a
+        // snapshot, before discarding its own log.
         let timeline = timeline_record(&self.timeline);
         timeline
             .into_iter()
@@ -273,7 +273,8 @@ impl State {
         for (key, value) in records {
             let key = key.as_ref();
             let value = value.as_ref();
-            // Newer rules add unknown record kinds, so prefer the error about the rules version.
+            // After an error, still load the cluster record. Newer rules add unknown record kinds,
+            // and the rules version then gives the more useful error.
             if first_error.is_none() || key == [CLUSTER] {
                 first_error = state.load(key, value).err().or(first_error);
             }

@@ -42,8 +42,8 @@ pub fn play_next_release() {
 /// binaries. So the state may depend only on the commands, never on the binary that applies them.
 pub(super) const INITIAL_RULES_VERSION: u32 = 1;
 
-/// A batch that raises the rules beyond this binary's, whose verdicts could then differ from other
-/// nodes'.
+/// A batch raises the rules version beyond what this release supports. Applying it could produce
+/// verdicts that differ from those of other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the cluster moves to rules version {found}, this binary knows up to {}; run a newer binary",
@@ -102,9 +102,10 @@ impl Step<'_> {
             self.changes.push(Change::RulesRaised(version));
         }
 
+        // This command crosses into the first rules version that has a timeline.
         if (current + 1..=version).contains(&RULES_WITH_TIMELINE) {
-            // An earlier release would have raised the rules to its own version right after forming
-            // the cluster.
+            // A cluster that is still at the initial version must be new: an earlier release would
+            // have raised the rules to its own version right after forming the cluster.
             if current == INITIAL_RULES_VERSION {
                 self.state.timeline = Timeline::of_new_cluster();
             }
@@ -114,8 +115,8 @@ impl Step<'_> {
         Outcome::RulesRaised(version)
     }
 
-    /// The first id wins, since two leaders may each propose one. Emits no [`Change`]: it is
-    /// irrelevant to the archive.
+    /// Sets the instance id. The first id wins, because two leaders may each propose one. Emits no
+    /// [`Change`], because the id is irrelevant to the archive.
     pub(super) fn set_instance(&mut self, instance: InstanceId) -> Outcome {
         if self.state.instance.is_none() {
             self.state

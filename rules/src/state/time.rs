@@ -31,15 +31,16 @@ impl State {
     pub fn covered(&self, validator: &Validator) -> History {
         let mut history = validator.history;
         if let Some(floor) = self.floor_of(validator) {
-            // A merge does not read the key.
+            // `merge` ignores the public key, so a placeholder is enough.
             history.merge(&floor.marks.as_import(PublicKey([0; PublicKey::LENGTH])));
         }
 
         history
     }
 
-    /// The highest source and target on record, without targets beyond `epoch`. Votes that were
-    /// signed here take precedence over imported ones, which may be another signer's floor.
+    /// The highest source and target epochs over all validators, ignoring validators whose target
+    /// is after `epoch`. Votes that were signed here take precedence over imported ones, which may
+    /// only be another signer's floor.
     #[must_use]
     pub fn highest_vote(&self, epoch: Epoch) -> Option<(Epoch, Epoch)> {
         let marks = || {
@@ -61,14 +62,14 @@ impl State {
 }
 
 impl Step<'_> {
-    /// Advances the timeline to the time of this entry. `first` is its first command, which may be
-    /// a time note.
-    pub(super) fn advance_time(&mut self, first: Option<&Command>) {
+    /// Advances the timeline to the time of this entry. A `NoteTime` command takes effect only as
+    /// the entry's `first_command`.
+    pub(super) fn advance_time(&mut self, first_command: Option<&Command>) {
         if !self.state.has_timeline() || self.now_ms == 0 {
             return;
         }
 
-        let note = if let Some(Command::NoteTime(note)) = first {
+        let note = if let Some(Command::NoteTime(note)) = first_command {
             Some(*note)
         } else {
             None
@@ -114,7 +115,8 @@ impl Step<'_> {
 
     pub(super) fn set_key_floor(&mut self, public_key: PublicKey, marks: Floor) {
         let key_floor = &mut self.state.validators.entry(public_key).or_default().floor;
-        // The new source may have been stated by the operator, so it replaces an earlier guess.
+        // Slot and target only rise. The source is replaced even if it is lower, because the
+        // operator may have stated it and the earlier one may have been a guess.
         let marks = key_floor.map_or(marks, |earlier| Floor {
             source: marks.source,
             ..earlier.marks.max(marks)
@@ -167,19 +169,20 @@ impl Step<'_> {
             }
         }
         if is_any_corrected {
-            // One change for each key could exceed the size of an outbox row.
+            // Emit a single change for all keys: one per key could exceed the maximum size of an
+            // outbox row.
             self.changes.push(Change::KeyFloorsCorrected {
                 limit,
                 justified: correction.justified,
             });
         }
 
-        let below = state
+        let below_floor = state
             .validators
             .values()
             .filter(|validator| state.covered(validator) != validator.history);
         Outcome::Resumed {
-            raised: below.count() as u64,
+            raised: below_floor.count() as u64,
         }
     }
 }

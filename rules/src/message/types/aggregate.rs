@@ -1,5 +1,5 @@
-//! `AGGREGATE_AND_PROOF` and `AGGREGATE_AND_PROOF_V2`: either shape, bare or `{version, data}`, for
-//! either type.
+//! `AGGREGATE_AND_PROOF` and `AGGREGATE_AND_PROOF_V2`. Both types accept the object either bare or
+//! wrapped in `{version, data}`.
 
 use crate::message::containers::{ATTESTATION, ATTESTATION_DATA, SIGNATURE, UINT64};
 use crate::message::cursor::Cursor;

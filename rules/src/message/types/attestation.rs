@@ -33,7 +33,8 @@ pub(super) fn read(
         ),
     };
 
-    // Slot, source and target are not checked for consistency, so use the latest.
+    // Nothing checks that slot, source and target are consistent, so admission must see the latest
+    // epoch that any of them names.
     let latest = target_epoch
         .max(source_epoch)
         .max(network.epoch_at_slot(slot));

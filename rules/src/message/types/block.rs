@@ -57,16 +57,16 @@ pub(super) fn read_v2(
     }
 }
 
-/// Upper case exactly, as in Web3Signer (Java's `valueOf`).
-fn version(at: &Cursor<'_, '_>) -> Result<Fork, ParseError> {
-    let name = at.text()?;
+/// Parses a fork name. It must be in upper case, as in Web3Signer (Java's `valueOf`).
+fn version(version_field: &Cursor<'_, '_>) -> Result<Fork, ParseError> {
+    let name = version_field.text()?;
     let known = || Fork::ALL.iter().copied();
     known()
         .find(|fork| fork.name() == name)
-        .ok_or_else(|| at.unknown("version", name, known().map(Fork::name)))
+        .ok_or_else(|| version_field.unknown("version", name, known().map(Fork::name)))
 }
 
-/// Reads a full block whose body has this schema, or a header.
+/// Reads a full block if `block_body` gives the schema of its body, and a block header otherwise.
 fn message(
     body: &Cursor<'_, '_>,
     block: &Cursor<'_, '_>,

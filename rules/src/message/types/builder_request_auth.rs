@@ -15,7 +15,7 @@ const DOMAIN_BUILDER_REQUEST_AUTH: DomainType = DomainType([0x0B, 0, 0, 0x01]);
 
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let payload = match body.optional("request_auth")? {
-        // Lighthouse's name.
+        // Lighthouse sends the payload as `request_auth`.
         Some(payload) if body.optional("builder_request_auth")?.is_none() => payload,
         Some(_) | None => body.field("builder_request_auth")?,
     };

@@ -21,8 +21,8 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     Message::at_slot(object_root, DOMAIN_BEACON_BUILDER, slot, body, network)
 }
 
-/// Heze added the inclusion list bits. Before Gloas there are no bids; a bare one is read as the
-/// first shape.
+/// Heze added the inclusion list bits. Bids do not exist before Gloas, so a bare bid for an earlier
+/// slot is read with the Gloas schema.
 fn schema(fork: Fork) -> &'static Schema {
     if fork >= Fork::Heze { &HEZE } else { &GLOAS }
 }

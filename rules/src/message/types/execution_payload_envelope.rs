@@ -12,7 +12,7 @@ use crate::message::schema::{Field, Schema};
 use crate::message::versioned::unwrap;
 use crate::network::{Fork, Network};
 
-/// Gloas and Heze share the shape, so the version only has to be one with envelopes.
+/// Gloas and Heze have the same schema, so any version from Gloas on is accepted.
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let payload = body.field("execution_payload_envelope")?;
     let object = unwrap(&payload, Fork::Gloas)?;

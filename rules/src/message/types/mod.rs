@@ -190,8 +190,9 @@ impl SigningType {
         self.names()[0]
     }
 
-    /// Whether this is a routine message of a validator client. What is irrevocable or moves money
-    /// is not: a policy must grant it by name, and every signature is audited.
+    /// Whether this is a routine message of a validator client. Messages that are irrevocable or
+    /// move money are not duties: a policy must grant their type by name, and every such signature
+    /// is audited.
     #[must_use]
     pub const fn is_duty(self) -> bool {
         self.traits().is_duty

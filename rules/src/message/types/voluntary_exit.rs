@@ -30,10 +30,13 @@ pub(super) fn read(
     let version = domain_version(epoch, &fork_info, network);
     let mut message = Message::on_chain(object, DOMAIN_VOLUNTARY_EXIT, version, &fork_info);
 
-    // Whether an earlier exit has the Capella domain depends on where the chain's head is.
-    let head = fork_info.current_version();
-    if network.fork_at_epoch(epoch) < Fork::Deneb && network.fork_of_version(head).is_none() {
-        message.fork_version = Some(head);
+    // For an exit with an epoch before Deneb, the domain depends on the fork at the chain's head.
+    // If that fork is unknown to the network, pass its version on so that the caller's check for
+    // unknown forks sees it.
+    let head_version = fork_info.current_version();
+    if network.fork_at_epoch(epoch) < Fork::Deneb && network.fork_of_version(head_version).is_none()
+    {
+        message.fork_version = Some(head_version);
     }
 
     let message = message.for_epoch(epoch, network);
@@ -47,13 +50,13 @@ pub(super) fn read(
 }
 
 fn domain_version(epoch: Epoch, fork_info: &ForkInfo, network: &Network) -> Version {
-    let by_epoch = network.fork_at_epoch(epoch) >= Fork::Deneb;
-    let by_version = network
+    let is_deneb_by_epoch = network.fork_at_epoch(epoch) >= Fork::Deneb;
+    let is_deneb_by_version = network
         .fork_of_version(fork_info.current_version())
         .is_some_and(|fork| fork >= Fork::Deneb);
 
     match network.fork_version(Fork::Capella) {
-        Some(capella) if by_epoch || by_version => capella,
+        Some(capella) if is_deneb_by_epoch || is_deneb_by_version => capella,
         Some(_) | None => fork_info.version_at(epoch),
     }
 }

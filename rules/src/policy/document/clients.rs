@@ -8,11 +8,11 @@ use crate::primitives::decode_fixed;
 use crate::yaml::{Node, Value, YamlError};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Every request is compared with every client.
+/// Bounded because every request is compared with every client.
 const CLIENTS_MAX: usize = 1_024;
 const CLAIMS_MAX: usize = 16;
 const CLAIM_VALUES_MAX: usize = 16;
-/// More than one node can serve.
+/// Requests per second; higher than a single node can serve.
 const RATE_MAX: u64 = 1_000_000;
 
 type Roles = BTreeMap<String, Role>;
@@ -109,7 +109,8 @@ fn dns(node: &Node) -> Result<String, YamlError> {
     node.parsed("dns", network::host)
 }
 
-/// SPIFFE ids are checked further: a trust domain in capitals would never match.
+/// Parses a URI. SPIFFE ids are checked more strictly, because a trust domain in upper case would
+/// never match.
 fn uri(node: &Node) -> Result<String, YamlError> {
     node.exact("uri")?;
     node.parsed("uri", |text| {

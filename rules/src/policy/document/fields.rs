@@ -122,11 +122,11 @@ impl Node {
         max: usize,
         read: impl Fn(&Self) -> Result<T, YamlError>,
     ) -> Result<Vec<T>, YamlError> {
-        let mut lines = BTreeMap::new();
+        let mut first_lines = BTreeMap::new();
         let mut items = Vec::new();
         for node in self.list(what, max)? {
             let item = read(node)?;
-            if let Some(first) = lines.insert(item.clone(), node.at.line()) {
+            if let Some(first) = first_lines.insert(item.clone(), node.at.line()) {
                 return Err(node
                     .at
                     .error(format!("{what} already lists this in line {first}")));
@@ -214,7 +214,7 @@ impl Node {
     /// A decimal number.
     pub(super) fn number(&self, what: &str, max: u64) -> Result<u64, YamlError> {
         let text = self.scalar(what)?;
-        // `parse` would accept a sign.
+        // Check the digits explicitly, because `parse` would accept a leading `+`.
         let all_digits = text.bytes().all(|byte| byte.is_ascii_digit());
         match text.parse() {
             Ok(number) if all_digits && number <= max => Ok(number),
@@ -240,8 +240,8 @@ impl Node {
     }
 }
 
-/// Invisible characters allow lookalikes: control characters, direction marks, joiners, the byte
-/// order mark.
+/// Whether a character is invisible, and could make two different names look the same: control
+/// characters, direction marks, joiners and the byte order mark.
 fn is_invisible(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')

@@ -28,7 +28,7 @@ pub const POLICY_TEXT_BYTES_MAX: usize = 192 * 1024;
 /// The version of the document that this binary reads.
 const VERSION: u64 = 1;
 
-/// Deeper than any field.
+/// Maximum nesting depth of the YAML; more than any valid policy needs.
 const DEPTH_MAX: usize = 8;
 
 impl Policy {

@@ -69,16 +69,16 @@ fn invalid_network() -> String {
 }
 
 /// The first address of the network around `address`; `None` if it has no such prefix length.
-fn truncated(address: IpAddr, bits: u32) -> Option<IpAddr> {
+fn truncated(address: IpAddr, prefix_length: u32) -> Option<IpAddr> {
     match address {
         IpAddr::V4(address) => {
-            let host = 32_u32.checked_sub(bits)?;
-            let mask = u32::MAX.checked_shl(host).unwrap_or(0);
+            let host_bits = 32_u32.checked_sub(prefix_length)?;
+            let mask = u32::MAX.checked_shl(host_bits).unwrap_or(0);
             Some(IpAddr::V4((u32::from(address) & mask).into()))
         }
         IpAddr::V6(address) => {
-            let host = 128_u32.checked_sub(bits)?;
-            let mask = u128::MAX.checked_shl(host).unwrap_or(0);
+            let host_bits = 128_u32.checked_sub(prefix_length)?;
+            let mask = u128::MAX.checked_shl(host_bits).unwrap_or(0);
             Some(IpAddr::V6((u128::from(address) & mask).into()))
         }
     }

@@ -8,7 +8,8 @@ use crate::primitives::{Address, PublicKey};
 use crate::yaml::{Node, Value, YamlError};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Limits of a document; far above any deployment, far below what slows a decision down.
+/// Size limits of a policy: far more than any deployment needs, and far less than would slow down
+/// access decisions.
 const HOSTS_MAX: usize = 256;
 const ADDRESSES_MAX: usize = 1_024;
 const TAGS_MAX: usize = 256;
