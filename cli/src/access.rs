@@ -55,8 +55,8 @@ impl AccessArgs {
         Ok(ClusterClient::new(endpoints, &tls, 1)?)
     }
 
-    /// Whether a cluster is named in any way, for commands that can do without one. An invalid name
-    /// counts, so that [`Self::admin`] reports it.
+    /// Whether a cluster is specified in any way, for commands that also work without one. An
+    /// invalid profile counts as specified, so that [`Self::admin`] gets to report the error.
     #[must_use]
     pub fn names_cluster(&self) -> bool {
         self.dir.is_some()
@@ -65,14 +65,15 @@ impl AccessArgs {
                 .is_ok_and(|profile| profile.endpoints.is_empty())
     }
 
-    /// Whether flags name a cluster. An optional check must not reach another cluster through the
-    /// environment or a profile.
+    /// Whether command-line flags specify a cluster. Optional checks use this, so that they never
+    /// contact an unrelated cluster that the environment or the default profile points to.
     #[must_use]
     pub fn flags_name_cluster(&self) -> bool {
         self.dir.is_some() || self.profile.is_some() || !self.endpoint.is_empty()
     }
 
-    /// The development cluster of `--dir`, if it names one.
+    /// The development cluster in `--dir`, or `None` if `--dir` is absent or was written by
+    /// `consigner init`.
     pub(super) fn deployment(&self) -> CommandResult<Option<Deployment>> {
         match &self.dir {
             Some(_) if self.profile.is_some() => Err(usage(
@@ -87,7 +88,7 @@ impl AccessArgs {
         self.dir.as_deref().is_some_and(|dir| !init::wrote(dir))
     }
 
-    /// Endpoints and certificates. With `use_default`, the default profile counts too.
+    /// Resolves the endpoints and TLS files. With `use_default`, falls back to the default profile.
     pub(super) fn remote(&self, use_default: bool) -> CommandResult<(Vec<String>, ClientTls)> {
         match self.resolve_profile(use_default)? {
             Profile {
@@ -102,7 +103,7 @@ impl AccessArgs {
         }
     }
 
-    /// The first members of the cluster, if a profile names the cluster and lists them.
+    /// The cluster's initial members, as listed in the profile; empty for a development cluster.
     pub(super) fn members(&self) -> CommandResult<Vec<InitMember>> {
         if self.names_dev_directory() {
             return Ok(Vec::new());
@@ -110,7 +111,7 @@ impl AccessArgs {
         Ok(self.resolve_profile(true)?.members)
     }
 
-    /// The file with the cluster's first policy, if a profile names the cluster and such a file.
+    /// The file with the cluster's initial policy, if the profile specifies one.
     pub(super) fn first_policy(&self) -> CommandResult<Option<PathBuf>> {
         if self.names_dev_directory() {
             return Ok(None);
@@ -118,7 +119,7 @@ impl AccessArgs {
         Ok(self.resolve_profile(true)?.policy)
     }
 
-    /// The enclaves that a profile accepts, if one names the cluster.
+    /// The enclave measurements that the profile accepts; empty for a development cluster.
     pub(super) fn enclave(&self) -> CommandResult<Measurements> {
         if self.names_dev_directory() {
             return Ok(Measurements::default());

@@ -65,7 +65,7 @@ pub struct BenchArgs {
     json: bool,
 }
 
-/// Enough for a p99 that repeats.
+/// Enough slots for a reproducible p99.
 const COMPARED_SLOTS: &str = "48";
 
 const EXAMPLES: &str = "Examples:

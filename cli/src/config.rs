@@ -75,7 +75,7 @@ pub fn main(args: &ConfigArgs) -> CommandResult {
     }
 }
 
-/// Reports the problems and warnings that a start would report.
+/// Reports the problems and warnings that `consigner run` would report at startup.
 pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) -> Exit {
     let (problems, warnings): (Vec<String>, _) = match preflight::check(settings, user) {
         Ok(warnings) => (Vec::new(), warnings),
@@ -88,8 +88,8 @@ pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) 
     let file = settings.origin("").to_string();
     let starts = problems.is_empty();
 
-    // Remarks do not count as warnings: other commands, and Kubernetes, set CONSIGNER_ variables of
-    // their own.
+    // Remarks do not count as warnings, because they can be about `CONSIGNER_` variables that other
+    // commands or Kubernetes set for their own use.
     settings
         .remarks
         .iter()

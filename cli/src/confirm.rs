@@ -1,4 +1,4 @@
-//! Confirmation of what cannot be undone: `--yes`, or a typed "yes".
+//! Asks the operator to confirm irreversible actions, with `--yes` or by typing "yes".
 
 use crate::exit::{CommandResult, failed, usage};
 use crate::output;
@@ -6,7 +6,8 @@ use std::io::IsTerminal as _;
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// How long an answer from a pipe may take: one that nobody writes to must not hold up a script.
+/// How long to wait for an answer from a pipe, so that a script does not hang on a pipe that nobody
+/// writes to.
 const PIPE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Asks the question, unless `yes` was given.

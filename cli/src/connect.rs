@@ -124,7 +124,7 @@ Then, on the same machine:
 Certificates and the token are read again when they change, and on SIGHUP; SIGTERM lets requests finish.
 Exit codes: 0 stopped as asked, 1 failed, 2 usage (also: an address that is not loopback).";
 
-/// The hosts that every client on this machine uses.
+/// The loopback host names, which are always on the host allowlist.
 const OWN_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
 
 fn listen(text: &str) -> Result<Listen, String> {
@@ -187,8 +187,8 @@ impl ConnectArgs {
             dir: self.dir.clone(),
             json: false,
         };
-        // The default profile is an operator's: its certificate must not end up behind an open port
-        // by accident.
+        // Do not fall back to the default profile. It holds an operator's certificate, which must
+        // not end up behind an unauthenticated port by accident.
         let Some(deployment) = access.deployment()? else {
             return access.remote(false);
         };
@@ -252,8 +252,8 @@ impl ConnectArgs {
         }))
     }
 
-    /// The local host names, the listen addresses and `--host-allowlist`; `*` must be the only
-    /// entry.
+    /// Builds the host allowlist from the loopback names, the listen addresses and
+    /// `--host-allowlist`. A wildcard is passed on alone, because it must be the only entry.
     fn hosts(&self) -> CommandResult<HostAllowlist> {
         let wildcard = matches!(self.host_allowlist.as_slice(), [only] if matches!(only.as_str(), "*" | "all"));
         let mut hosts = self.host_allowlist.clone();
@@ -310,8 +310,8 @@ pub async fn main(args: ConnectArgs) -> CommandResult {
                 .map(|listen| format!("\nconnect: key manager on {listen}")),
         );
 
-        // Standard output may be the same stalled pipe as the log, and this task must keep handling
-        // signals.
+        // Print from another thread: standard output may be the same stalled pipe as the log, and
+        // this task must keep handling signals.
         if let Err(error) = std::thread::Builder::new().spawn(move || output::line(&text)) {
             tracing::warn!(%error, "cannot print the listen address to standard output");
         }

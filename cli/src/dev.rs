@@ -79,7 +79,8 @@ impl DevArgs {
     }
 }
 
-/// A name in lower case, or the absolute path of a file that exists.
+/// Normalises `--network` to a known name in lower case, or to the absolute path of an existing
+/// file.
 fn network(text: String) -> Result<String, String> {
     let lower = text.to_ascii_lowercase();
     if NETWORKS.contains(&lower.as_str()) {

@@ -4,7 +4,7 @@ use consigner_base::time;
 use consigner_node::config::values::{self, TIME_UNITS};
 use std::time::Duration;
 
-/// The longest life of a certificate: that of a CA of `init`.
+/// The longest certificate lifetime, which matches the lifetime of the CAs that `init` creates.
 const DAYS_MAX: u16 = 3650;
 
 const DAY_SECONDS: u64 = 86_400;
@@ -17,7 +17,7 @@ pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     })
 }
 
-/// Parses [`seconds`], or the bare number that the flag took when it was released.
+/// Parses like [`seconds`], but also accepts a bare number of seconds, as earlier releases did.
 pub(crate) fn seconds_or_number(text: &str) -> Result<Duration, String> {
     text.parse()
         .map(Duration::from_secs)
@@ -36,7 +36,7 @@ pub(crate) fn days(text: &str) -> Result<u16, String> {
         .ok_or_else(|| format!("not a time in whole days from 1d to {DAYS_MAX}d"))
 }
 
-/// Parses [`seconds`], or a date as the time from now until then.
+/// Parses like [`seconds`], but also accepts a date, which gives the time from now until then.
 pub(crate) fn lifetime(text: &str) -> Result<Duration, String> {
     let Some(end_ms) = time::parse(text) else {
         return seconds(text).map_err(|error| {

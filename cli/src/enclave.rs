@@ -38,8 +38,8 @@ impl EnclaveArgs {
         }
     }
 
-    /// The flags, then the environment, then the profile; a profile that a flag names comes before
-    /// the environment.
+    /// The expected measurements. Flags take precedence over the environment, and the environment
+    /// over the profile, unless the profile was named with `--profile`.
     pub fn measurements(&self, access: &AccessArgs) -> CommandResult<Measurements> {
         let environment = profile::enclave_in(&|name| std::env::var(name).ok()).map_err(usage)?;
         let profile = access.enclave()?;
@@ -64,13 +64,13 @@ impl EnclaveArgs {
     }
 }
 
-/// How secrets travel inside TLS, the weakest first.
+/// How secrets are encrypted in addition to TLS, ordered from weakest to strongest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Encryption {
-    /// The node has no keyholder, and sees them.
+    /// The node has no keyholder, and sees the secrets in the clear.
     None,
-    /// Encrypted to the key that the node names as its keyholder's.
+    /// Encrypted to the public key that the node claims is its keyholder's.
     Unattested,
     /// Encrypted to the key of an expected enclave.
     Attested,
@@ -89,7 +89,7 @@ impl Encryption {
     }
 }
 
-/// The accepted kind of keyholder of a node.
+/// The kind of keyholder that a node has, once its evidence was accepted.
 #[derive(Debug, Clone)]
 pub enum Accepted {
     /// No keyholder.
@@ -101,7 +101,7 @@ pub enum Accepted {
 }
 
 impl Accepted {
-    /// What secrets are encrypted to.
+    /// The recipient that secrets must be encrypted to; `None` without a keyholder.
     pub const fn recipient(&self) -> Option<&Recipient> {
         match self {
             Self::Node => None,
@@ -109,7 +109,7 @@ impl Accepted {
         }
     }
 
-    /// How secrets get there.
+    /// The encryption that secrets sent to this node get.
     pub const fn encryption(&self) -> Encryption {
         match self {
             Self::Node => Encryption::None,
@@ -122,13 +122,14 @@ impl Accepted {
 /// Why a node must not be sent secrets.
 #[derive(Debug, Clone)]
 pub enum TrustError {
-    /// Its keyholder does not answer, for this reason.
+    /// The node's keyholder does not answer; holds the reason.
     Down(String),
-    /// An enclave is expected, and it has no keyholder.
+    /// An enclave is expected, but the node has no keyholder.
     NoKeyholder,
-    /// It presents this document, but the operator has named no measurement.
+    /// The node presents this attestation document, but the operator specified no measurement to
+    /// compare it with.
     Unnamed(Box<Document>),
-    /// It is not the expected enclave.
+    /// The node's keyholder is not the expected enclave.
     Distrusted(Distrust),
 }
 
@@ -151,7 +152,7 @@ impl std::fmt::Display for TrustError {
     }
 }
 
-/// The measurements of a document, for people.
+/// Formats the measurements of a document for display.
 pub fn measured(document: &Document) -> String {
     let signer =
         (document.pcr8 != [0; 48]).then(|| format!(", PCR8 {}", hex::encode(document.pcr8)));
@@ -167,12 +168,12 @@ pub fn measured(document: &Document) -> String {
 #[derive(Debug, Clone)]
 pub struct Trust {
     expected: Expected,
-    /// Whether a measurement or a root is named.
+    /// Whether the operator specified a measurement or a root CA, and so requires an enclave.
     pub wants_enclave: bool,
 }
 
 impl Trust {
-    /// Reads the root's file.
+    /// Builds the trust policy, reading the root CA file if one is specified.
     pub fn new(measurements: &Measurements) -> CommandResult<Self> {
         let expected = measurements
             .expected()
@@ -205,17 +206,19 @@ impl Trust {
             )
         };
         let identity = Identity::from(report.identity.as_ref().ok_or_else(down)?);
-        let is_measured = !self.expected.pcr0.is_empty() || self.expected.pcr8.is_some();
+        let has_expected_measurements =
+            !self.expected.pcr0.is_empty() || self.expected.pcr8.is_some();
 
         match identity::verify(&identity, &self.expected, nonce) {
-            Ok(document) if is_measured => {
+            Ok(document) if has_expected_measurements => {
                 Ok(Accepted::Enclave(identity.recipient, Box::new(document)))
             }
             Ok(document) => Err(TrustError::Unnamed(Box::new(document))),
             Err(Distrust::NotAttested) if !self.wants_enclave => {
                 Ok(Accepted::Process(identity.recipient))
             }
-            // No root is named either, so the operator needs to hear of the measurements first.
+            // The operator specified neither a root CA nor measurements. Report the missing
+            // measurements first, rather than the unknown certificate chain.
             Err(Distrust::Document(AttestationError::ForeignChain)) if !self.wants_enclave => {
                 Err(unnamed(&identity))
             }

@@ -60,7 +60,8 @@ pub(crate) fn blocking(command: impl Future<Output = CommandResult>) -> CommandR
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
-    // Boxed: each kind of scheduler would get a copy of every command's code otherwise.
+    // Box the future; otherwise each Tokio scheduler flavour would be compiled with its own copy of
+    // every command's code.
     runtime.block_on(command.boxed_local())
 }
 

@@ -70,7 +70,7 @@ const EXAMPLES: &str = "Examples:
 The configuration goes to stdout; what has no counterpart and the next steps go to stderr, and into it as comments.
 Passwords are never written. Exit codes: 0 written, 1 failed, 2 usage (every problem is named).";
 
-/// A first node.
+/// The configuration of the cluster's first node.
 struct Node {
     settings: Settings,
     /// The address for the administrator.
@@ -186,7 +186,8 @@ impl Node {
         let take_over =
             database.map(|url| format!("{} --web3signer-db {url}", source_flags(&settings)));
         if take_over.is_some() {
-            // A key source would sign from the first start on, while Web3Signer still does.
+            // With a key source, the node would start signing on its first boot, while Web3Signer
+            // still signs with the same keys.
             settings.unset_all("keys.source.");
         }
 
@@ -200,15 +201,15 @@ impl Node {
 
         let metrics = address("metrics.listen").map(|metrics| metrics.port());
         // Skips the two ports after the API's, where Web3Signer's metrics and ours are expected.
-        let first = listen
+        let first_spare_port = listen
             .port()
             .checked_add(3)
             .filter(|port| (1024..65_000).contains(port))
             .unwrap_or(9003);
-        let mut free = (first..)
+        let mut spare_addresses = (first_spare_port..)
             .filter(|port| Some(*port) != metrics)
             .map(loopback);
-        let peer = free.next().unwrap_or(api);
+        let peer = spare_addresses.next().unwrap_or(api);
 
         let mut node = Self {
             settings,
@@ -242,10 +243,10 @@ impl Node {
             node.fill_certificate("api");
         }
 
-        let is_served = HostAllowlist::parse(&node.settings.texts("api.host-allowlist"))
+        let allows_api_host = HostAllowlist::parse(&node.settings.texts("api.host-allowlist"))
             .is_ok_and(|hosts| hosts.allows(&api.to_string()));
-        if node.has_keystore() || !is_served {
-            node.admin = free.next().unwrap_or(api);
+        if node.has_keystore() || !allows_api_host {
+            node.admin = spare_addresses.next().unwrap_or(api);
             node.fill("admin.listen", &node.admin.to_string());
             node.fill_certificate("admin");
         }
@@ -257,7 +258,7 @@ impl Node {
         node
     }
 
-    /// Sets a key unless Web3Signer's options did.
+    /// Sets a setting, unless it was already set from Web3Signer's options.
     fn fill(&mut self, path: &str, text: &str) {
         if let Some(key) = keys::find(path).filter(|_| !self.settings.is_set(path)) {
             self.settings.set(key, text, Origin::COMMAND_LINE);
@@ -441,7 +442,8 @@ impl Node {
         if !master_key.exists() {
             let temporary = dir.join(format!("{MASTER_KEY}.{}.tmp", std::process::id()));
             LocalSealer::create_key_file(&temporary).with_context(write_failed(&master_key))?;
-            // A link never replaces a master key that has appeared meanwhile.
+            // Unlike a rename, a hard link fails rather than replace a master key that has appeared
+            // meanwhile.
             let placed =
                 std::fs::hard_link(&temporary, &master_key).and(std::fs::remove_file(&temporary));
             placed

@@ -12,7 +12,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A node answers without waiting for anything.
+/// Short, because a node answers health requests without waiting for anything.
 const DEADLINE: Duration = Duration::from_secs(3);
 
 const DEFAULT_URL: &str = "http://127.0.0.1:9002";
@@ -70,7 +70,8 @@ pub async fn main(args: HealthArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// Problems are failures, not usage errors: Docker reserves exit code 2 of a health check.
+/// The address of the node's metrics listener. Errors use exit code 1 rather than 2, which Docker
+/// reserves in health checks.
 fn metrics_address(file: &Path) -> CommandResult<SocketAddr> {
     let loaded = config::load(file, config::environment(), &[]).map_err(failed)?;
     let metrics = loaded.config.metrics.ok_or_else(|| {

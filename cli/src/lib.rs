@@ -109,8 +109,9 @@ pub enum Command {
 }
 
 impl Cli {
-    /// Parses the program's arguments. A Web3Signer command line is treated as `run`. Its options
-    /// never reach `clap`, which does not know their syntax and would quote their values in errors.
+    /// Parses the program's arguments. A Web3Signer command line is treated as `run`. Web3Signer's
+    /// options are split off before `clap` runs, because `clap` does not know their syntax and
+    /// would quote their values in errors.
     fn read(mut words: Vec<OsString>) -> Result<Self, clap::Error> {
         if web3signer::begins_command_line(words.get(1..).unwrap_or_default()) {
             words.insert(1, "run".into());
@@ -124,22 +125,24 @@ impl Cli {
             return Self::try_parse_from(words);
         };
 
+        // For one of our own `run` options, returns whether it takes a value; `None` for any other
+        // option.
         let is_ours = |name: &str| {
             let arg = run.get_arguments().find(|arg| arg.get_long() == Some(name));
             arg.map(|arg| arg.get_action().takes_values())
                 .or_else(|| matches!(name, "help" | "h").then_some(false))
         };
-        let (line, ours) = CommandLine::split(&words.split_off(2), is_ours);
-        words.extend(ours);
+        let (web3signer_line, own_args) = CommandLine::split(&words.split_off(2), is_ours);
+        words.extend(own_args);
 
-        let needs_file = !line.replaces_config();
+        let needs_file = !web3signer_line.replaces_config();
         let command = command.mut_subcommand("run", |run| {
             run.mut_arg("config", |arg| arg.required(needs_file))
         });
 
         let mut cli = Self::from_arg_matches(&command.try_get_matches_from(words)?)?;
         if let Command::Run(args) = &mut cli.command {
-            args.web3signer = line;
+            args.web3signer = web3signer_line;
         }
         Ok(cli)
     }
@@ -147,7 +150,7 @@ impl Cli {
 
 /// Runs the command line, and ends the process with its exit code.
 pub fn main() -> ! {
-    let _last_lines = FinishLog;
+    let _flush_log_on_panic = FinishLog;
     let cli = Cli::read(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
 
     let result = match cli.command {
@@ -171,7 +174,8 @@ pub fn main() -> ! {
     };
     let exit = result.unwrap_or_else(|error| error.report());
 
-    // Code that writes to standard output flushes it. Flushing here would hang if nobody reads it.
+    // Standard output is not flushed here, because that would hang if nobody reads it. Code that
+    // writes to it flushes it itself.
     consigner_node::serve::exit_process(exit as u8)
 }
 

@@ -3,7 +3,7 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::path::Path;
 
-/// The system allocator takes a tenth of the CPU time of a signature.
+/// mimalloc, because the system allocator accounts for a tenth of the CPU time of a signature.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -13,7 +13,8 @@ const MACOS_OPEN_MAX: u64 = 10_240;
 fn main() {
     raise_open_file_limit();
 
-    // Tests of upgrades need a binary with newer rules, and a second build would take minutes.
+    // Upgrade tests need a binary with newer rules. A second build would take minutes, so a debug
+    // build simulates the next release when it is invoked under this name.
     let name = std::env::args_os().next().unwrap_or_default();
     if cfg!(debug_assertions) && Path::new(&name).ends_with("consigner-next-rules") {
         consigner_rules::play_next_release();
@@ -22,8 +23,8 @@ fn main() {
     consigner_cli::main()
 }
 
-/// Callers without a certificate can use up the usual soft limit of 1,024, and a node that cannot
-/// open a file must stop.
+/// Raises the soft limit of open files to the hard limit. Unauthenticated connections can exhaust
+/// the usual 1,024, and a node that cannot open a file must stop.
 fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let wanted = match limit.maximum {

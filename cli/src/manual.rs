@@ -32,7 +32,7 @@ pub struct ManArgs {
 }
 
 pub(crate) fn completions(args: &CompletionsArgs, mut program: Command) -> Exit {
-    // Into memory, because the generator panics if its reader has gone.
+    // Generate into memory, because the generator panics if standard output is a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut program, "consigner", &mut script);
     output::line(String::from_utf8_lossy(&script).trim_end());
@@ -57,17 +57,19 @@ pub(crate) fn man(args: &ManArgs, program: Command) -> CommandResult {
 
 /// Writes the page of a command and those of its subcommands, and counts them.
 fn write_pages(command: &Command, dir: &Path) -> io::Result<usize> {
-    // The generator would run the lines of the examples together.
+    // Leave out the examples, whose lines the generator would join; they are appended below.
     let man = Man::new(command.clone().after_help(None).after_long_help(None))
         .source(concat!("consigner ", env!("CARGO_PKG_VERSION")))
-        // An empty date is left out of the title line, and the source would take its place.
+        // Pass a quoted empty date. A truly empty one is omitted from the title line, and the
+        // source would shift into its place.
         .date("\"\"")
         .manual("Consigner Manual");
 
     let mut page = Vec::new();
     man.render(&mut page)?;
 
-    // Flags and paths must not be hyphenated, and then no line can be justified.
+    // Turn off hyphenation, which would break flags and paths, and justification, which needs
+    // hyphenation.
     let mut page = String::from_utf8_lossy(&page)
         .replacen(".SH NAME", ".nh\n.ad l\n.SH NAME", 1)
         .into_bytes();

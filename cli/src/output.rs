@@ -2,7 +2,7 @@
 
 pub use consigner_base::output::{line, table};
 
-/// One line on stderr.
+/// Prints one line to stderr, prefixed with the program's name.
 pub fn complain(text: &str) {
     consigner_node::serve::logging::plain(&format!("consigner: {text}"));
 }

@@ -4,7 +4,7 @@ use crate::output::{self, cell};
 use consigner_api::wire::{Counts, Finding, IdleValidator, Overview, Refusal, Section};
 use consigner_base::time::format_ms;
 
-/// Rows of each list; the page and `--json` have more.
+/// The most rows shown per list; the status page and `--json` show more.
 const ROWS_MAX: usize = 3;
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -35,7 +35,7 @@ pub fn verdict(overview: &Overview) -> String {
     printable(&lines)
 }
 
-/// The last hour, and the sections that follow it on the page.
+/// Renders the activity of the last hour, and the sections that follow it on the status page.
 pub fn facts(overview: &Overview) -> String {
     let row = |name: &str, pick: fn(&Counts) -> u64| {
         let total = pick(&overview.total(overview.minutes.len()));
@@ -182,8 +182,8 @@ fn refusal(refusal: &Refusal, overview: &Overview) -> String {
     )
 }
 
-/// Joins lines. Names and reasons quote what callers sent, which must not steer the terminal or
-/// forge a line.
+/// Joins lines, escaping control characters. Names and reasons contain text sent by callers, which
+/// must not be able to control the terminal or forge a line.
 pub fn printable(lines: &[impl AsRef<str>]) -> String {
     let visible = |letter: char| {
         if letter.is_control() {

@@ -1,4 +1,5 @@
-//! Keeps nodes on Linux. The commands that manage a cluster also run on macOS.
+//! Restricts commands that run nodes to Linux. Commands that only manage a cluster also run on
+//! macOS.
 
 use crate::exit::{CommandResult, usage};
 

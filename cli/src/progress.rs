@@ -4,10 +4,10 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
-/// Often enough to look alive, seldom enough to cost nothing.
+/// The update interval on a terminal: frequent enough to look responsive, at negligible cost.
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A log is read later; a line every few seconds is enough.
+/// The update interval when stderr is not a terminal, where every update adds a line.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A progress line. It goes to stderr, so that stdout holds only the command's result.
@@ -52,12 +52,12 @@ impl Progress {
 
     /// Shows the caller's text, if an update is due.
     pub fn show(&mut self, text: impl FnOnce() -> String) {
-        let every = if self.terminal {
+        let interval = if self.terminal {
             TERMINAL_INTERVAL
         } else {
             LOG_INTERVAL
         };
-        if self.shown.elapsed() < every {
+        if self.shown.elapsed() < interval {
             return;
         }
 

@@ -41,7 +41,8 @@ pub(crate) fn escaped(text: &str) -> String {
         .collect()
 }
 
-/// The same for JSON, as `\uXXXX`; the value stays the same.
+/// Like [`escaped`], but for JSON text. It uses `\uXXXX` escapes, so the decoded value is
+/// unchanged.
 pub(crate) fn escaped_json(text: &str) -> String {
     let is_kept = |c: char| matches!(c, '\n' | '\r' | '\t') || !is_invisible(c);
     text.chars()
@@ -63,7 +64,8 @@ fn is_invisible(c: char) -> bool {
         || matches!(c, '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
-/// Shows the progress of a verification, counting in `unit`s of `size`.
+/// A callback that shows the progress of a verification. Counts are divided by `size` and labelled
+/// with `unit`.
 pub(crate) fn verify_progress(unit: &'static str, size: u64) -> impl FnMut(u64, u64) {
     let mut progress = None;
     move |done, total| {
@@ -73,7 +75,8 @@ pub(crate) fn verify_progress(unit: &'static str, size: u64) -> impl FnMut(u64, 
     }
 }
 
-/// Appends `item`, and drops the oldest beyond `max`; 0 keeps all.
+/// Appends `item`, dropping the oldest item if there are more than `max`. A `max` of 0 means no
+/// limit.
 pub(crate) fn keep_newest<T>(items: &mut VecDeque<T>, item: T, max: usize) {
     items.push_back(item);
     if max > 0 && items.len() > max {

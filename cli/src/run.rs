@@ -122,7 +122,8 @@ fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
         .text("log.format")
         .is_some_and(|format| format.eq_ignore_ascii_case("json"));
 
-    // Both formats go through the log's queue: a process that hangs in a write is never restarted.
+    // Both formats go through the log's queue, because a direct write could block forever and the
+    // process would then never exit and be restarted.
     let format = if is_json {
         LogFormat::Json
     } else {
@@ -178,17 +179,19 @@ pub fn main(args: &RunArgs) -> CommandResult {
         .enable_all()
         .build()?;
 
-    // Needed before any file is read; the preflight reports what is wrong with it.
-    let early = config::resolve(&settings).ok().map(|loaded| loaded.config);
-    // Installed first, because loaders set gauges. Without it nothing is recorded.
-    if early
+    // Resolve the configuration early, because metrics and the watchdog must be set up before any
+    // other file is read. Errors are ignored here; the preflight reports them.
+    let early_config = config::resolve(&settings).ok().map(|loaded| loaded.config);
+    // Install the metrics recorder before loading, because loaders set gauges that would otherwise
+    // be lost.
+    if early_config
         .as_ref()
         .is_some_and(|config| config.metrics.is_some())
     {
         consigner_net::prometheus::recorder();
     }
 
-    let watchdog = early.as_ref().map(serve::watch_start).transpose()?;
+    let watchdog = early_config.as_ref().map(serve::watch_start).transpose()?;
     let loading = async {
         // A SIGHUP during startup must not end the process.
         let _hangup = tokio::signal::unix::signal(SignalKind::hangup());
@@ -218,7 +221,7 @@ pub fn main(args: &RunArgs) -> CommandResult {
         _ => {}
     }
 
-    // Boxed for the same reason as other commands.
+    // Boxed to avoid duplicated code; see `exit::blocking`.
     let result = runtime.block_on(
         serve::until_stopped(prepared, VERSION, watchdog, args.stop_with_stdin).boxed_local(),
     );

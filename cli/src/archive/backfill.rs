@@ -1,5 +1,5 @@
-//! `consigner archive backfill`: makes the leader refill a database that lost rows, without waiting
-//! for its next try.
+//! `consigner archive backfill`: makes the leader refill a database that lost rows right away,
+//! instead of at its next scheduled attempt.
 
 use crate::access::AccessArgs;
 use crate::exit::CommandResult;

@@ -1,4 +1,4 @@
-//! An archive in a database, as the commands read it.
+//! Read access to an archive in a database, shared by the `archive` commands.
 
 use crate::progress::Progress;
 use consigner_base::bail;
@@ -17,7 +17,7 @@ pub(super) struct Database {
 }
 
 impl Database {
-    /// Connects, to read the rows of `only` or of all clusters.
+    /// Connects to the database and selects the cluster `only`, or all clusters if it is `None`.
     pub(super) async fn open(options: &ArchiveDb, only: Option<ClusterId>) -> Result<Self> {
         let mut archive = options.connect().await?;
         archive.check_schema().await?;

@@ -1,8 +1,9 @@
 //! `consigner archive export`: every block and attestation of an archive as an interchange file
 //! (EIP-3076).
 //!
-//! The file is streamed in bounded memory, so a validator may be listed more than once. Maxima that
-//! stand in for missing rows come last.
+//! The file is streamed in bounded memory, so a validator may be listed more than once. Where rows
+//! are missing, the validator's highest slot and epochs are written in their place, at the end of
+//! the file.
 
 use super::local::{Tail, read_rows};
 use super::source::{LocalArchive, Source, SourceArgs};
@@ -70,13 +71,13 @@ struct Export {
     sink: Sink,
     only: Selection,
     root: Root,
-    /// Records not yet written, and their count.
+    /// Records not yet written; `count` is their number.
     waiting: Interchange,
     count: usize,
     written: u64,
     known: Maxima,
     floors: Floors,
-    /// Records that the file lacks.
+    /// Descriptions of the records that the file lacks.
     missing: Vec<String>,
     /// Notes on how recent the records are.
     notes: Vec<String>,
@@ -175,7 +176,8 @@ impl Export {
         }
     }
 
-    /// Adds the maxima of a history, where they are above everything exported so far.
+    /// Adds the highest slot and epochs of `history`, unless the records exported so far already
+    /// reach them.
     fn cover(&mut self, history: &HistoryImport) -> Result<()> {
         if !self.wants(&history.public_key) {
             return Ok(());
@@ -216,8 +218,8 @@ impl Export {
             .context(UNWRITABLE)
     }
 
-    /// Covers the floors in force, after all records. Those of a node's `state` are newer than
-    /// those of its rows.
+    /// Adds the floors currently in force; call it after all records were added. A node's `state`
+    /// is preferred if available, because its floors are newer than the ones in the rows.
     fn cover_floors(&mut self, state: Option<&State>) -> Result<()> {
         let floors: Vec<HistoryImport> = match state {
             Some(state) => state.covered_histories().collect(),
@@ -241,8 +243,11 @@ impl Export {
         Ok(())
     }
 
-    /// Writes the floor that rules 2 to 4 merged into every history, which has no rows of its own.
-    /// Call it before [`Self::cover`], or the unwritten floor would hide what that has to add.
+    /// Writes the floor that rules versions 2 to 4 merged into every history without producing
+    /// rows.
+    ///
+    /// Call this before [`Self::cover`]. Otherwise `cover` would treat the unwritten floor as
+    /// already exported and skip the records below it.
     fn write_merged_floor(&mut self) -> Result<()> {
         let histories: Vec<HistoryImport> = self
             .known
@@ -358,18 +363,21 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
     // Failing to write is fatal, whereas the node's state can stand in for rows that cannot be
     // read.
     let mut write_result = Ok(());
-    let read = read_rows(archive, |row| {
+    let read_result = read_rows(archive, |row| {
         write_result = export.change(&row.change);
         write_result.clone()
     });
     write_result?;
     export.write_merged_floor()?;
 
-    match read {
-        Ok(read) => {
-            let has_newest = read.tail == Tail::Read || disk.is_ok() && read.tail == Tail::Absent;
-            let tail = (!has_newest).then(|| read.tail_note());
-            export.missing.extend(read.faults.into_iter().chain(tail));
+    match read_result {
+        Ok(summary) => {
+            let has_newest_rows =
+                summary.tail == Tail::Read || disk.is_ok() && summary.tail == Tail::Absent;
+            let tail = (!has_newest_rows).then(|| summary.tail_note());
+            export
+                .missing
+                .extend(summary.faults.into_iter().chain(tail));
         }
         Err(error) if disk.is_ok() => export.missing.push(error.to_string()),
         Err(error) => return Err(error),
@@ -403,7 +411,7 @@ fn disk_caveats(disk: &restore::Source) -> Vec<String> {
     let diverged = disk
         .diverged
         .map(|diverged| format!("{}: {diverged}: its snapshot or log was altered", disk.name));
-    let awaits = disk.state.awaits_first_resume().then(|| {
+    let never_resumed = disk.state.awaits_first_resume().then(|| {
         format!(
             "{}: the cluster was restored and never resumed; what its predecessor signed after \
              the newest backup is missing: also export from the predecessor's disks or archive, \
@@ -412,7 +420,7 @@ fn disk_caveats(disk: &restore::Source) -> Vec<String> {
         )
     });
 
-    diverged.into_iter().chain(awaits).collect()
+    diverged.into_iter().chain(never_resumed).collect()
 }
 
 /// The genesis validators root in the cluster's first row.

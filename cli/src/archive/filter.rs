@@ -8,7 +8,7 @@ use consigner_storage::archive::project::Table;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-/// For networks that are not known by name.
+/// Fallback for networks that are not known by name.
 const SLOTS_PER_EPOCH: u64 = 32;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -73,8 +73,8 @@ pub(super) struct FilterArgs {
 }
 
 impl FilterArgs {
-    /// The filter for rows of this network. An epoch selects the blocks in it too, and its length
-    /// depends on the network.
+    /// Builds the row filter. The network is needed because `--epoch` also selects the blocks of
+    /// that epoch, and the number of slots per epoch depends on the network.
     pub(super) fn on(&self, network: Option<&str>) -> RowFilter {
         let slots_per_epoch = network
             .and_then(Network::by_name)
@@ -101,7 +101,7 @@ impl FilterArgs {
     }
 }
 
-/// `7`, or `7-9`.
+/// Parses a single number (`7`) or an inclusive range (`7-9`).
 fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
     let number = |text: &str| {
         text.parse::<u64>()

@@ -22,7 +22,7 @@ const UNREACHABLE: &str = "cannot query the live cluster";
 pub(super) struct Live {
     client: ClusterClient,
     before: Maxima,
-    /// The end of the archive that the cluster agreed on.
+    /// The committed archive cursor: the position up to which the archive must be complete.
     pub(super) mark: Option<ArchiveCursor>,
     /// The cluster id; older nodes do not report it.
     #[cfg(feature = "postgres")]
@@ -52,7 +52,7 @@ impl Comparison {
 }
 
 impl Live {
-    /// Call it before the archive is read.
+    /// Captures the cluster's cursor and watermarks. Call this before reading the archive.
     pub(super) async fn before(client: ClusterClient) -> Result<Self> {
         let mark = match archive::mark(&client).await.context(UNREACHABLE)? {
             Some(mark) => Some(ArchiveCursor {
@@ -76,49 +76,49 @@ impl Live {
         })
     }
 
-    /// Compares with the maxima of the rows up to `after`; `is_whole` if those start with the
-    /// cluster's first row.
+    /// Compares the cluster's watermarks with `archived`, the maxima of the rows up to log index
+    /// `after`. `is_whole` says whether those rows start with the cluster's first row.
     pub(super) async fn compare(
         &self,
         mut archived: Maxima,
         after: u64,
         is_whole: bool,
     ) -> Result<Comparison> {
-        let mut compared = Comparison {
+        let mut comparison = Comparison {
             mark: self.mark.map(|mark| mark.index),
             ..Comparison::default()
         };
 
         let since = self.add_newer_rows(after, &mut archived).await?;
-        let now = watermarks(&self.client).await?;
-        compared.validators = now.len();
-        compared.invented = archived
-            .beyond(&now, "in the archive, in the cluster")
+        let current_watermarks = watermarks(&self.client).await?;
+        comparison.validators = current_watermarks.len();
+        comparison.invented = archived
+            .beyond(&current_watermarks, "in the archive, in the cluster")
             .take(LISTED_MAX)
             .collect();
 
         if !is_whole {
-            compared.notes.push(
+            comparison.notes.push(
                 "the archive lacks the cluster's earliest rows, so missing signatures were not \
                  checked for"
                     .to_owned(),
             );
         } else if since > after.saturating_add(1) {
-            compared.notes.push(format!(
+            comparison.notes.push(format!(
                 "no node has the rows of log indexes {} to {}; missing signatures were not \
                  checked for",
                 after.saturating_add(1),
                 since.saturating_sub(1)
             ));
         } else {
-            compared.missing = self
+            comparison.missing = self
                 .before
                 .beyond(&archived, "in the cluster, in the archive")
                 .take(LISTED_MAX)
                 .collect();
         }
 
-        Ok(compared)
+        Ok(comparison)
     }
 
     /// Adds the rows after `after` from the most complete node. Returns the log index from which
@@ -129,10 +129,10 @@ impl Live {
 
         for endpoint in self.client.endpoints() {
             match recorded_after(&self.client.only(endpoint), after).await {
-                Ok((starts, files)) => {
-                    // A hole may be filled between two pages; the earlier page still lacks its
-                    // rows.
-                    let since = starts.iter().try_fold(0, |since: u64, start| {
+                Ok((page_starts, files)) => {
+                    // Use the highest start index of all pages: if the node fills a hole between
+                    // two requests, the page fetched earlier still lacks those rows.
+                    let since = page_starts.iter().try_fold(0, |since: u64, start| {
                         parse(start).map(|start| since.max(start))
                     })?;
                     if best
@@ -155,8 +155,8 @@ impl Live {
     }
 }
 
-/// Fetches a node's records after `after`, and for each page the log index from which it is
-/// complete.
+/// Fetches a node's records after log index `after`, page by page. Also returns, for each page, the
+/// log index from which the node's records were complete.
 async fn recorded_after(
     client: &ClusterClient,
     after: u64,

@@ -25,7 +25,7 @@ const STATE: &str = "state";
 
 const UNREADABLE_STORE: &str = "the newest rows cannot be read";
 
-/// The store holds sealed keys too.
+/// Mode of the temporary copy, which must be private because the store also holds sealed keys.
 const OWNER_ONLY: u32 = 0o700;
 
 /// Whether the newest rows, which only the store has, were read.
@@ -47,7 +47,7 @@ pub(super) struct ReadSummary {
     /// Unreadable or missing rows.
     pub(super) faults: Vec<String>,
     pub(super) tail: Tail,
-    /// The entries of which the store has all rows.
+    /// The log index ranges for which the store has every row.
     pub(super) in_store: Ranges,
 }
 
@@ -91,8 +91,8 @@ pub(super) fn read_rows(
     };
 
     if let Some(store) = store {
-        // Without a segment the first row is unknown: retention or a snapshot may have removed
-        // some.
+        // Check for missing rows only after the end of the segments. Without a segment, there is no
+        // way to know where the rows should start: retention or a snapshot may have removed some.
         let since = store.outbox_since().context(UNREADABLE_STORE)?;
         if let Some(since) = since.filter(|since| segments_end > 0 && *since != u64::MAX) {
             summary.faults.extend(
@@ -137,8 +137,8 @@ impl ReadSummary {
         }
     }
 
-    /// Reads the segments, and in the holes between them the store. Returns the log index at which
-    /// they end.
+    /// Reads the segments, filling the holes between them from the store. Returns the log index at
+    /// which the segments end.
     fn read_segments(
         &mut self,
         archive: &LocalArchive,
@@ -223,12 +223,13 @@ static COPIES: AtomicU64 = AtomicU64::new(0);
 struct StoreCopy(PathBuf);
 
 impl StoreCopy {
-    /// `None` if a node is running on the directory.
+    /// Copies the store of `data_dir`. Returns `None` if a node is running on that directory.
     fn of(data_dir: &Path) -> Result<Option<Self>> {
         // A directory without a lock file is a copy; no node runs on it.
         let lock = data_dir.join(LOCK);
         let guard = lock.is_file().then(|| RealDisk.lock(&lock)).transpose();
         let guard = guard.with_context(|| format!("locking {}", lock.display()))?;
+        // `Some(None)`: the lock file exists, but a running node holds the lock.
         if matches!(guard, Some(None)) {
             return Ok(None);
         }

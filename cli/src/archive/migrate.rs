@@ -69,8 +69,8 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
     let mut archive = database.connect().await?;
 
     if let Some(cluster) = &args.adopt {
-        // Two clusters that sign with the same keys get them slashed, so name the one that wrote
-        // last.
+        // Two clusters that sign with the same keys get the validators slashed, so warn about the
+        // other cluster that last wrote to this archive.
         match archive.other_writer(cluster, None).await {
             Ok(Some(other)) => output::complain(&consigner_node::archive::one_must_stop(&other)),
             Ok(None)

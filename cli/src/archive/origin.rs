@@ -22,7 +22,8 @@ impl Origins {
         let (key, has_history) = if let Some(signed) = change.signed() {
             (signed.public_key, false)
         } else if let Change::KeyAdded(key) = change {
-            // In a restored cluster the key may be returning to an older history.
+            // In a restored cluster, the key may have an earlier history that these rows do not
+            // show.
             (*key, self.has_first_cluster)
         } else if let Change::HistoryMerged(history) = change {
             (history.public_key, true)
@@ -41,8 +42,8 @@ impl Origins {
         }
     }
 
-    /// Describes what is missing, after the last row of a cluster was added; names only wanted
-    /// validators.
+    /// Describes the histories that are missing, listing only validators that pass `is_wanted`.
+    /// Call it after adding the last row of `cluster`.
     pub(super) fn missing(
         &self,
         cluster: &ClusterId,

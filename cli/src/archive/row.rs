@@ -6,7 +6,7 @@ use consigner_rules::archive::ArchiveRow;
 use consigner_storage::archive::project::{Marks, Projection, unescape};
 use serde::Serialize;
 
-/// Slots and epochs are strings, because they may exceed the 53 bits that every JSON reader holds.
+/// Slots and epochs are strings, because many JSON parsers lose precision above 53 bits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct ShownRow {
     /// The cluster's id.
@@ -17,7 +17,7 @@ pub(super) struct ShownRow {
     time_ms: u64,
     /// `signed`, `refused`, or the kind of event.
     what: String,
-    /// `block`, `attestation`, `exit`; nothing for an event.
+    /// `block`, `attestation` or `exit`; `None` for an event.
     #[serde(skip_serializing_if = "Option::is_none")]
     duty: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -42,7 +42,7 @@ pub(super) struct ShownRow {
 impl ShownRow {
     pub(super) fn of(lineage: &str, row: &ArchiveRow) -> Self {
         let columns = &Projection::of(&row.change);
-        let text = |number: Option<u64>| number.map(|number| number.to_string());
+        let to_text = |number: Option<u64>| number.map(|number| number.to_string());
         let Marks {
             slot,
             source_epoch,
@@ -71,9 +71,9 @@ impl ShownRow {
             what: what.to_owned(),
             duty: request.map(|request| duty(request.duty)),
             pubkey: columns.public_key().map(ToString::to_string),
-            slot: text(slot),
-            source_epoch: text(source_epoch),
-            target_epoch: text(target_epoch),
+            slot: to_text(slot),
+            source_epoch: to_text(source_epoch),
+            target_epoch: to_text(target_epoch),
             signing_root: request.map(|request| request.signing_root.to_string()),
             client: request
                 .map(|request| unescape(&request.peer).unwrap_or_else(|| request.peer.clone())),
@@ -82,7 +82,7 @@ impl ShownRow {
         }
     }
 
-    /// The columns of [`HEAD`].
+    /// The row's table cells, in the order of [`HEAD`].
     pub(super) fn cells(&self) -> Vec<String> {
         let what = match self.duty {
             Some(duty) => format!("{} {duty}", self.what),

@@ -13,12 +13,12 @@ use consigner_storage::database::{ArchiveDb, ChannelBinding, PasswordSource, Ser
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The error of a build without Postgres.
+/// Error message for builds without Postgres support.
 #[cfg(not(feature = "postgres"))]
 pub(super) const NOT_COMPILED: &str =
     "this program was built without Postgres (feature `postgres`)";
 
-/// The subdirectory of a data directory.
+/// The subdirectory of a data directory that holds the segments.
 const SEGMENTS: &str = "archive";
 
 /// Whether the password exchange must be bound to the TLS channel.
@@ -100,9 +100,9 @@ pub(super) enum Source {
 pub(super) struct LocalArchive {
     /// The data directory, whose store has the newest rows; `None` for a copy of segments alone.
     pub(super) data_dir: Option<PathBuf>,
-    /// The segments.
+    /// The directory that holds the segments.
     pub(super) dir: PathBuf,
-    /// The cluster that must have written them.
+    /// The cluster that the segments must belong to.
     pub(super) cluster_id: ClusterId,
     /// The genesis validators root and the network's name, if a configuration states them.
     pub(super) genesis: Option<Root>,
@@ -112,7 +112,8 @@ pub(super) struct LocalArchive {
 impl DbArgs {
     /// The database that the flags or the configuration name, if they name one.
     pub(super) fn database(&self) -> CommandResult<Option<ArchiveDb>> {
-        // Reading a whole archive takes longer than the writes that a node's deadline is meant for.
+        // Override the node's deadline: it is sized for writes, and reading a whole archive takes
+        // longer.
         let deadline = self.db_deadline;
         if let Some(config) = self.configured()? {
             return Ok(config.archive.postgres.map(|postgres| ArchiveDb {
@@ -206,7 +207,8 @@ impl SourceArgs {
     }
 }
 
-/// A data directory names its cluster; a copy of segments does not.
+/// Locates the archive in `dir`. A data directory records which cluster it belongs to; for a bare
+/// copy of segments, the cluster must be given as `expected`.
 fn in_directory(dir: &Path, expected: Option<ClusterId>) -> CommandResult<LocalArchive> {
     let segments_only = |cluster_id| LocalArchive {
         data_dir: None,
@@ -255,14 +257,14 @@ mod tests {
 
     #[test]
     fn a_database_proves_who_it_is_unless_the_operator_insists() {
-        let named = |more: &str| {
+        let database_with = |more: &str| {
             parsed(&format!("x --url postgres://a@b/c{more}"))
                 .db
                 .database()
         };
-        assert_eq!(named("").unwrap_err().report(), Exit::Usage);
+        assert_eq!(database_with("").unwrap_err().report(), Exit::Usage);
 
-        let strict = named(" --db-ca ca.pem --db-password-file p")
+        let strict = database_with(" --db-ca ca.pem --db-password-file p")
             .unwrap()
             .unwrap();
         assert_eq!(strict.channel_binding, ChannelBinding::Require);
@@ -274,20 +276,21 @@ mod tests {
             }
         );
 
-        let pooled = named(" --db-ca ca.pem --db-password-env P --db-channel-binding prefer")
-            .unwrap()
-            .unwrap();
+        let pooled =
+            database_with(" --db-ca ca.pem --db-password-env P --db-channel-binding prefer")
+                .unwrap()
+                .unwrap();
         assert_eq!(
             (pooled.channel_binding, pooled.password),
             (ChannelBinding::Prefer, PasswordSource::Env("P".to_owned()))
         );
 
-        let open = named(" --db-insecure-no-tls").unwrap().unwrap();
+        let insecure = database_with(" --db-insecure-no-tls").unwrap().unwrap();
         assert_eq!(
-            (open.server, open.channel_binding),
+            (insecure.server, insecure.channel_binding),
             (ServerProof::None, ChannelBinding::Prefer)
         );
-        assert_eq!(open.deadline, Duration::from_secs(300));
+        assert_eq!(insecure.deadline, Duration::from_secs(300));
     }
 
     #[test]

@@ -134,13 +134,13 @@ fn row(view: &ArchiveView) -> NodeStatus {
                 .map(|trouble| describe_failure("over", trouble)),
         );
 
-        let gap = |(after, upto): &(u64, u64)| {
+        let describe_gap = |(after, upto): &(u64, u64)| {
             format!(
                 "GAP: the rows of the log indexes {} to {upto} are lost for good",
                 after.saturating_add(1)
             )
         };
-        notes.extend(exporter.gaps.iter().map(gap));
+        notes.extend(exporter.gaps.iter().map(describe_gap));
         if exporter.insecure {
             notes.push(
                 "the connection to the database is not encrypted, and the server is not \
@@ -212,15 +212,15 @@ fn describe_failure(when: &str, trouble: &ExportFailure) -> String {
         last_ms,
         times,
     } = trouble;
-    let time = consigner_base::time::format_with_millis;
+    let format_time = consigner_base::time::format_with_millis;
     format!(
         "{when} [{class}] {reason} ({times} times, {} to {})",
-        time(*since_ms),
-        time(*last_ms)
+        format_time(*since_ms),
+        format_time(*last_ms)
     )
 }
 
-/// `17 KiB`.
+/// Formats a byte count, e.g. `17 KiB`.
 fn size(bytes: u64) -> String {
     match bytes {
         0..1024 => format!("{bytes} B"),

@@ -44,23 +44,24 @@ replaced by another, 2 usage, 3 intact, but with recorded gaps.";
 struct ClusterReport {
     /// The cluster's id.
     lineage: String,
-    /// Rows verified.
+    /// The number of rows verified.
     rows: u64,
-    /// The log index at which they end.
+    /// The log index of the last row.
     upto: u64,
     /// The chain hash at that index.
     chain: Option<String>,
     faults: Vec<String>,
     /// Recorded losses.
     gaps: Vec<String>,
-    /// The cluster that was adopted to replace this live one, and writes to the archive.
+    /// The ID of a newer cluster that was adopted to replace this live one and now writes to the
+    /// archive.
     #[serde(skip_serializing_if = "Option::is_none")]
     replaced_by: Option<String>,
     notes: Vec<String>,
     /// The comparison with the live cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     live: Option<Comparison>,
-    /// The source's own report.
+    /// The raw verification report of the database or the segments.
     details: Value,
 }
 
@@ -219,8 +220,8 @@ async fn verify_database(
 
         if let Some(live) = live {
             // A restored cluster also knows what its predecessors signed.
-            let knows_all = args.source.lineage.is_none() && is_newest;
-            let scopes = if knows_all {
+            let include_all_clusters = args.source.lineage.is_none() && is_newest;
+            let scopes = if include_all_clusters {
                 vec![None]
             } else {
                 clusters[..=position].iter().map(Some).collect()
@@ -261,24 +262,24 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Clu
     let mut report = archive.dir.is_dir().then(verify).transpose()?;
 
     let mut maxima = Maxima::default();
-    let read = read_rows(archive, |row| {
+    let summary = read_rows(archive, |row| {
         maxima.add_change(&row.change);
         Ok(())
     })?;
     if let Some(report) = &mut report {
-        report.holes.remove_all(&read.in_store);
+        report.holes.remove_all(&summary.in_store);
     }
 
     let mut result = ClusterReport {
         lineage: archive.cluster_id.to_string(),
-        rows: read.rows,
-        upto: read.last,
-        notes: vec![read.tail_note()],
+        rows: summary.rows,
+        upto: summary.last,
+        notes: vec![summary.tail_note()],
         details: serde_json::to_value(&report)?,
         ..ClusterReport::default()
     };
 
-    let mut more_faults = read.faults;
+    let mut more_faults = summary.faults;
     if let Some(report) = &report {
         result.chain = Some(report.mark.chain.to_string());
         result.faults = listed(&report.damaged, report.more_faults);
@@ -286,7 +287,8 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Clu
             .faults
             .extend(report.holes.as_slice().iter().map(missing_rows));
 
-        // Reading finds some of the same faults again.
+        // Reading the rows finds some of the faults that segment verification already reported;
+        // drop those duplicates.
         let names_damaged_file = |fault: &str| {
             report
                 .damaged
@@ -306,7 +308,7 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Clu
 
     if let Some(live) = live {
         let is_whole = report.is_none_or(|report| report.base.is_none());
-        result.live = Some(live.compare(maxima, read.last, is_whole).await?);
+        result.live = Some(live.compare(maxima, summary.last, is_whole).await?);
     }
 
     Ok(result)

@@ -14,8 +14,10 @@ pub struct Anchors {
     pub silent: Vec<String>,
 }
 
-/// Asks every endpoint, because an attacker with a node's disk may control its answers too; the
-/// newest anchor wins. Fails if no endpoint answers, or if two report different hashes for one
+/// Fetches and merges the anchors of all endpoints, keeping the newest one per node and key.
+///
+/// Every endpoint is queried, because an attacker who controls a node's disk may control that
+/// node's responses too. Fails if no endpoint answers, or if two report different hashes for one
 /// line.
 pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
     let mut merged = Anchors::default();

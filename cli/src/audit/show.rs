@@ -56,7 +56,7 @@ pub(super) const EXAMPLES: &str = "Examples:
 Lines are sorted by time. Use `consigner audit verify` to check that none is missing.
 Exit codes: 0 done (even if nothing matches), 1 some lines cannot be read, 2 usage.";
 
-/// The fields that the flags select by.
+/// The fields of an audit line that the filter flags are matched against.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct FilterFields {
@@ -156,7 +156,7 @@ pub(super) fn main(args: &ShowArgs) -> CommandResult {
     Ok(exit)
 }
 
-/// Formats a line for reading.
+/// Formats a JSON audit line as human-readable text.
 pub(super) fn format_line(text: &str) -> String {
     let Ok(line) = serde_json::from_str::<Value>(text) else {
         return escaped(text);
@@ -218,7 +218,7 @@ pub(super) fn format_line(text: &str) -> String {
     format!("{}{reason}", parts.join(" "))
 }
 
-/// Normalises a public key to the form that lines have.
+/// Normalises a public key to the form used in audit lines: `0x` and lowercase hex.
 pub(super) fn validator(text: &str) -> Result<String, String> {
     let digits = text.strip_prefix("0x").unwrap_or(text).to_ascii_lowercase();
     let is_valid = digits.len() == 96 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());

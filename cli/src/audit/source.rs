@@ -7,7 +7,7 @@ use consigner_devnet::deployment::Deployment;
 use consigner_storage::audit::Expect;
 use std::path::{Path, PathBuf};
 
-/// The subdirectory of a data directory.
+/// The subdirectory of a data directory that holds the audit log.
 const AUDIT: &str = "audit";
 
 #[derive(Debug, Clone, Args)]
@@ -23,10 +23,10 @@ pub(super) struct SourceArgs {
 /// One audit log.
 #[derive(Debug, Default)]
 pub(super) struct Source {
-    /// `node 1` in a development cluster.
+    /// A label such as `node 1`; set only for a development cluster.
     pub(super) name: Option<String>,
     pub(super) dir: PathBuf,
-    /// The expected writer, according to the flags.
+    /// The node and cluster that should have written the log, as far as the flags specify them.
     pub(super) expect: Expect,
 }
 
@@ -35,9 +35,13 @@ impl SourceArgs {
     /// `consigner dev`.
     pub(super) fn find(&self, dev: Option<&Path>) -> CommandResult<Vec<Source>> {
         if let Some(dir) = &self.data_dir {
-            let inside = dir.join(AUDIT);
+            let audit_subdir = dir.join(AUDIT);
             return Ok(vec![Source {
-                dir: if inside.is_dir() { inside } else { dir.clone() },
+                dir: if audit_subdir.is_dir() {
+                    audit_subdir
+                } else {
+                    dir.clone()
+                },
                 ..Source::default()
             }]);
         }

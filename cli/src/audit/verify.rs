@@ -95,13 +95,13 @@ fn exit(logs: &[Verified]) -> Exit {
 
 /// Asks the cluster for its anchors, if the flags name one.
 async fn cluster_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchors>> {
-    let is_implied = args.access.endpoint.is_empty();
-    if is_implied && (args.offline || !args.access.flags_name_cluster()) {
+    let has_no_endpoint_flag = args.access.endpoint.is_empty();
+    if has_no_endpoint_flag && (args.offline || !args.access.flags_name_cluster()) {
         return Ok(None);
     }
 
     let client = args.access.admin()?;
-    let hint = if is_implied {
+    let hint = if has_no_endpoint_flag {
         "; --offline verifies the logs without it"
     } else {
         ""

@@ -55,7 +55,8 @@ pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// Only the waiting node itself can accept its restart.
+/// Returns a client for node `--id` alone, because only the waiting node can accept its own
+/// restart. Falls back to the given endpoints if that node's URL is unknown.
 async fn client_of_node(args: &AcceptRestartArgs) -> CommandResult<ClusterClient> {
     let client = args.access.admin()?;
     let node = match args.access.deployment()? {

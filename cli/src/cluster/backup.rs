@@ -1,7 +1,7 @@
 //! `consigner cluster backup` and `consigner cluster backup verify`.
 //!
-//! The file is encrypted locally, so the nodes never learn the passphrase. It is read back before
-//! success is reported.
+//! The backup is encrypted locally, so the nodes never learn the passphrase. The written file is
+//! read back and compared before success is reported.
 
 use super::backup_dir;
 use super::backup_keys::{MasterKeyArgs, NeededKey, needed_keys};
@@ -76,7 +76,7 @@ The file holds sealed keys, histories and policy; no key in the clear. To sign w
 what the cluster's sealer needs (key file, KMS, Vault): keep those elsewhere. The cluster keeps signing meanwhile.
 Exit codes: 0 the backup is good, 1 it is not, 2 usage.";
 
-/// The longest passphrase fits, also in UTF-16.
+/// Large enough for the longest passphrase, even when it is encoded as UTF-16.
 const PASSPHRASE_FILE_BYTES_MAX: u64 = 4096;
 
 pub(super) async fn main(args: &BackupArgs) -> CommandResult {
@@ -102,7 +102,8 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     let (summary, state) = write_backup(&args.access.admin()?, &file, passphrase_file).await?;
     print(&file, &summary, &state, false, args.access.json);
 
-    // A cluster that was formed anew on empty disks must not push out the backups of the real one.
+    // Do not prune after a backup without keys: a cluster that was re-initialised on empty disks
+    // would otherwise rotate out the real cluster's backups.
     if let Some(keep) = args.keep.filter(|_| summary.keys > 0) {
         backup_dir::prune(to, &file, keep)?;
     }
@@ -139,19 +140,19 @@ async fn write_backup(
     let Ok(encrypted) = encrypted else {
         bail!("the encryption of the backup panicked")
     };
-    let file = encrypted.with_context(|| to.display().to_string())?;
+    let ciphertext = encrypted.with_context(|| to.display().to_string())?;
 
-    let written = files::create(to, &file, files::SECRET);
-    if written
+    let write_result = files::create(to, &ciphertext, files::SECRET);
+    if write_result
         .as_ref()
         .is_err_and(|error| error.kind() != std::io::ErrorKind::AlreadyExists)
     {
         // A partial file would be mistaken for a backup.
         let _best_effort = std::fs::remove_file(to);
     }
-    written.with_context(|| format!("{} cannot be written", to.display()))?;
+    write_result.with_context(|| format!("{} cannot be written", to.display()))?;
 
-    if read_file(to)? != file {
+    if read_file(to)? != ciphertext {
         bail!(
             "{} does not match what was written to it and is not a valid backup",
             to.display()

@@ -1,16 +1,18 @@
-//! A directory of scheduled backups, which are named by their time.
+//! A directory of scheduled backups, whose file names contain their creation time.
 
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::format_ms;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
-/// Without colons, which `scp` and some file systems do not take.
+/// The file name of a backup taken at `time_ms`. Colons are removed because `scp` and some file
+/// systems cannot handle them.
 fn name(time_ms: u64) -> String {
     format!("backup-{}.consigner", format_ms(time_ms).replace(':', ""))
 }
 
 fn is_named_by_time(file_name: &str) -> bool {
+    // Compare with a generated name after replacing every digit with zero.
     let shape = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "0");
     shape(file_name) == shape(&name(0))
 }
@@ -19,8 +21,8 @@ pub(super) fn new_file(dir: &Path, now_ms: u64) -> PathBuf {
     dir.join(name(now_ms))
 }
 
-/// Deletes the oldest backups until `keep` are left. The new one stays, even if a wrong clock has
-/// given it an early name.
+/// Deletes the oldest backups until `keep` are left. The backup `new` is always kept, even if a
+/// wrong clock gave it a name that sorts before the others.
 pub(super) fn prune(dir: &Path, new: &Path, keep: NonZeroUsize) -> Result<()> {
     let unreadable = || {
         format!(

@@ -1,4 +1,4 @@
-//! The master keys that a backup needs, and whether those at hand open it.
+//! Lists the master keys that a backup needs, and checks that the operator's master keys unseal it.
 
 use crate::exit::{CommandResult, usage};
 use clap::Args;
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// A master key without which some keys of a backup do not open.
+/// A master key that is required to unseal some of a backup's keys.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct NeededKey {
     pub sealer: String,
@@ -23,7 +23,8 @@ pub(super) struct NeededKey {
     pub name: Option<String>,
 }
 
-/// Leaves out the master keys of data keys that seal nothing, as a restore does.
+/// The master keys needed to restore `state`. Like a restore, this ignores data keys that seal no
+/// validator key.
 pub(super) fn needed_keys(state: &State) -> BTreeSet<NeededKey> {
     let in_use: BTreeSet<_> = state.keys().map(|sealed| sealed.data_key).collect();
     let data_keys = state
@@ -50,7 +51,8 @@ pub(super) struct MasterKeyArgs {
 }
 
 impl MasterKeyArgs {
-    /// Opens every key of a backup. Returns false if no master key was given.
+    /// Checks that every key of a backup can be unsealed. Returns `false`, without checking, if no
+    /// master key was given.
     pub async fn try_on(&self, state: &State, cluster: ClusterId) -> CommandResult<bool> {
         let Some(sealers) = self.sealers(cluster).await? else {
             return Ok(false);
@@ -84,7 +86,8 @@ impl MasterKeyArgs {
             return Ok(None);
         };
         crate::keys::harden();
-        // Only the sealers' files are needed, so this also works on a machine that is no node.
+        // Only the sealers' files are needed, so this also works on a machine that does not run a
+        // node.
         let config = config::load(file, config::environment(), &[])
             .map_err(usage)?
             .config;

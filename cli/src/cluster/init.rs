@@ -45,11 +45,11 @@ Nothing is formed while an endpoint or a member belongs to a cluster.";
 const NO_MEMBERS: &str = "no members specified: use --member ID,NAME,PEER-HOST:PORT[,API-URL] once per node, or \
      --profile with the profile that `consigner init` wrote";
 
-/// What the nodes hold when the command ends.
+/// Whether the command formed a new cluster or found an existing one.
 enum Outcome {
     /// The cluster that this command formed.
     Formed(ClusterInitialised),
-    /// An earlier cluster, as the node at this URL sees it.
+    /// An existing cluster, with the status reported by the node at `url`.
     Found { url: String, status: ClusterStatus },
 }
 
@@ -69,7 +69,7 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
     let client = args.access.admin()?;
     let outcome = match args.wait {
         Some(wait) => form_within(wait, &client, &members).await?,
-        None => form_at_once(&client, &members, !args.access.members()?.is_empty()).await?,
+        None => form_without_retry(&client, &members, !args.access.members()?.is_empty()).await?,
     };
     let is_in_use = matches!(&outcome, Outcome::Found { status, .. } if holds_keys(status));
     let (cluster, state) = match outcome {
@@ -108,9 +108,11 @@ fn holds_keys(status: &ClusterStatus) -> bool {
         .any(|node| node.keys > 0)
 }
 
-/// Skips endpoints that do not answer, as every command does; but if a profile says that they are
-/// the members, a silent one may hold the cluster.
-async fn form_at_once(
+/// Forms the cluster without retrying.
+///
+/// Unreachable endpoints are skipped, as in every command, unless `all_must_answer` is set: when a
+/// profile lists the members, an unreachable one may already belong to a cluster.
+async fn form_without_retry(
     client: &ClusterClient,
     members: &[InitMember],
     all_must_answer: bool,
@@ -158,7 +160,8 @@ async fn try_to_form(client: &ClusterClient, members: &[InitMember]) -> Result<O
         return Ok(found);
     }
 
-    // Always the same node: only it can finish an attempt that was interrupted.
+    // Always use the same node, because only the node that began an interrupted attempt can finish
+    // it.
     let first = client.only(client.endpoints().first().ok_or(CallError::NoEndpoint)?);
     match admin::initialise(&first, members).await {
         // Another run of this command may have been faster.
@@ -172,8 +175,10 @@ async fn try_to_form(client: &ClusterClient, members: &[InitMember]) -> Result<O
     }
 }
 
-/// Looks for a cluster at all endpoints and members. The node that forms one sees only the members,
-/// and only an endpoint that answers is known to hold none.
+/// Checks all endpoints and members for an existing cluster.
+///
+/// The node that forms a cluster checks only the members, so the endpoints must be checked here. If
+/// no cluster is found but an endpoint is unreachable, this fails: that endpoint may belong to one.
 async fn existing(
     client: &ClusterClient,
     members: &[InitMember],
@@ -208,7 +213,8 @@ async fn existing(
 async fn cluster_at(node: &ClusterClient) -> Result<Option<ClusterStatus>, CallError> {
     let response = node.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
     let status: ClusterStatus = response.json()?;
-    // Nodes of the first release do not say that they are empty.
+    // Nodes of the first release do not mark their responses as coming from an empty node, so check
+    // for voters too.
     let has_voters = status
         .nodes
         .iter()
@@ -217,8 +223,8 @@ async fn cluster_at(node: &ClusterClient) -> Result<Option<ClusterStatus>, CallE
     Ok((has_voters && !response.is_from_empty_node()).then_some(status))
 }
 
-/// The cluster that was found, if it is the only one and has all of `members`. It may have grown
-/// since it was formed.
+/// Checks that the existing cluster is the only one and contains all of `members`. Additional
+/// members are allowed, because the cluster may have grown since it was formed.
 async fn same_cluster(
     client: &ClusterClient,
     url: &str,
@@ -272,7 +278,8 @@ async fn same_cluster(
     })
 }
 
-/// A node that replaced another has a new id; of one that is down only the id is known.
+/// Matches by name and address, because a replacement node has a new ID. For a node that is down,
+/// only the ID is available.
 fn is_member(node: &MemberStatus, member: &InitMember) -> bool {
     match &node.status {
         Some(status) => {

@@ -102,7 +102,7 @@ async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> Comm
 
     if let Err(error) = files::create(file, format!("{}\n", token.0).as_bytes(), files::SECRET) {
         output::complain(&format!("{}: {error}", file.display()));
-        // The token's secret is lost, so nobody can use it.
+        // The secret could not be saved, so the token is useless; revoke it.
         revoke(client, id).await?;
         return Ok(Exit::Failed);
     }

@@ -47,7 +47,8 @@ needs `cluster resume`, or the endpoints belong to different clusters.";
 /// The interval of `--watch` and `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The pause after a refused request, because the node's audit log records every refusal.
+/// The pause after a refused request. It is long because every refusal adds a record to the node's
+/// audit log.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 
 /// Moves the cursor home and clears the screen.
@@ -61,7 +62,7 @@ struct Status {
     /// Which cluster answers at each endpoint.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     endpoints: Vec<Endpoint>,
-    /// Absent if the node is older; included in JSON only with `--watch`.
+    /// Absent if the node runs an older release; included in JSON only with `--watch`.
     #[serde(flatten)]
     overview: Option<Overview>,
 }
@@ -121,8 +122,8 @@ async fn until_healthy(
             return fetched;
         }
 
-        // Nodes do not announce that they are ready, and asking more often would use up the
-        // overview's rate limit.
+        // Polling is needed because nodes do not announce readiness. A shorter interval would
+        // exhaust the overview's rate limit.
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -135,7 +136,8 @@ async fn fetch(client: &ClusterClient) -> Result<Status, CallError> {
     })
 }
 
-/// The overview shares a rate limit with open status pages. Those must not make the command fail.
+/// Fetches the status with the overview, or without it when rate-limited. Open status pages share
+/// the overview's rate limit and must not make this command fail.
 async fn fetch_with_verdict(client: &ClusterClient) -> Result<Status, CallError> {
     match fetch_overview(client).await {
         Err(CallError::Status {
@@ -156,7 +158,7 @@ async fn fetch_overview(client: &ClusterClient) -> Result<Status, CallError> {
     })
 }
 
-/// Runs until ctrl-c. A failed request is shown and does not end it.
+/// Refreshes the status until ctrl-c. A failed request is displayed and does not end the loop.
 async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
     let is_terminal = std::io::stdout().is_terminal();
     let refresh = async {
@@ -198,8 +200,8 @@ fn frame(result: &Result<Status, CallError>, json: bool, is_terminal: bool) -> S
     }
 }
 
-/// The tables between the verdict and the other facts. The last line repeats the verdict for a
-/// terminal that is too short.
+/// Renders the verdict, the tables and the remaining facts. The last line repeats the verdict, in
+/// case the terminal is too short to show the top.
 fn render_watch(status: &Status, now: i64) -> String {
     let tables = overview::printable(&render_tables(status, now).lines().collect::<Vec<_>>());
     let origin = format!(
@@ -243,13 +245,13 @@ fn render_tables(status: &Status, now: i64) -> String {
     ];
     let timing = ["NODE", "LEASE", "WRITE", "ROUND TRIPS", "TIMEOUTS"];
 
-    let answered: Vec<&NodeStatus> = status
+    let responding: Vec<&NodeStatus> = status
         .cluster
         .nodes
         .iter()
         .filter_map(|node| node.status.as_ref())
         .collect();
-    let newest = answered.iter().filter_map(|node| node.commit_index).max();
+    let highest_commit_index = responding.iter().filter_map(|node| node.commit_index).max();
 
     let mut parts = vec![
         output::table(
@@ -258,7 +260,7 @@ fn render_tables(status: &Status, now: i64) -> String {
                 .cluster
                 .nodes
                 .iter()
-                .map(|node| raft_row(node, newest))
+                .map(|node| raft_row(node, highest_commit_index))
                 .collect::<Vec<_>>(),
         ),
         String::new(),
@@ -274,15 +276,15 @@ fn render_tables(status: &Status, now: i64) -> String {
         String::new(),
         output::table(
             &timing,
-            &answered
+            &responding
                 .iter()
                 .map(|node| timing_row(node))
                 .collect::<Vec<_>>(),
         ),
     ];
 
-    parts.extend(answered.iter().flat_map(|node| reasons(node)));
-    parts.extend(warnings(&answered));
+    parts.extend(responding.iter().flat_map(|node| reasons(node)));
+    parts.extend(warnings(&responding));
     parts.extend(
         status
             .cluster
@@ -295,8 +297,8 @@ fn render_tables(status: &Status, now: i64) -> String {
     parts.join("\n")
 }
 
-/// The cluster's ids, for use in health checks; or each endpoint with its ids if they belong to
-/// different clusters.
+/// One line with the cluster's IDs, for use in health checks. If the endpoints belong to different
+/// clusters, returns a warning and each endpoint's IDs instead.
 fn clusters(endpoints: &[Endpoint]) -> Vec<String> {
     if admin::are_one_cluster(endpoints) {
         return endpoints
@@ -316,12 +318,13 @@ fn clusters(endpoints: &[Endpoint]) -> Vec<String> {
     std::iter::once(warning).chain(lines).collect()
 }
 
-fn raft_row(node: &MemberStatus, newest: Option<u64>) -> Vec<String> {
+fn raft_row(node: &MemberStatus, highest_commit_index: Option<u64>) -> Vec<String> {
     let Some(status) = &node.status else {
         return vec![node.id.to_string(), "no answer".to_owned()];
     };
 
-    let lag = newest.map(|newest| newest.saturating_sub(status.applied_index.unwrap_or(0)));
+    let lag =
+        highest_commit_index.map(|index| index.saturating_sub(status.applied_index.unwrap_or(0)));
     vec![
         status.id.to_string(),
         status.member.name.clone(),
@@ -350,7 +353,7 @@ fn not_ready(status: &NodeStatus) -> Option<&String> {
         .or(status.description.not_ready.as_ref())
 }
 
-/// The reasons that are too long for a table cell.
+/// Why a node is not ready or its sealers fail; these texts are too long for a table cell.
 fn reasons(node: &NodeStatus) -> Vec<String> {
     let not_ready =
         not_ready(node).map(|reason| format!("node {} is not ready: {reason}", node.id));

@@ -47,7 +47,7 @@ pub struct Check {
     pub title: &'static str,
 }
 
-/// Declares a constant for each check, and the list of all.
+/// Declares a constant for each check, and [`CHECKS`], which lists them all.
 macro_rules! checks {
     ($($name:ident: $id:literal, $group:ident, $title:literal;)*) => {
         $(pub const $name: Check = Check { id: $id, group: Group::$group, title: $title };)*

@@ -67,7 +67,8 @@ pub async fn main(args: DoctorArgs) -> CommandResult {
     })
 }
 
-/// Whether the cluster signs, if one is examined. If it does not answer, the findings say why.
+/// The status page's summary of whether the cluster is signing. `None` if a configuration is
+/// examined or the cluster does not answer; the findings then say why.
 async fn verdict(args: &DoctorArgs) -> Option<String> {
     if args.config.is_some() {
         return None;

@@ -1,6 +1,6 @@
 //! Reads facts about the machine from `/proc`, `/sys` and the time service.
 //!
-//! Every path is below a root, so that tests can fake a machine.
+//! All paths are relative to a configurable root, so that tests can fake a machine.
 
 use super::checks::machine::{ClockSync, Volume};
 use super::checks::process::{self, Process};
@@ -51,14 +51,14 @@ impl Host {
             .map(|text| text.trim().to_owned())
     }
 
-    /// A process, if it is there.
+    /// The limits and status of process `pid`, if it exists.
     pub fn process(&self, pid: u32) -> Option<Process> {
         let limits = self.text(&format!("proc/{pid}/limits")).unwrap_or_default();
         let status = self.text(&format!("proc/{pid}/status"))?;
         let mut process = process::parse(&limits, &status);
 
-        // The kernel gives the directory of an undumpable process to root. For a process of root,
-        // that shows nothing.
+        // The kernel makes root the owner of an undumpable process's `/proc` directory. If the
+        // process itself runs as root, the owner says nothing about dumpability.
         let owner = std::fs::metadata(self.at(&format!("proc/{pid}")))
             .ok()
             .map(|metadata| metadata.uid());
@@ -94,7 +94,8 @@ impl Host {
             .lines()
             .filter_map(Mount::parse)
             .filter(|mount| existing.starts_with(&mount.point));
-        // Of the deepest mounts, the last one hides the others.
+        // Pick the deepest mount point. On a tie, `max_by_key` returns the last mount, which hides
+        // the earlier ones.
         let mount = mount.max_by_key(|mount| mount.point.components().count())?;
 
         let device = match mount.source.strip_prefix("/dev/") {
@@ -111,18 +112,18 @@ impl Host {
 
     /// Whether a block device, or a file as a swap area, is encrypted.
     pub fn is_encrypted(&self, area: &str) -> bool {
-        let crypt = |uuids: Vec<String>| uuids.iter().any(|uuid| uuid.starts_with("CRYPT-"));
+        let has_dm_crypt = |uuids: Vec<String>| uuids.iter().any(|uuid| uuid.starts_with("CRYPT-"));
         match area.strip_prefix("/dev/") {
             Some(name) => self
                 .device_of(name)
-                .is_some_and(|device| crypt(self.uuids(&device))),
+                .is_some_and(|device| has_dm_crypt(self.uuids(&device))),
             None => self
                 .volume(Path::new(area))
-                .is_some_and(|volume| crypt(volume.dm_uuids)),
+                .is_some_and(|volume| has_dm_crypt(volume.dm_uuids)),
         }
     }
 
-    /// `MAJOR:MINOR` of a name below `/dev`, links such as `mapper/root` followed.
+    /// The `MAJOR:MINOR` number of a name below `/dev`, following links such as `mapper/root`.
     fn device_of(&self, name: &str) -> Option<String> {
         let node = std::fs::canonicalize(self.at("dev").join(name)).ok();
         let node_name = node.and_then(|node| {

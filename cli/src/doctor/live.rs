@@ -28,9 +28,8 @@ pub const CLUSTER: &str = "cluster";
 /// The findings about a cluster, and its policy version, which other checks need.
 #[derive(Debug, Default)]
 pub struct ClusterFindings {
-    /// Version of the applied policy, 0 if there is none; `None`: it could not be read.
+    /// The version of the applied policy: 0 if there is none, `None` if it could not be read.
     pub policy: Option<u64>,
-    /// Findings.
     pub findings: Vec<Finding>,
 }
 
@@ -49,13 +48,13 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
     let status = match admin::status(client).await {
         Ok(status) => status,
         Err(error) => {
-            let verdict = CheckResult::fail(
+            let result = CheckResult::fail(
                 one_line(&error),
                 "name endpoints of running nodes, with a certificate that may administrate",
             );
             return ClusterFindings {
                 policy: None,
-                findings: vec![verdict.on(&catalog::REACHED, CLUSTER)],
+                findings: vec![result.on(&catalog::REACHED, CLUSTER)],
             };
         }
     };
@@ -86,9 +85,9 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
 /// Has each node's keyholder attest itself.
 pub async fn keyholders(client: &ClusterClient, trust: &Trust) -> Vec<Finding> {
     let finding = |Visit { node, url, outcome }| {
-        let verdict =
-            Result::unwrap_or_else(outcome, |error: String| unreachable_verdict(&error, trust));
-        verdict.on(
+        let result =
+            Result::unwrap_or_else(outcome, |error: String| unreachable_result(&error, trust));
+        result.on(
             &catalog::KEYHOLDER,
             node.map(|id| format!("node {id}"))
                 .or(url)
@@ -108,13 +107,14 @@ pub async fn keyholders(client: &ClusterClient, trust: &Trust) -> Vec<Finding> {
 /// Has one node's keyholder attest itself.
 pub async fn keyholder_of(node: &ClusterClient, trust: &Trust) -> CheckResult {
     show(node).await.map_or_else(
-        |error| unreachable_verdict(&one_line(&error), trust),
+        |error| unreachable_result(&one_line(&error), trust),
         |evidence| keyholder::running(trust, &evidence),
     )
 }
 
-/// A node that cannot be asked must not pass for the expected enclave.
-fn unreachable_verdict(error: &str, trust: &Trust) -> CheckResult {
+/// The result for an unreachable node. It is a failure if an enclave is expected, so that an
+/// unverified node is never taken for one.
+fn unreachable_result(error: &str, trust: &Trust) -> CheckResult {
     let reason = format!("the node cannot be asked for its keyholder: {error}");
     if trust.wants_enclave {
         CheckResult::fail(reason, "name its admin port with --endpoint")
@@ -163,7 +163,7 @@ fn members(status: &ClusterStatus) -> Vec<Finding> {
     ]
 }
 
-/// Reads a part of the cluster; the error says why `what` cannot be examined.
+/// Fetches `path` from the cluster. The error is a message that says why `what` cannot be examined.
 async fn get<T: DeserializeOwned>(
     client: &ClusterClient,
     path: &str,
@@ -290,7 +290,8 @@ async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> CheckResult {
     cluster::clocks(&offsets)
 }
 
-/// The URL of each member's API: what it advertises, else the endpoint that was given.
+/// The name and advertised API URL of each member. If no member advertises a URL, returns the given
+/// endpoints instead.
 fn api_urls(client: &ClusterClient, status: &ClusterStatus) -> Vec<(String, String)> {
     let advertised = status.nodes.iter().filter_map(|node| node.status.as_ref());
     let urls: Vec<_> = advertised
@@ -355,10 +356,10 @@ async fn look(target: &Target) -> Vec<Finding> {
         match probe::look(address, host.trim_start_matches('[').trim_end_matches(']')).await {
             Ok(result) => result,
             Err(error) => {
-                let verdict = CheckResult::skip(format!(
+                let skipped = CheckResult::skip(format!(
                     "{name}: {address} cannot be reached from here: {error}"
                 ));
-                return vec![verdict.on(&catalog::MUTUAL_TLS, node)];
+                return vec![skipped.on(&catalog::MUTUAL_TLS, node)];
             }
         };
 

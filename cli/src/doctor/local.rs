@@ -38,7 +38,8 @@ pub fn node_on(host: &Host, node: &NodeSetup, pid: Option<u32>) -> Vec<Finding> 
     findings
 }
 
-/// The running process of a node, or the limits that one started from here would have.
+/// Checks the node's running process or, if there is no PID, the limits that a node started from
+/// here would inherit.
 fn process_of(host: &Host, node: &str, pid: Option<u32>) -> Vec<Finding> {
     let running = pid.filter(|pid| {
         host.command(*pid)

@@ -153,20 +153,20 @@ fn skip_unchecked(findings: &mut Vec<Finding>, is_wanted: fn(Group) -> bool, rea
     }
 }
 
-/// Whether `raft.lease` is the same on all nodes: a deletion or a policy change waits for the
-/// longest.
+/// Checks that `raft.lease` is the same on all nodes, because a key deletion or policy change has
+/// to wait for the longest lease.
 fn lease(nodes: &[NodeSetup]) -> Finding {
     let leases = nodes
         .iter()
         .map(|node| (node.name.clone(), format!("{:?}", node.config.raft.lease)))
         .collect();
 
-    let mut verdict = cluster::equal("raft.lease", &leases, "the same raft.lease on all nodes");
-    if verdict.status == Status::Pass && nodes.len() < 2 {
-        verdict = CheckResult::skip(format!(
+    let mut result = cluster::equal("raft.lease", &leases, "the same raft.lease on all nodes");
+    if result.status == Status::Pass && nodes.len() < 2 {
+        result = CheckResult::skip(format!(
             "{} here; it must be the same on all nodes",
-            verdict.reason
+            result.reason
         ));
     }
-    verdict.on(&catalog::LEASE, live::CLUSTER)
+    result.on(&catalog::LEASE, live::CLUSTER)
 }

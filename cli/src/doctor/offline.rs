@@ -7,13 +7,14 @@ use super::checks::{
 use super::report::{CheckResult, Finding};
 use super::setup::NodeSetup;
 
-/// `policy` is the version that the cluster has applied, if it was asked.
+/// Runs all offline checks. `policy` is the cluster's applied policy version, or `None` if the
+/// cluster was not queried.
 pub fn examine(node: &NodeSetup, policy: Option<u64>) -> Vec<Finding> {
     let config = &node.config;
     let (tls_files, lifetimes) = certificates::files_and_lifetimes(config);
     let source_files = files::SourceFiles::of(&config.keys.source);
 
-    let verdicts = [
+    let results = [
         (CONFIG_VALID, valid(node)),
         (GENERATION, keys::generation(config)),
         (ROTATION, keys::rotation(node)),
@@ -49,15 +50,15 @@ pub fn examine(node: &NodeSetup, policy: Option<u64>) -> Vec<Finding> {
         (OWNERS, files::owners(node, &source_files)),
     ];
 
-    verdicts
+    results
         .into_iter()
-        .map(|(check, verdict)| verdict.on(&check, &node.name))
+        .map(|(check, result)| result.on(&check, &node.name))
         .collect()
 }
 
 fn valid(node: &NodeSetup) -> CheckResult {
     let fix = "see `consigner config check`";
-    let verdicts: Vec<CheckResult> = match &node.start {
+    let results: Vec<CheckResult> = match &node.start {
         Ok(warnings) => warnings
             .iter()
             .map(|warning| CheckResult::warn(warning, fix))
@@ -70,7 +71,7 @@ fn valid(node: &NodeSetup) -> CheckResult {
     };
 
     CheckResult::worst(
-        verdicts,
+        results,
         format!(
             "`consigner run` would accept it, as user {}",
             node.user.name()

@@ -1,4 +1,4 @@
-//! Verdicts, findings, and the report with its stable JSON form.
+//! Check results, findings, and the report with its stable JSON form.
 
 use super::catalog::{CHECKS, Check, Group};
 use serde::Serialize;
@@ -76,12 +76,12 @@ impl CheckResult {
         }
     }
 
-    /// Joins the verdicts that have the worst status; if all pass, the reason is `pass_reason`.
-    pub fn worst(verdicts: impl IntoIterator<Item = Self>, pass_reason: impl Into<String>) -> Self {
-        let verdicts: Vec<Self> = verdicts.into_iter().collect();
-        let status = verdicts
+    /// Joins the results that have the worst status; if all pass, the reason is `pass_reason`.
+    pub fn worst(results: impl IntoIterator<Item = Self>, pass_reason: impl Into<String>) -> Self {
+        let results: Vec<Self> = results.into_iter().collect();
+        let status = results
             .iter()
-            .map(|verdict| verdict.status)
+            .map(|result| result.status)
             .max()
             .unwrap_or(Status::Pass);
         if status == Status::Pass {
@@ -90,14 +90,11 @@ impl CheckResult {
 
         let mut reasons = Vec::new();
         let mut fixes = Vec::new();
-        for verdict in verdicts
-            .into_iter()
-            .filter(|verdict| verdict.status == status)
-        {
-            if !reasons.contains(&verdict.reason) {
-                reasons.push(verdict.reason);
+        for result in results.into_iter().filter(|result| result.status == status) {
+            if !reasons.contains(&result.reason) {
+                reasons.push(result.reason);
             }
-            fixes.extend(verdict.fix.filter(|fix| !fixes.contains(fix)));
+            fixes.extend(result.fix.filter(|fix| !fixes.contains(fix)));
         }
 
         let fix = (!fixes.is_empty()).then(|| fixes.join("; "));
@@ -109,17 +106,17 @@ impl CheckResult {
     }
 
     /// Like [`Self::worst`], but if all pass, their reasons are joined.
-    pub fn all(verdicts: impl IntoIterator<Item = Self>) -> Self {
-        let verdicts: Vec<Self> = verdicts.into_iter().collect();
-        let pass_reason = verdicts
+    pub fn all(results: impl IntoIterator<Item = Self>) -> Self {
+        let results: Vec<Self> = results.into_iter().collect();
+        let pass_reason = results
             .iter()
-            .map(|verdict| verdict.reason.as_str())
+            .map(|result| result.reason.as_str())
             .collect::<Vec<_>>()
             .join("; ");
-        Self::worst(verdicts, pass_reason)
+        Self::worst(results, pass_reason)
     }
 
-    /// The verdict as a finding about a check.
+    /// Turns the result into a finding of `check` about `scope`.
     pub fn on(self, check: &Check, scope: impl Into<String>) -> Finding {
         let Self {
             status,

@@ -7,8 +7,8 @@ use consigner_node::serve::preflight;
 use consigner_node::user::User;
 use std::path::Path;
 
-/// Suffixes of keys that may name a secret which the node does not read: in a disabled section, or
-/// for another login.
+/// Suffixes of settings that can name a secret file which the node never reads, because the section
+/// is disabled or another login method is in use.
 const UNUSED_SECRETS: &[&str] = &[
     ".token-file",
     ".secret-id-file",
@@ -28,11 +28,11 @@ pub struct NodeSetup {
     pub name: String,
     /// The values as they were written, to quote them.
     pub settings: Settings,
-    /// The values as `run` reads them; defaults stand in for wrong ones.
+    /// The values as `run` reads them; invalid ones are replaced by defaults.
     pub config: Config,
     /// The user that the node runs as.
     pub user: User,
-    /// The warnings or errors that a start would report.
+    /// The warnings or errors that the node would report at startup.
     pub start: Result<Vec<String>, ConfigError>,
 }
 
@@ -60,8 +60,8 @@ impl NodeSetup {
         })
     }
 
-    /// All secrets that the configuration names, including unused ones: they are on the disk all
-    /// the same.
+    /// All secret files that the configuration names. Unused ones are included, because they can
+    /// still be read from disk.
     pub fn secrets(&self) -> Vec<SecretFile> {
         let mut secrets = self.config.secret_files();
 

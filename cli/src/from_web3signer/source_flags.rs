@@ -21,7 +21,7 @@ const FLAGS: &[(&str, &str)] = &[
     ("gcp-secrets.filter", "--gcp-filter"),
 ];
 
-/// The flags, ready for a shell.
+/// The key source flags, quoted for a shell.
 pub(super) fn source_flags(settings: &Settings) -> String {
     let is_enabled = |store: &str| {
         settings
@@ -47,7 +47,7 @@ pub(super) fn source_flags(settings: &Settings) -> String {
         }
     }
 
-    // Web3Signer's default.
+    // Without a key source, Web3Signer reads key configuration files from its working directory.
     if flags.is_empty() {
         "--web3signer-config ITS-WORKING-DIRECTORY".to_owned()
     } else {

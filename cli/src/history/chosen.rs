@@ -28,13 +28,13 @@ pub(crate) struct KeysArgs {
 }
 
 impl KeysArgs {
-    /// Whether any were named.
+    /// Whether `--pubkey` or `--pubkey-file` was given.
     pub(super) const fn given(&self) -> bool {
         !self.keys.is_empty() || self.keys_file.is_some()
     }
 
-    /// The named validators, or all if none were named. An empty file is an error: it must not mean
-    /// all.
+    /// The named validators, or all validators if none were named. A file without keys is an error,
+    /// so that it never selects every validator by accident.
     pub(crate) fn selection(&self) -> Result<KeySelection, String> {
         let mut named: BTreeSet<PublicKey> = self.keys.iter().copied().collect();
         if let Some(file) = &self.keys_file {
@@ -67,7 +67,7 @@ pub(crate) fn read_key_list(file: &Path) -> Result<Vec<PublicKey>, String> {
             .unwrap_or_default()
             .split(is_separator);
         for word in words.filter(|word| !word.is_empty()) {
-            // The word is not quoted: the wrong file may hold secrets.
+            // Do not include the word in the error: a file passed by mistake may hold secrets.
             keys.push(word.parse().map_err(|error| {
                 format!(
                     "{}:{number}: no public key: {error}; start comments with #",

@@ -25,9 +25,9 @@ const BUFFERED_RECORDS_MAX: usize = 250_000;
 pub(super) struct ExportSummary {
     /// Distinct validators.
     pub(super) validators: usize,
-    /// Blocks and attestations.
+    /// The number of blocks and attestations.
     pub(super) records: u64,
-    /// The log index from which no record is missing, decimal; `None` for a minimal export.
+    /// The log index (in decimal) from which no record is missing; `None` for a minimal export.
     pub(super) complete_from: Option<String>,
     /// The node that was asked.
     pub(super) node: u64,
@@ -80,8 +80,8 @@ pub(super) async fn export(
             );
         }
 
-        // A gap may be filled between two pages; its records are still missing from the earlier
-        // page.
+        // Use the highest index of all pages: if the node fills a gap between two requests, the
+        // page fetched earlier still lacks those records.
         complete_from = parse::<u64>(&page.complete_from_log_index)?.max(complete_from);
         buffer.take(page.interchange)?;
         buffer.write(&mut sink, BUFFERED_RECORDS_MAX)?;
@@ -89,7 +89,7 @@ pub(super) async fn export(
         page = records::recorded(&client, &next, Some(&upto), selection).await?;
     }
 
-    // Last, so that it covers what was signed while the pages were read.
+    // Fetch the minimal export last, so that it covers what was signed while the pages were read.
     let minimal = records::minimal(&client, selection).await?;
     buffer.cover(minimal)?;
     buffer.write(&mut sink, 0)?;
@@ -123,13 +123,14 @@ impl RecordBuffer {
         Ok(())
     }
 
-    /// Adds those records of the minimal export that the file does not cover yet: from a gap, or
-    /// signed just now.
+    /// Adds the records of the minimal export that are above everything exported so far. They
+    /// either fell into a gap or were signed during the export.
     fn cover(&mut self, minimal: File) -> Result<()> {
         let mut missing = Vec::new();
         for mut validator in minimal.data {
             let [slot, source, target] = self.maxima.get(&parse(&validator.pubkey)?);
-            // Keeps an unparsable number, so that `take` refuses it.
+            // An unparsable number counts as above, so that it is kept and `take` reports the
+            // error.
             let is_above = |text: &str, known| {
                 text.parse::<u64>()
                     .ok()

@@ -12,7 +12,7 @@ use consigner_rules::PublicKey;
 use http::StatusCode;
 use std::time::Duration;
 
-/// Longer than the time for which the nodes search.
+/// Longer than the nodes' own time limit for the search.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -58,8 +58,8 @@ pub(super) async fn main(args: &ExplainArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// Asks only nodes that are running, those that are ready first. A frozen one would cost the whole
-/// time of a search.
+/// Sends the query to nodes that answer a probe, ready nodes first. Querying a frozen node directly
+/// would block for the full [`TIMEOUT`].
 async fn ask(client: &ClusterClient, path: &str) -> Result<Answer, CallError> {
     let mut nodes = client
         .ask_each(async |node| node.probe("/ready", PROBE_TIMEOUT).await)

@@ -10,15 +10,17 @@ use serde::de::IgnoredAny;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Also ends a loop of symbolic links.
+/// The maximum directory depth, which also stops symbolic link loops.
 const DEPTH_MAX: usize = 4;
 
-/// Words in the names of files that clients leave empty, or compress.
+/// An empty or compressed file is assumed to be a failed or packed export, unless its name contains
+/// one of these words. Clients routinely leave such files empty or compress them.
 const OTHER_NAMES: &[&str] = &["lock", "journal", "wal", "shm", "log", "pass", "password"];
 
 /// Merges these files and directories into one interchange.
 ///
-/// One unusable file fails all of them, because a missing history permits signing.
+/// A single unusable file fails the whole call, because a validator whose history is skipped could
+/// sign slashable messages.
 pub(crate) fn read_histories(paths: &[PathBuf]) -> CommandResult<Interchange> {
     let mut merged: Option<Interchange> = None;
     for root in paths {
@@ -50,7 +52,7 @@ pub(crate) fn read_histories(paths: &[PathBuf]) -> CommandResult<Interchange> {
     merged.ok_or_else(|| usage("no interchange file (EIP-3076) in the command line"))
 }
 
-/// The path itself, or all files below a directory that are not hidden.
+/// Returns `path` if it is a file, or else all non-hidden files below it.
 fn files_of(path: &Path, depth: usize) -> CommandResult<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -75,7 +77,8 @@ fn files_of(path: &Path, depth: usize) -> CommandResult<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Reads one file. `None`: it was only found in a directory, and is clearly something else.
+/// Reads one file. `is_named` says whether the operator named it explicitly. Returns `None` for a
+/// file that was found in a directory and is clearly not a history.
 fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange>> {
     if !is_named && !may_be_history(path).map_err(|error| unreadable(path, error))? {
         return Ok(None);
@@ -109,9 +112,9 @@ fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange
     })
 }
 
-/// Whether a file that was found in a directory may be an export, even a failed or packed one.
+/// Whether a file found in a directory may be an export, including a failed or compressed one.
 fn may_be_history(path: &Path) -> io::Result<bool> {
-    // This includes `history.json.txt`, but not the lock of a keystore.
+    // Matches `history.json.txt` too, but not a keystore's lock file.
     let name = path
         .file_name()
         .unwrap_or_default()
@@ -126,7 +129,7 @@ fn may_be_history(path: &Path) -> io::Result<bool> {
         return Ok(false);
     }
 
-    // A client's database may be larger than any history.
+    // A client's database may exceed the size limit; its first bytes are enough to identify it.
     let bytes = file::read(path, FILE_BYTES_MAX as u64).or_else(|_| file::head(path))?;
     let format = BinaryFormat::detect(&bytes);
     let text = text::ascii_of(&bytes);
@@ -149,14 +152,14 @@ fn may_be_history(path: &Path) -> io::Result<bool> {
             .any(|word| OTHER_NAMES.contains(&word)));
     }
 
-    // An export may have ended before its first field.
+    // An export may have been truncated before its first field.
     let is_unfinished = text.starts_with('{')
         && serde_json::from_str::<IgnoredAny>(text).is_err_and(|error| error.is_eof());
     Ok(is_unfinished || looks_like_history(text))
 }
 
-/// Whether this is a keystore or deposit data: tools write histories into the folder that holds
-/// those.
+/// Whether this is a keystore or deposit data. Such files are expected, because tools write
+/// histories into the same directory.
 fn belongs_to_keys(text: &str) -> bool {
     #[derive(serde::Deserialize)]
     struct Deposit {

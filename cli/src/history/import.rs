@@ -113,7 +113,8 @@ fn to_send(file: &Interchange) -> String {
     reduced.to_json()
 }
 
-/// The node cannot warn of these itself: it receives their records without a root.
+/// Adds warnings about unusable signing roots. The node cannot warn about them, because it receives
+/// those records with the root already removed.
 fn warn_of_unusable_roots(report: &mut Data<ImportedHistory>, file: &Interchange) {
     for line in &mut report.data {
         let records = line

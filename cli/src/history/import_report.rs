@@ -33,13 +33,13 @@ pub(super) fn print(report: &Data<ImportedHistory>) {
 
 /// Counts the validators that came without any record.
 pub(super) fn unrecorded(report: &Data<ImportedHistory>) -> usize {
-    let is_bare = |line: &&ImportedHistory| {
+    let has_no_records = |line: &&ImportedHistory| {
         line.status == "unchanged"
             && line.slot.is_none()
             && line.source_epoch.is_none()
             && line.target_epoch.is_none()
     };
-    report.data.iter().filter(is_bare).count()
+    report.data.iter().filter(has_no_records).count()
 }
 
 /// An import without any record, or with proof of two signers, does not count as a full success.

@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 /// Greatest slot, source epoch, target epoch.
 pub(crate) type Marks = [Option<u64>; 3];
 
-/// Their names, in this order.
+/// The display names of the elements of [`Marks`].
 const NAMES: [&str; 3] = ["slot", "source epoch", "target epoch"];
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Maxima {
     of: BTreeMap<PublicKey, Marks>,
-    /// The floor that rules 2 to 4 merged into every history after a restore.
+    /// The floor that rules versions 2 to 4 merged into every history after a restore.
     floor: Marks,
 }
 
@@ -78,7 +78,8 @@ impl Maxima {
         Ok(())
     }
 
-    /// The watermarks of a live cluster, without the floors that can be corrected.
+    /// The recorded watermarks of a live cluster. Floors are left out, because they can still be
+    /// corrected.
     pub(crate) fn from_watermarks(lines: &[ValidatorWatermarks]) -> Result<Self> {
         let mut maxima = Self::default();
         for line in lines {
@@ -96,7 +97,7 @@ impl Maxima {
         Ok(maxima)
     }
 
-    /// How many validators are named.
+    /// The number of validators.
     pub(crate) fn len(&self) -> usize {
         self.of.len()
     }
@@ -123,8 +124,8 @@ impl Maxima {
         self.of.keys().map(|key| (*key, self.get(key)))
     }
 
-    /// Describes each number that is higher here than in `other`, with `lacking` between the two
-    /// values.
+    /// Describes each slot or epoch that is higher in `self` than in `other`. In each description,
+    /// the text `lacking` separates the two values.
     pub(crate) fn beyond<'a>(
         &'a self,
         other: &'a Self,

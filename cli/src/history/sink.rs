@@ -7,14 +7,14 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
-/// Where an export goes.
+/// Writes an interchange file to a path or to stdout.
 pub(crate) struct Sink {
     out: Box<dyn Write>,
     file: Option<PartialFile>,
     validators: u64,
 }
 
-/// A file under construction.
+/// The temporary file being written; deleted on drop unless it was renamed into place.
 struct PartialFile {
     path: PathBuf,
     temporary: PathBuf,
@@ -31,7 +31,7 @@ impl Drop for PartialFile {
 }
 
 impl Sink {
-    /// Starts a file, or writes to stdout.
+    /// Starts writing to `path`, or to stdout if it is `None`.
     pub(crate) fn new(path: Option<&Path>, metadata: &Value) -> io::Result<Self> {
         let (mut out, file): (Box<dyn Write>, _) = match path {
             None => (Box::new(BufWriter::new(io::stdout())), None),
@@ -64,7 +64,6 @@ impl Sink {
         })
     }
 
-    /// Adds a validator.
     pub(crate) fn add(&mut self, validator: &Validator) -> io::Result<()> {
         self.out.write_all(if self.validators == 0 {
             b"\n    "

@@ -182,15 +182,16 @@ fn floor_notes(watermarks: &Watermarks) -> impl Iterator<Item = String> {
         .map(|(cause, (count, latest))| floor_note(count, &format!("{cause} ({latest})")))
 }
 
-/// Says that an export holds more than was signed. `when` completes "set".
+/// A note that the watermarks include a floor, and so may be higher than what was actually signed.
+/// `when` is the phrase that follows "set" in the message.
 pub(crate) fn floor_note(validators: usize, when: &str) -> String {
     format!(
         "note: for {validators} validators this includes a floor, set {when}; in an export it counts as signed"
     )
 }
 
-/// Tells the operator about the floors in an export. The export is complete without that, so a
-/// failure is ignored.
+/// Prints a note about any floors included in an export. Failures are ignored, because the export
+/// is complete without the note.
 pub(crate) async fn report_floors(client: &ClusterClient, selection: &KeySelection) {
     if let Ok(watermarks) = records::watermarks(client, selection).await {
         floor_notes(&watermarks).for_each(|note| output::complain(&note));
@@ -236,12 +237,12 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
     } else {
         if rising > 0 {
             let [slot, source, target] = cells(&to);
-            let future = plan.data.iter().find_map(|line| {
+            let future_warning = plan.data.iter().find_map(|line| {
                 line.message
                     .find("warning: ")
                     .and_then(|at| line.message.get(at..))
             });
-            if let Some(warning) = future {
+            if let Some(warning) = future_warning {
                 output::complain(warning);
             }
 
@@ -345,15 +346,15 @@ mod tests {
             after: Marks::default(),
             message: String::new(),
         };
-        let judged = |statuses: &[&str]| {
+        let exit_code_for = |statuses: &[&str]| {
             exit_code(&Raised {
                 dry_run: false,
                 data: statuses.iter().map(line).collect(),
             })
         };
 
-        assert_eq!(judged(&["raised", "unchanged"]), Exit::Done);
-        assert_eq!(judged(&["raised", "error"]), Exit::Partly);
-        assert_eq!(judged(&["error"]), Exit::Failed);
+        assert_eq!(exit_code_for(&["raised", "unchanged"]), Exit::Done);
+        assert_eq!(exit_code_for(&["raised", "error"]), Exit::Partly);
+        assert_eq!(exit_code_for(&["error"]), Exit::Failed);
     }
 }

@@ -1,10 +1,11 @@
 //! `consigner history import --web3signer-db`: imports signing records straight from Web3Signer's
 //! database.
 //!
-//! The database is read once, over verified TLS, and imported like an interchange file. Of the two
-//! high watermarks the lower one applies, so that a limit is not lost in the move. If the cluster
-//! already holds keys, Web3Signer's is adopted only on request: it was often set just to stop
-//! Web3Signer.
+//! The database is read once, over verified TLS, and imported like an interchange file.
+//!
+//! If both Web3Signer and the cluster have a high watermark, the lower one applies, so that no
+//! limit is lost in the move. A cluster that already holds keys adopts Web3Signer's high watermark
+//! only on request, because operators often set it just to stop Web3Signer.
 
 use super::import_report::{exit_code, print};
 use crate::access::AccessArgs;
@@ -29,8 +30,8 @@ use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// If a database's newest record is older than this many epochs (five hours on mainnet), it may be
-/// a copy.
+/// A database whose newest record is older than this many epochs (five hours on mainnet) may be a
+/// stale copy.
 const AGE_MAX: u64 = 50;
 
 /// Where the database is.
@@ -205,7 +206,7 @@ fn epochs_behind(records: &SignerRecords, now_s: u64) -> Option<u64> {
         .filter_map(|validator| validator.history.as_ref()?.attestation);
     let current = network.epoch_at_time(now_s.saturating_mul(1000))?;
 
-    // One vote in the future must not hide how old all others are.
+    // Ignore attestations in the future: a single one would hide how old all the others are.
     let newest = votes
         .map(|votes| votes.max_target_epoch)
         .filter(|target| *target <= current + 1)
@@ -240,7 +241,7 @@ async fn import(client: &ClusterClient, records: &SignerRecords) -> Result<Data<
         ..ImportedHistory::default()
     };
 
-    let rows: std::collections::HashMap<String, (i64, i64)> = records
+    let record_counts: std::collections::HashMap<String, (i64, i64)> = records
         .validators
         .iter()
         .map(|known| {
@@ -255,7 +256,10 @@ async fn import(client: &ClusterClient, records: &SignerRecords) -> Result<Data<
         .iter_mut()
         .filter(|imported| imported.status != "error" && !imported.two_signers)
     {
-        let (blocks, attestations) = rows.get(&imported.pubkey).copied().unwrap_or_default();
+        let (blocks, attestations) = record_counts
+            .get(&imported.pubkey)
+            .copied()
+            .unwrap_or_default();
         imported.message =
             format!("blocks {blocks}, attestations {attestations}, and low watermarks");
     }
@@ -277,8 +281,8 @@ async fn import(client: &ClusterClient, records: &SignerRecords) -> Result<Data<
     Ok(report)
 }
 
-/// Adopts Web3Signer's high watermark; epoch and slot each count only if lower than the cluster's
-/// own.
+/// Adopts Web3Signer's high watermark. For epoch and slot separately, the lower of Web3Signer's and
+/// the cluster's value is used.
 async fn adopt_high_watermark(
     client: &ClusterClient,
     source: HighWatermark,

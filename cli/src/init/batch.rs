@@ -1,5 +1,5 @@
-//! The files of one command. They are gathered in memory first, so that bad input leaves nothing
-//! behind.
+//! The files that one command writes. They are collected in memory first, so that invalid input
+//! leaves no partial output on disk.
 
 use consigner_base::error::{Context as _, Result};
 use consigner_node::config::FILE_BYTES_MAX;
@@ -11,7 +11,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// Every folder holds a key.
+/// Owner-only, because every folder holds a key.
 const FOLDER_MODE: u32 = 0o700;
 
 struct Entry {
@@ -43,7 +43,8 @@ impl Batch {
         self.dir.join(file)
     }
 
-    /// The text that a file will have.
+    /// The content that `file` will have after the batch is written: the pending content if there
+    /// is any, or else what is on disk.
     pub fn read(&self, file: &str) -> Result<Zeroizing<String>> {
         let path = self.path(file);
         if let Some(entry) = self
@@ -59,7 +60,8 @@ impl Batch {
         read(&path)
     }
 
-    /// Path and content of the files that a folder will have. Hidden ones belong to other programs.
+    /// The paths and contents of the files in `folder` as they will be after the batch is written.
+    /// Hidden files belong to other programs and are skipped.
     pub fn files_in(&self, folder: &str) -> Result<BTreeMap<PathBuf, Zeroizing<Vec<u8>>>> {
         let folder = self.path(folder);
         let names = if folder.exists() {
@@ -94,8 +96,8 @@ impl Batch {
         self.created.push(self.entry(file, content.as_ref(), mode));
     }
 
-    /// Adds a file that may exist already. A key is replaced only if the operator has asked for
-    /// that.
+    /// Adds a file that may exist already. Callers must use this for a key only if the operator
+    /// asked to replace that key.
     pub fn replace(&mut self, file: &str, content: impl AsRef<[u8]>, mode: u32) {
         let entry = self.entry(file, content.as_ref(), mode);
         for earlier in [&mut self.created, &mut self.replaced] {
@@ -117,8 +119,8 @@ impl Batch {
         }
     }
 
-    /// Writes the new files, then replaces the others one by one. After a failure the new ones are
-    /// removed again.
+    /// Writes the new files, then replaces the existing ones one by one. On failure, the newly
+    /// created files are removed again.
     pub fn write(self) -> Result<()> {
         let mut created_paths = Vec::new();
         let result = self.write_tracking(&mut created_paths);
@@ -165,7 +167,7 @@ pub(super) fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
         .with_context(|| format!("{} cannot be read", path.display()))
 }
 
-/// The names in a folder, in order.
+/// The entry names in a folder, sorted.
 pub(super) fn list(folder: &Path) -> Result<Vec<String>> {
     let unreadable = || format!("{} cannot be read", folder.display());
 

@@ -1,4 +1,4 @@
-//! Makes keys, certificates and requests, and puts them into the folders.
+//! Generates keys, certificates and certificate requests, and places them in the holders' folders.
 
 use super::batch::Batch;
 use super::holder::{Bundle, Ca, Holder};
@@ -35,7 +35,8 @@ impl Issuers {
         })
     }
 
-    /// Opens the CAs of these holders, and warns of each that ends before a new certificate would.
+    /// Loads the CAs that issue these holders' certificates, and warns about each CA that expires
+    /// before a new certificate would.
     pub fn open(holders: &[Holder], days: u16, batch: &Batch) -> Result<Self> {
         let validity = Validity::days(days);
         let mut authorities = BTreeMap::new();
@@ -75,8 +76,8 @@ impl Issuers {
         })
     }
 
-    /// Warns of each CA that was exchanged in place, without the steps that keep a running cluster
-    /// signing.
+    /// Warns about each CA that the holders do not trust yet. That happens if its files were
+    /// swapped by hand, skipping the rotation steps that keep a running cluster signing.
     pub fn warn_if_distrusted(&self, holders: &[Holder], batch: &Batch) {
         for (ca, authority) in &self.authorities {
             if first_to_distrust(holders, *ca, authority, batch).is_some() {
@@ -90,7 +91,7 @@ impl Issuers {
         }
     }
 
-    /// When the first of the new certificates ends.
+    /// The earliest expiry of the certificates that these CAs will issue.
     pub fn until(&self) -> String {
         time::format_secs(
             self.authorities
@@ -114,12 +115,13 @@ impl Issuers {
     }
 }
 
-/// Browsers tell the CAs of several clusters apart by name.
+/// The CA's name. It includes the cluster ID, because browsers distinguish the CAs of different
+/// clusters by name.
 pub(super) fn ca_name(plan: &Plan, ca: Ca) -> String {
     format!("Consigner {:.8} {} CA", plan.cluster_id, ca.name())
 }
 
-/// Makes a CA in these two new files.
+/// Creates a CA, and adds its certificate and key to the batch as new files.
 pub(super) fn create_authority(
     name: &str,
     [cert_file, key_file]: &[String; 2],
@@ -156,7 +158,7 @@ pub(super) fn enroll(
     Ok(())
 }
 
-/// Gives a holder another key, and a certificate for it.
+/// Generates a new key for a holder, and issues a certificate for it.
 pub(super) fn replace_key(holder: &Holder, issuers: &Issuers, batch: &mut Batch) -> Result<()> {
     let key = Key::generate()?;
     add_password(holder, batch)?;
@@ -165,7 +167,8 @@ pub(super) fn replace_key(holder: &Holder, issuers: &Issuers, batch: &mut Batch)
     Ok(())
 }
 
-/// An existing password stays, because clients have it in their configuration.
+/// Generates the holder's PKCS#12 password. An existing one is kept, because clients have it in
+/// their configuration.
 fn add_password(holder: &Holder, batch: &mut Batch) -> Result<()> {
     if let Some(Bundle::Pkcs12 { password_file, .. }) = &holder.bundle
         && !batch.path(password_file).exists()
@@ -176,7 +179,8 @@ fn add_password(holder: &Holder, batch: &mut Batch) -> Result<()> {
     Ok(())
 }
 
-/// Puts a certificate chain into the holder's folder, in each form, with the CAs that it trusts.
+/// Writes a certificate chain into the holder's folder in every format that the holder uses, along
+/// with the CA certificates that the holder trusts.
 pub(super) fn place(holder: &Holder, key: &Key, chain: &str, batch: &mut Batch) -> Result<()> {
     let trusted = holder
         .trusts
@@ -213,8 +217,8 @@ pub(super) fn place(holder: &Holder, key: &Key, chain: &str, batch: &mut Batch) 
     Ok(())
 }
 
-/// The certificates by which a group is recognized: those of its CA, and while that is being
-/// replaced, of the other too.
+/// The CA certificates to trust for a group: its current CA and, during a CA replacement, the next
+/// or previous one too.
 pub(super) fn trusted_certificates(ca: Ca, batch: &Batch) -> Result<String> {
     let mut certificates = read_certificates(batch, &ca.cert_file())?;
     for [cert_file, _] in [ca.next_files(), ca.previous_files()] {
@@ -225,20 +229,21 @@ pub(super) fn trusted_certificates(ca: Ca, batch: &Batch) -> Result<String> {
     Ok(certificates)
 }
 
-/// The first holder whose folder does not trust this authority as the CA of a group.
+/// The first holder whose trust file for the group `ca` does not contain `authority`.
 pub(super) fn first_to_distrust<'a>(
     holders: &'a [Holder],
     ca: Ca,
     authority: &Authority,
     batch: &Batch,
 ) -> Option<&'a Holder> {
-    let lacks_it = |copy: &str| authority.is_in(&batch.path(copy)).is_ok_and(|is_in| !is_in);
+    let lacks_authority = |copy: &str| authority.is_in(&batch.path(copy)).is_ok_and(|is_in| !is_in);
     holders
         .iter()
-        .find(|holder| holder.copy_of(ca).is_some_and(lacks_it))
+        .find(|holder| holder.copy_of(ca).is_some_and(lacks_authority))
 }
 
-/// Certificates that the operator has supplied, in a form that curl and HAProxy read too.
+/// Reads certificates that the operator supplied, normalised so that curl and HAProxy can read them
+/// too.
 pub(super) fn read_certificates(batch: &Batch, file: &str) -> Result<String> {
     Ok(pem::normalize_certificates(
         &batch.path(file),

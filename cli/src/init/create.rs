@@ -31,7 +31,7 @@ const PRIVATE_NETWORKS: [&str; 5] = [
     "100.64.0.0/10",
 ];
 
-/// Unique local addresses, which count where a host has an IPv6 address.
+/// Unique local addresses; allowed only if some host has an IPv6 address.
 const PRIVATE_IPV6: &str = "fc00::/7";
 
 #[derive(Debug, Args)]
@@ -214,7 +214,8 @@ pub(super) fn check_empty(dir: &Path) -> CommandResult<()> {
     }
 }
 
-/// Loads the network as a node will, and returns the setting's value.
+/// Checks that the network loads as it would on a node, and returns the value for the `network`
+/// setting.
 fn add_network(args: &CreateArgs, name_or_file: &str, batch: &mut Batch) -> CommandResult<String> {
     let built_in =
         Some(name_or_file.to_ascii_lowercase()).filter(|name| Network::by_name(name).is_some());
@@ -268,27 +269,30 @@ fn nodes(hosts: &[Host]) -> CommandResult<Vec<Node>> {
     Ok((1..).zip(hosts).map(node).collect())
 }
 
-/// The networks of `--allow`, and every known address of the cluster that they leave out.
+/// The IP allowlist: the networks of `--allow` (by default, all private ones), plus each known
+/// address of the cluster that is outside them.
 fn allowed(args: &CreateArgs) -> CommandResult<Vec<String>> {
     let hosts = args.hosts.iter().chain([&args.balancer]);
-    let known = hosts
+    let known_addresses = hosts
         .flat_map(|host| [host.address(), host.listen])
         .chain([args.proxy_from])
         .flatten();
-    let known: Vec<IpAddr> = known.filter(|address| !address.is_unspecified()).collect();
+    let known_addresses: Vec<IpAddr> = known_addresses
+        .filter(|address| !address.is_unspecified())
+        .collect();
 
     let mut allow = args.allow.clone();
     if allow.is_empty() {
         allow.extend(PRIVATE_NETWORKS.map(str::to_owned));
         allow.extend(
-            known
+            known_addresses
                 .iter()
                 .any(IpAddr::is_ipv6)
                 .then(|| PRIVATE_IPV6.to_owned()),
         );
     }
 
-    for address in known {
+    for address in known_addresses {
         if !allowlist("--allow", &allow)?.allows(address) {
             allow.push(address.to_string());
         }

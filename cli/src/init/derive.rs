@@ -1,4 +1,4 @@
-//! Keeps the files that follow from the plan in step with it, and never overwrites what the
+//! Keeps the files that are generated from the plan up to date, without overwriting any that the
 //! operator has edited.
 
 use super::batch::{self, Batch};
@@ -14,12 +14,13 @@ use std::path::Path;
 
 const SCRIPT_MODE: u32 = 0o755;
 
-/// Gives a new node its copies of the files that all nodes have alike.
+/// Copies the files that are identical on all nodes into a new node's folder.
 pub(super) fn add_common_files(plan: &Plan, node: &Node, batch: &mut Batch) -> Result<()> {
     let name = node.name();
     let config = shared::config(plan, node)?;
 
-    // The shared settings may have replaced a file, such as a master key that was then destroyed.
+    // Copy only files that the configuration still refers to. The shared settings may have replaced
+    // one, such as a master key that has since been destroyed.
     for file in plan
         .common_files()
         .into_iter()
@@ -82,8 +83,8 @@ pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> Co
     Ok(())
 }
 
-/// Writes the plan and all that is derived from it. `old` is the plan that the directory was
-/// written from.
+/// Writes the plan and all files derived from it. `old` is the previous plan; a file counts as
+/// edited if it matches neither what `old` nor what `plan` generates.
 ///
 /// Returns how many files were left alone because they were edited.
 pub(super) fn refresh(old: Option<&Plan>, plan: &Plan, batch: &mut Batch) -> CommandResult<usize> {
@@ -118,12 +119,13 @@ pub(super) fn refresh(old: Option<&Plan>, plan: &Plan, batch: &mut Batch) -> Com
 
     revoke::copy_lists(plan, batch)?;
 
-    // Last, so that an interrupted run still knows which texts were not edited.
+    // Write the plan last, so that after an interruption the old plan is still there to tell which
+    // files were edited.
     batch.replace(PLAN_FILE, plan.to_json()?, PUBLIC);
     Ok(edited)
 }
 
-/// The texts that follow from a plan, by their paths in the directory.
+/// The contents of the files that are generated from a plan, keyed by their paths in the directory.
 pub(super) fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>> {
     let mut derived = BTreeMap::new();
     for node in &plan.nodes {

@@ -1,4 +1,5 @@
-//! `consigner init client`, `init admin` and `init node`: one more folder in the directory.
+//! `consigner init client`, `init admin` and `init node`: add the folder of a new client,
+//! administrator or node to the directory.
 
 use super::batch::Batch;
 use super::certificates::{Issuers, enroll};
@@ -100,13 +101,13 @@ pub(super) fn node(args: &NodeArgs) -> CommandResult {
     plan.nodes.push(node.clone());
 
     let allowlist = IpAllowlist::parse(&plan.allow)?;
-    let outside = node
+    let unlisted_address = node
         .host
         .address()
         .or(node.host.listen)
         .filter(|address| !allowlist.allows(*address));
     plan.allow
-        .extend(outside.map(|address| address.to_string()));
+        .extend(unlisted_address.map(|address| address.to_string()));
 
     shared::read_settings(&mut plan, dir)?;
     lockout::check_shared_lists(&plan)?;
@@ -117,7 +118,7 @@ pub(super) fn node(args: &NodeArgs) -> CommandResult {
     derive::add_common_files(&plan, &node, &mut batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
 
-    finish(&old, &plan, dir, &holders, batch)?.join(&node, args.replaces, outside);
+    finish(&old, &plan, dir, &holders, batch)?.join(&node, args.replaces, unlisted_address);
     Ok(Exit::Done)
 }
 
@@ -145,14 +146,14 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
         )));
     }
 
-    let is_beside = |other: &Node| {
+    let shares_machine = |other: &Node| {
         other.host.shares_machine_with(&args.host)
             && (other.runs_in_folder || Some(other.id) != args.replaces)
     };
     Ok(Node {
         id,
         host: args.host.clone(),
-        runs_in_folder: plan.nodes.iter().any(is_beside),
+        runs_in_folder: plan.nodes.iter().any(shares_machine),
         joins: true,
     })
 }

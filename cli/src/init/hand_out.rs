@@ -1,4 +1,5 @@
-//! The script that gives the hosts their new files, and the note that it has yet to run.
+//! The script that copies new files to the hosts, and the marker files that record that it has not
+//! run yet.
 
 use super::batch::{self, Batch};
 use super::plan::Plan;
@@ -8,14 +9,15 @@ use consigner_base::error::Result;
 use consigner_node::files::PUBLIC;
 use std::path::Path;
 
-/// Names the step whose files the hosts may not have yet. The script deletes it.
+/// Marker file that names the last step whose files may not have reached the hosts. The script
+/// deletes it.
 pub(super) const PENDING: &str = "ca/not-handed-out";
 
-/// Exists while the nodes may lack settings that they get only with a restart. The script deletes
-/// it.
+/// Marker file that exists while the nodes may need a restart to pick up new settings. The script
+/// deletes it.
 const NOT_RESTARTED: &str = "not-restarted";
 
-/// `None` for a trial, whose nodes run in their folders.
+/// The text of the script. `None` for a trial cluster, whose nodes run directly in their folders.
 pub(super) fn script(plan: &Plan) -> Option<String> {
     if plan.is_trial() {
         return None;
@@ -44,7 +46,7 @@ pub(super) fn script(plan: &Plan) -> Option<String> {
     Some(script)
 }
 
-/// Writes the script into a directory of an earlier version.
+/// Adds the script to a directory that was written by an earlier release.
 pub(super) fn add_script_if_missing(plan: &Plan, dir: &Path) -> Result<()> {
     let mut batch = Batch::new(dir);
     if let Some(script) = script(plan).filter(|_| !dir.join(HAND_OUT_SCRIPT).exists()) {
@@ -53,8 +55,8 @@ pub(super) fn add_script_if_missing(plan: &Plan, dir: &Path) -> Result<()> {
     batch.write()
 }
 
-/// Notes that the hosts need the files of this step before the next one.
-pub(super) fn note_pending(plan: &Plan, dir: &Path, step: &str) -> Result<()> {
+/// Records that the hosts must receive the files of `step` before the next step runs.
+pub(super) fn mark_pending(plan: &Plan, dir: &Path, step: &str) -> Result<()> {
     let mut batch = Batch::new(dir);
     if !plan.is_trial() {
         batch.replace(PENDING, format!("{step}\n"), PUBLIC);
@@ -62,8 +64,9 @@ pub(super) fn note_pending(plan: &Plan, dir: &Path, step: &str) -> Result<()> {
     batch.write()
 }
 
-/// Notes that copying certificates is not enough, so that the script can warn.
-pub(super) fn note_restart(plan: &Plan, batch: &mut Batch) {
+/// Records that the nodes need a restart, so that the script can warn that copying certificates is
+/// not enough.
+pub(super) fn mark_restart_needed(plan: &Plan, batch: &mut Batch) {
     if !plan.is_trial() {
         batch.replace(
             NOT_RESTARTED,
@@ -73,14 +76,15 @@ pub(super) fn note_restart(plan: &Plan, batch: &mut Batch) {
     }
 }
 
-/// Refuses a step while the hosts may lack the files of another. Repeating that one is safe.
+/// Refuses `step` while the hosts may still lack the files of a different step. Repeating the
+/// pending step itself is allowed.
 pub(super) fn check_none_pending(dir: &Path, step: &str) -> CommandResult<()> {
-    let note = dir.join(PENDING);
-    if !note.exists() {
+    let marker_file = dir.join(PENDING);
+    if !marker_file.exists() {
         return Ok(());
     }
 
-    let pending = batch::read(&note)?;
+    let pending = batch::read(&marker_file)?;
     if pending.trim() == step {
         return Ok(());
     }
@@ -90,6 +94,6 @@ pub(super) fn check_none_pending(dir: &Path, step: &str) -> CommandResult<()> {
          has got them in another way, delete {}",
         pending.trim(),
         dir.join(HAND_OUT_SCRIPT).display(),
-        note.display()
+        marker_file.display()
     )))
 }

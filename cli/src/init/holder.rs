@@ -1,10 +1,10 @@
-//! Who gets a certificate from which CA, and where its files lie.
+//! Certificate holders: which CA issues each one's certificate, and where its files are stored.
 
 use super::plan::{BALANCER_NAME, Node, Plan};
 use consigner_node::certs::{Subject, Usage};
 
-/// The revocation lists of the clients' and administrators' CAs, and of the nodes', in `ca` and in
-/// each node's `tls`.
+/// The file names of the revocation lists: `API_CRL` for the clients' and administrators' CAs,
+/// `PEER_CRL` for the nodes' CA. Both are stored in `ca` and in each node's `tls` folder.
 pub(super) const API_CRL: &str = "api-crl.pem";
 pub(super) const PEER_CRL: &str = "peer-crl.pem";
 
@@ -53,17 +53,18 @@ pub(super) enum Bundle {
     Pkcs12 { file: String, password_file: String },
 }
 
-/// One certificate. Its paths start at the directory.
+/// The holder of one certificate. All paths are relative to the directory.
 #[derive(Debug)]
 pub(super) struct Holder {
-    /// Names its request, and the certificate that comes back.
+    /// The file name, without extension, of the certificate request and of the signed certificate.
     pub stem: String,
     pub subject: Subject,
     pub issuer: Ca,
     pub cert_file: String,
     pub key_file: String,
     pub bundle: Option<Bundle>,
-    /// The CAs by which it verifies the other side, and its copies of them.
+    /// The CAs that the holder trusts to verify the other side, each with the path of the holder's
+    /// copy.
     pub trusts: Vec<(Ca, String)>,
 }
 
@@ -79,7 +80,7 @@ impl Holder {
             .collect()
     }
 
-    /// Those of the old plan that the new one lacks.
+    /// The holders that are in the old plan but not in the new one.
     pub fn gone(old: &Plan, new: &Plan) -> Vec<Self> {
         let staying = Self::all(new);
         Self::all(old)
@@ -88,7 +89,8 @@ impl Holder {
             .collect()
     }
 
-    /// The API and the peer listener have a key each, and only the second can call other nodes.
+    /// A node's two holders. The API and the peer listener each have their own key, and only the
+    /// peer certificate can be used to call other nodes.
     pub fn of_node(plan: &Plan, node: &Node) -> [Self; 2] {
         let name = node.name();
         let listener = |listener: &str, subject, trusts: &[Ca]| Self {
@@ -169,14 +171,14 @@ impl Holder {
         }
     }
 
-    /// Whether the operator means this certificate by that name. A node's name stands for both of
-    /// its certificates.
+    /// Whether a name given by the operator refers to this holder. A node's name matches both of
+    /// the node's certificates.
     pub fn is_called(&self, name: &str) -> bool {
         self.subject.name == name
             || (self.issuer == Ca::Nodes && self.subject.name == format!("{name}-api"))
     }
 
-    /// Its copy of that CA's certificate, if it trusts that CA.
+    /// The path of the holder's copy of the certificate of `ca`, if the holder trusts that CA.
     pub fn copy_of(&self, ca: Ca) -> Option<&str> {
         self.trusts
             .iter()
@@ -184,7 +186,7 @@ impl Holder {
             .map(|(_, copy)| copy.as_str())
     }
 
-    /// All files that it has in its folder.
+    /// All of the holder's files.
     pub fn files(&self) -> Vec<String> {
         let mut files = vec![self.cert_file.clone(), self.key_file.clone()];
         match &self.bundle {
@@ -203,12 +205,12 @@ impl Holder {
         format!("requests/{}.csr", self.stem)
     }
 
-    /// Where the operator puts the answer to the request.
+    /// Where the operator puts the signed certificate.
     pub fn signed_file(&self) -> String {
         format!("requests/{}.pem", self.stem)
     }
 
-    /// Its stem, with its host if it has one.
+    /// A label for messages: the stem, followed by the host if there is one.
     pub fn title(&self) -> String {
         self.subject.hosts.first().map_or_else(
             || self.stem.clone(),
@@ -217,7 +219,8 @@ impl Holder {
     }
 }
 
-/// The common name of a node's API certificate. Many CAs issue one certificate to a name.
+/// The common name of a node's API certificate. It differs from the peer certificate's, because
+/// many CAs issue only one certificate per name.
 pub(super) fn api_name(node: &Node) -> String {
     format!("{}-api", node.name())
 }

@@ -9,7 +9,7 @@ pub(super) const API_PORT: u16 = 9000;
 /// A node takes its API's port and the next two, for peers and metrics.
 pub(super) const NODE_PORTS: u16 = 3;
 
-/// The service has no capability, so it cannot bind lower ports.
+/// The systemd service runs without capabilities, so it cannot bind lower ports.
 const NODE_PORT_MIN: u16 = 1024;
 
 /// A machine, and the port of a listener on it.
@@ -17,9 +17,9 @@ const NODE_PORT_MIN: u16 = 1024;
 pub(super) struct Host {
     /// A DNS name in lower case, or an IP address without brackets.
     pub name: String,
-    /// Not known unless it was given.
+    /// `None` unless the operator specified a port.
     pub port: Option<u16>,
-    /// The address to listen on, where the name does not tell it.
+    /// The address to listen on, if it cannot be derived from `name`.
     pub listen: Option<IpAddr>,
 }
 
@@ -78,7 +78,7 @@ impl Host {
         self.port.unwrap_or(API_PORT)
     }
 
-    /// The name, if it is an address.
+    /// The IP address that `name` stands for, if it is an address or `localhost`.
     pub fn address(&self) -> Option<IpAddr> {
         if self.name == "localhost" {
             Some(Ipv4Addr::LOCALHOST.into())
@@ -97,8 +97,8 @@ impl Host {
             .is_some_and(|address| address.is_loopback())
     }
 
-    /// Whether one port cannot be bound by both.
-    pub fn has_ports_of(&self, other: &Self) -> bool {
+    /// Whether the two hosts share their ports, so that they cannot both bind the same one.
+    pub fn shares_ports_with(&self, other: &Self) -> bool {
         self.name == other.name || (self.is_loopback() && self.own_address() == other.own_address())
     }
 
@@ -106,7 +106,7 @@ impl Host {
         self.name == other.name || (self.is_loopback() && other.is_loopback())
     }
 
-    /// The name as URLs have it.
+    /// The name as written in a URL, with brackets around an IPv6 address.
     pub fn bracketed(&self) -> String {
         if self.name.contains(':') {
             format!("[{}]", self.name)
@@ -168,13 +168,13 @@ fn dns_name(text: &str) -> Result<String, String> {
                 .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
     };
 
-    // Such as 10.0.0.256.
+    // A numeric last label means a mistyped IP address, such as 10.0.0.256.
     let ends_in_number = name
         .rsplit('.')
         .next()
         .is_some_and(|last| last.chars().all(|c| c.is_ascii_digit()));
 
-    // Allowlists give these two words a meaning.
+    // `all` and `none` are keywords in allowlists, so they cannot be host names.
     if name.len() <= 253
         && name.split('.').all(is_label)
         && !ends_in_number

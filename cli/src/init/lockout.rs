@@ -15,7 +15,8 @@ use consigner_node::config::profile::Profile;
 use http::StatusCode;
 use std::path::Path;
 
-/// A list in the shared settings replaces the derived one, so it must still name everybody.
+/// Checks that the lists in the shared settings still admit all clients and hosts, and an
+/// administrator. Such a list replaces the derived one instead of extending it.
 pub(super) fn check_shared_lists(plan: &Plan) -> CommandResult<()> {
     let settings = shared::settings(plan)?;
     let list = |key: &str| settings.is_set(key).then(|| settings.texts(key));
@@ -60,7 +61,8 @@ pub(super) fn check_shared_lists(plan: &Plan) -> CommandResult<()> {
     Ok(())
 }
 
-/// Nodes that leave their clients to the policy admit nobody while there is none.
+/// Checks that the cluster has a policy. Without one, nodes that delegate client access to the
+/// policy would reject every client.
 pub(super) async fn check_policy_exists(plan: &Plan, dir: &Path) -> CommandResult<()> {
     let client = admin_client(plan, plan.first_admin(), dir)?;
 
@@ -79,7 +81,8 @@ pub(super) async fn check_policy_exists(plan: &Plan, dir: &Path) -> CommandResul
     }
 }
 
-/// Before an administrator's certificate is revoked: the cluster must obey one that remains.
+/// Before an administrator's certificate is revoked, checks that the cluster lets at least one
+/// remaining operator change access.
 pub(super) async fn check_an_operator_remains(plan: &Plan, dir: &Path) -> CommandResult<()> {
     for name in plan.active_operators() {
         match may_change_access(&admin_client(plan, name, dir)?, name).await {
@@ -105,7 +108,8 @@ pub(super) async fn check_an_operator_remains(plan: &Plan, dir: &Path) -> Comman
 }
 
 async fn may_change_access(client: &ClusterClient, name: &str) -> Result<bool, CallError> {
-    // Without a policy, whoever may read it is in `api.admins`.
+    // Without a policy, only members of `api.admins` can make this request, so success proves full
+    // access.
     let current: CurrentPolicy = client.get(path::POLICY).await?;
     if current.policy.is_none() {
         return Ok(true);
@@ -122,7 +126,8 @@ async fn may_change_access(client: &ClusterClient, name: &str) -> Result<bool, C
     Ok(checked.allowed)
 }
 
-/// The directory must remain usable while the cluster is lost or not yet formed.
+/// Warns that `condition` could not be checked. This is not an error, because the directory must
+/// remain usable while the cluster is lost or not yet formed.
 fn warn_unchecked(condition: &str, error: &CallError) {
     output::complain(&format!(
         "warning: make sure that the cluster {condition} before you hand out the folders. It \

@@ -12,7 +12,8 @@ use consigner_keys::{LocalSealer, Sealer as _};
 use consigner_node::files::SECRET;
 use std::path::Path;
 
-/// With one of these in `shared.yaml`, the plan's key files are not those of the nodes.
+/// If `shared.yaml` has one of these settings, the nodes do not use the key files listed in the
+/// plan.
 const OVERRIDES: [&str; 4] = [
     "keys.sealer.use",
     "keys.sealer.local.key-file",
@@ -20,11 +21,11 @@ const OVERRIDES: [&str; 4] = [
     "keys.sealer.local.passphrase-file",
 ];
 
-/// How the names of all key files but the first begin.
+/// The file name prefix of every key file except the original one.
 const NUMBERED: &str = "master-";
 
-/// Writes a new key file, and makes it the one in use. The others still open what they have
-/// wrapped.
+/// Writes a new key file and makes it the one in use. Earlier key files stay configured, so that
+/// the data keys they wrapped can still be unwrapped.
 pub(super) fn add(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     check_is_managed(plan)?;
     if let [current, _, ..] = plan.master_keys.as_slice() {
@@ -91,9 +92,9 @@ pub(super) async fn drop_old(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     Ok(())
 }
 
-/// Puts the former key files that the directory still has back into the settings, since older
+/// Adds the former key files that are still in the directory back to the settings, because older
 /// backups need them.
-pub(super) fn recall_former(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
+pub(super) fn readd_former_keys(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     if plan.master_keys.is_empty() {
         return Ok(());
     }

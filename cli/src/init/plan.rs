@@ -19,7 +19,7 @@ pub(super) const BALANCER_NAME: &str = "balancer";
 /// The role of the first policy that may do everything but sign.
 pub(super) const OPERATOR: &str = "operator";
 
-/// Files that all nodes have alike. The directory keeps the originals, for further nodes.
+/// Files that are identical on all nodes. The directory keeps the originals for nodes added later.
 pub(super) const SEALING_KEY: &str = "sealing.key";
 pub(super) const NETWORK_FILE: &str = "network.yaml";
 pub(super) const VAULT_TOKEN: &str = "vault-token";
@@ -36,14 +36,14 @@ pub(super) struct Plan {
     pub nodes: Vec<Node>,
     pub clients: Vec<String>,
     pub admin: String,
-    /// Those that `init admin` has added.
+    /// The administrators added by `init admin`.
     #[serde(default)]
     pub further_admins: Vec<String>,
     /// The roles of the administrators that are not an [`OPERATOR`].
     #[serde(default)]
     pub limited_roles: BTreeMap<String, String>,
-    /// Clients and administrators that were shut out. Their certificates may still be valid, so the
-    /// names stay taken.
+    /// Clients and administrators that were retired. Their certificates may still be valid, so
+    /// their names cannot be reused.
     #[serde(default)]
     pub retired: BTreeSet<String>,
     /// Whether the cluster starts with a policy, which then alone admits clients.
@@ -57,7 +57,8 @@ pub(super) struct Plan {
     /// Who may read metrics from another machine.
     pub metrics_from: Vec<String>,
     pub sealer: Sealer,
-    /// Whether each node keeps its keys in a child process. Directories of earlier releases do not.
+    /// Whether each node keeps its keys in a child process. `false` in directories written by
+    /// earlier releases.
     #[serde(default)]
     pub has_keyholder: bool,
     /// How long certificates are valid; `None` if the operator's own CA signs them.
@@ -81,9 +82,10 @@ pub(super) struct Plan {
 pub(super) struct Node {
     pub id: u64,
     pub host: Host,
-    /// Nodes on one machine are a trial: each runs in its folder, and keeps its data there.
+    /// Set if several nodes share a machine (a trial cluster). Each then runs from its folder and
+    /// keeps its data there.
     pub runs_in_folder: bool,
-    /// Whether it joins a cluster that exists.
+    /// Whether the node joins an existing cluster instead of being an initial member.
     pub joins: bool,
 }
 
@@ -104,14 +106,14 @@ pub(super) enum Sealer {
 }
 
 impl Node {
-    /// Its name, which is also that of its folder.
+    /// The node's name, which is also the name of its folder.
     pub fn name(&self) -> String {
         format!("node{}", self.id)
     }
 }
 
 impl Plan {
-    /// Reads the plan, and keeps other runs out of the directory until the returned lock is
+    /// Reads the plan and locks the directory against other runs until the returned file is
     /// dropped.
     pub fn open(dir: &Path) -> CommandResult<(Self, File)> {
         let lock = File::open(dir).map_err(|error| unreadable(dir, &error))?;
@@ -155,7 +157,8 @@ impl Plan {
         for (index, Node { host, .. }) in self.nodes.iter().enumerate() {
             for Node { host: other, .. } in &self.nodes[..index] {
                 let both = format!("{} and {}", other.authority(), host.authority());
-                if host.has_ports_of(other) && host.port().abs_diff(other.port()) < NODE_PORTS {
+                if host.shares_ports_with(other) && host.port().abs_diff(other.port()) < NODE_PORTS
+                {
                     return Err(format!(
                         "{both} would use the same ports: name each host once, or give ports at least {NODE_PORTS} apart"
                     ));
@@ -184,7 +187,8 @@ impl Plan {
                     "the name {name} is taken: clients, administrator and balancer each need their own"
                 ));
             }
-            // With one CA for all, such a certificate would pass for a node's.
+            // If one CA issues all certificates, a certificate with such a name could be mistaken
+            // for a node's.
             if name
                 .to_lowercase()
                 .strip_prefix("node")
@@ -200,7 +204,7 @@ impl Plan {
         Ok(())
     }
 
-    /// The names of all clients and administrators that there have been.
+    /// The names of all clients and administrators, including retired ones.
     pub fn names(&self) -> impl Iterator<Item = &String> {
         [&self.admin]
             .into_iter()
@@ -260,17 +264,17 @@ impl Plan {
         }
     }
 
-    /// The node that listens on this port.
+    /// The node whose API, peer or metrics port is the port of `host`.
     pub fn node_at(&self, host: &Host) -> Option<&Node> {
-        let holds = |node: &&Node| {
+        let uses_port = |node: &&Node| {
             host.port()
                 .checked_sub(node.host.port())
-                .is_some_and(|above| above < NODE_PORTS)
+                .is_some_and(|offset| offset < NODE_PORTS)
         };
         self.nodes
             .iter()
-            .filter(|node| node.host.has_ports_of(host))
-            .find(holds)
+            .filter(|node| node.host.shares_ports_with(host))
+            .find(uses_port)
     }
 
     /// The names by which clients call a node, directly or through the balancer.
@@ -285,7 +289,7 @@ impl Plan {
         hosts
     }
 
-    /// The files that all nodes have alike.
+    /// The files that are identical on all nodes.
     pub fn common_files(&self) -> Vec<&'static str> {
         let files = [
             (NETWORK_FILE, self.network == NETWORK_FILE),

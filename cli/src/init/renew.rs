@@ -90,17 +90,18 @@ pub(super) fn renew(args: &RenewArgs) -> CommandResult {
         renew_certificates(args, &steps, args.days.unwrap_or(first_days))?
     };
 
-    // The old keys must not be revoked before the hosts have the new ones.
+    // Mark new keys as pending too, so that the old keys cannot be revoked before the hosts have
+    // the new ones.
     let new_keys = (!args.new_key.is_empty() && !dir.join(hand_out::PENDING).exists())
         .then(|| "--new-key".to_owned());
     if let Some(step) = ca_step.or(new_keys) {
-        hand_out::note_pending(&plan, dir, &step)?;
+        hand_out::mark_pending(&plan, dir, &step)?;
     }
     Ok(exit)
 }
 
 impl RenewArgs {
-    /// The step of replacing a CA, as it was typed.
+    /// The CA replacement step that was requested, as typed on the command line.
     fn ca_step(&self) -> Option<String> {
         let steps = [
             ("--add-ca", self.add_ca),
@@ -145,8 +146,8 @@ fn check_names(holders: &[Holder], new_keys: &[String]) -> CommandResult<()> {
     Ok(())
 }
 
-/// Gives these holders new certificates, and new keys to those in `new_keys`. Returns how many got
-/// none.
+/// Issues new certificates to these holders, with new keys for those named in `new_keys`. Returns
+/// the number of holders for which that failed.
 fn reissue(
     steps: &Steps<'_>,
     holders: &[Holder],
@@ -243,7 +244,7 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
     Ok(Exit::from_failures(holders.len() - placed, holders.len()))
 }
 
-/// Names each holder for which `certify` fails, and counts the others.
+/// Runs `certify` for each holder, reports each failure, and returns the number of successes.
 fn for_each(holders: &[Holder], mut certify: impl FnMut(&Holder) -> Result<()>) -> usize {
     let mut succeeded = 0;
     for holder in holders {
@@ -257,7 +258,7 @@ fn for_each(holders: &[Holder], mut certify: impl FnMut(&Holder) -> Result<()>) 
     succeeded
 }
 
-/// Refuses a certificate that does not answer the holder's request.
+/// Checks that the certificate signed by the operator's CA matches the holder's request.
 fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
     let path = batch.path(&holder.signed_file());
     let file = path.display();
@@ -315,7 +316,8 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
     Ok(())
 }
 
-/// The file is copied as it is, and a CA's key must never reach a node.
+/// Fails if `file` contains a private key. The file is copied to the nodes unchanged, and a CA's
+/// key must never reach a node.
 fn refuse_key(batch: &Batch, file: &str) -> Result<()> {
     if batch.read(file)?.contains("PRIVATE KEY-----") {
         bail!(

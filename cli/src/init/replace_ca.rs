@@ -33,7 +33,8 @@ pub(super) fn add(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
     }
 
     if !exists(dir, &ca.next_files()) {
-        // With a name of its own, no TLS library takes it for the CA that it replaces.
+        // Give the new CA a distinct name, so that no TLS library confuses it with the one it
+        // replaces.
         let name = format!("{} {}", ca_name(plan, ca), *random_hex::<2>()?);
         let mut batch = Batch::new(dir);
         create_authority(&name, &ca.next_files(), &mut batch)?;
@@ -91,8 +92,8 @@ pub(super) fn switch(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
         rename(&next, &current)?;
     }
 
-    // Otherwise a power cut could bring the old CA back after the new one's certificates are
-    // written.
+    // Sync the renames. Otherwise a power cut could bring the old CA back after the new CA's
+    // certificates have been written.
     let synced = sync_directory(&dir.join(ca.cert_file()));
     Ok(synced.with_context(|| format!("{} cannot be written", dir.join("ca").display()))?)
 }

@@ -1,7 +1,7 @@
 //! `consigner init restore`: the directory of a cluster that takes the place of a lost one.
 //!
-//! It has a new cluster id, but the same hosts, certificates and master key, so clients need no new
-//! files. The old directory is only read.
+//! The new cluster has a new ID, but the same hosts, certificates and master key, so clients need
+//! no new files. The old directory is only read.
 
 use super::batch::{self, Batch};
 use super::certificates::random_hex;
@@ -36,7 +36,7 @@ pub(super) struct RestoreArgs {
 pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
     let (old, _lock) = Plan::open(dir)?;
     check_empty(to)?;
-    if lies_in(to, dir)? {
+    if is_inside(to, dir)? {
         return Err(usage(format!(
             "--to lies in {}, which is deleted afterwards: name a directory beside it",
             dir.display()
@@ -49,7 +49,7 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
         node.joins = index > 0;
     }
     shared::read_settings(&mut plan, dir)?;
-    master_key::recall_former(&mut plan, dir)?;
+    master_key::readd_former_keys(&mut plan, dir)?;
 
     let source = Batch::new(dir);
     let mut batch = Batch::new(to);
@@ -74,7 +74,7 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
 }
 
 /// Whether a path, which need not exist yet, is inside of a directory.
-fn lies_in(path: &Path, dir: &Path) -> Result<bool> {
+fn is_inside(path: &Path, dir: &Path) -> Result<bool> {
     let existing = std::path::absolute(path)?
         .ancestors()
         .find_map(|folder| folder.canonicalize().ok());
@@ -82,8 +82,8 @@ fn lies_in(path: &Path, dir: &Path) -> Result<bool> {
     Ok(existing.is_some_and(|folder| folder.starts_with(dir)))
 }
 
-/// The files that cannot be derived. Data directories and join tokens belong to the old cluster,
-/// and stay behind.
+/// The files to copy to the new directory because they cannot be regenerated. Data directories and
+/// join tokens belong to the old cluster and are not copied.
 fn kept_files(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
     let mut files = BTreeSet::from([shared::SETTINGS_FILE.to_owned()]);
     files.extend(plan.common_files().into_iter().map(str::to_owned));

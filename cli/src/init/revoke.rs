@@ -1,8 +1,8 @@
-//! Revokes certificates, and signs the lists that tell the nodes.
+//! Revokes certificates, and signs the revocation lists for the nodes.
 //!
-//! A renewal leaves the old certificate valid, so each one is kept in [`REPLACED`] until it ends.
-//! Serial numbers are random, which lets every CA list all revoked certificates, whichever issued
-//! them.
+//! A renewal leaves the old certificate valid, so each replaced certificate is kept in [`REPLACED`]
+//! until it expires. Serial numbers are random, so every CA can list all revoked certificates,
+//! regardless of which CA issued them.
 
 use super::batch::Batch;
 use super::holder::{API_CRL, Ca, Holder, PEER_CRL};
@@ -23,7 +23,7 @@ pub(super) const REVOKED: &str = "ca/revoked";
 /// revoked later.
 pub(super) fn remember(holders: &[Holder], batch: &mut Batch) {
     for holder in holders {
-        // A folder that is lost or damaged is one reason to renew.
+        // Tolerate a missing or damaged certificate, since that is one reason to renew.
         let chain = pem::certificates(&batch.path(&holder.cert_file)).unwrap_or_default();
         if let Some(certificate) = chain.first().and_then(|der| CertificateInfo::parse(der)) {
             keep(REPLACED, &certificate, batch);
@@ -39,7 +39,7 @@ fn keep(folder: &str, certificate: &CertificateInfo, batch: &mut Batch) {
     );
 }
 
-/// The certificates in one of the two folders that have not ended.
+/// The unexpired certificates in `folder`, which is [`REPLACED`] or [`REVOKED`].
 fn kept_in(folder: &str, batch: &Batch) -> Result<Vec<CertificateInfo>> {
     let mut certificates = Vec::new();
     for (path, der) in batch.files_in(folder)? {
@@ -53,7 +53,7 @@ fn kept_in(folder: &str, batch: &Batch) -> Result<Vec<CertificateInfo>> {
     Ok(certificates)
 }
 
-/// Revokes every certificate with this name, except those for the key that its holder has now.
+/// Revokes every certificate with this name, except those issued for the holder's current key.
 pub(super) fn revoke(plan: &Plan, name: &str, batch: &mut Batch) -> CommandResult<()> {
     let holders = Holder::all(plan);
     let present = holders.iter().filter(|holder| holder.is_called(name));
@@ -83,8 +83,8 @@ pub(super) fn revoke(plan: &Plan, name: &str, batch: &mut Batch) -> CommandResul
     Ok(())
 }
 
-/// Has every trusted CA sign a new list, because a node refuses all certificates of a CA without
-/// one.
+/// Has every trusted CA sign a new revocation list, because a node rejects all certificates of a CA
+/// that has no list.
 pub(super) fn sign_lists(plan: &Plan, batch: &mut Batch) -> Result<()> {
     if !plan.has_revocation_lists {
         return Ok(());

@@ -14,8 +14,8 @@ use std::path::Path;
 pub(super) const SETTINGS_FILE: &str = "shared.yaml";
 pub(super) const FOLDER: &str = "shared";
 
-/// The balancer, the profiles and the certificates are derived from the same values, and would no
-/// longer fit.
+/// Settings that `shared.yaml` must not override. The balancer's file, the profiles and the
+/// certificates are derived from the same values, and would no longer match.
 const DERIVED_SETTINGS: [&str; 11] = [
     "node.id",
     "node.name",
@@ -60,13 +60,13 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     }
 
     for node in &plan.nodes {
-        // What is missing without the file too, such as Vault's token, comes from the node's
-        // environment.
-        let mut own = Tree::parse(&texts::config(plan, node))?;
-        forget_lines(&mut own);
-        let baseline = problems(&file, own.clone());
+        // Report only problems that `shared.yaml` introduces. Those that exist without it, such as
+        // a missing Vault token, are resolved by the node's environment.
+        let mut generated = Tree::parse(&texts::config(plan, node))?;
+        forget_lines(&mut generated);
+        let baseline = problems(&file, generated.clone());
 
-        let mut merged = own;
+        let mut merged = generated;
         merged.merge(shared.clone());
         let mut added = problems(&file, merged);
         added.retain(|problem| {
@@ -90,8 +90,9 @@ fn parse(text: &str) -> std::result::Result<Tree, YamlError> {
     Ok(tree)
 }
 
-/// A heading whose lines are commented out must not delete an allowlist or a CA. Only a sealer or
-/// the keyholder's address can be taken away so.
+/// Removes null values, so that a section whose lines are all commented out does not delete an
+/// allowlist or a CA when merged. Only a sealer or the keyholder's address may be removed by
+/// setting it to null.
 fn drop_empty_values(tree: &mut Tree, path: &str) {
     let Value::Map(entries) = &mut tree.value else {
         return;
@@ -104,7 +105,8 @@ fn drop_empty_values(tree: &mut Tree, path: &str) {
     }
 }
 
-/// Problems are reported against `shared.yaml`, where the lines of another document would mislead.
+/// Clears the line numbers of a generated document. Problems are reported against `shared.yaml`,
+/// where those numbers would mislead.
 fn forget_lines(tree: &mut Tree) {
     tree.line = 0;
     if let Value::Map(entries) = &mut tree.value {
@@ -121,14 +123,14 @@ pub(super) fn settings(plan: &Plan) -> Result<Settings> {
     ))
 }
 
-/// Whether the nodes leave it to the policy who may sign.
+/// Whether the nodes delegate to the policy the decision of who may sign.
 pub(super) fn admits_by_policy(plan: &Plan) -> bool {
     plan.has_policy
         || settings(plan)
             .is_ok_and(|settings| settings.texts("api.clients") == [ClientPolicy::BY_POLICY])
 }
 
-/// Whether the shared settings override one of these.
+/// Whether the shared settings set any of `keys`.
 pub(super) fn sets_any(plan: &Plan, keys: &[&str]) -> Result<bool> {
     let settings = settings(plan)?;
     Ok(keys.iter().any(|key| settings.is_set(key)))
@@ -158,13 +160,13 @@ fn problems(file: &Path, document: Tree) -> Vec<Problem> {
 
 /// A node's configuration with the shared settings.
 pub(super) fn config(plan: &Plan, node: &Node) -> Result<String> {
-    let own = texts::config(plan, node);
+    let generated = texts::config(plan, node);
     let shared = parse(&plan.shared_settings)?;
     if shared.value == Value::Map(Vec::new()) {
-        return Ok(own);
+        return Ok(generated);
     }
 
-    let mut merged = Tree::parse(&own)?;
+    let mut merged = Tree::parse(&generated)?;
     merged.merge(shared);
     let head = format!(
         "# Node {}, as `consigner init` derived it. Change {SETTINGS_FILE}, not this file.\n",

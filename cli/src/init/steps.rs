@@ -1,4 +1,4 @@
-//! Tells the operator what was written, and the commands that come next.
+//! Prints what was written, and the commands that the operator should run next.
 
 use super::holder::{Ca, Holder};
 use super::plan::{Node, Plan, SEALING_KEY, Sealer};
@@ -25,7 +25,8 @@ fn step(sentence: &str, commands: impl IntoIterator<Item = String>) {
 }
 
 impl Steps<'_> {
-    /// `until` is when the certificates end, if they are issued.
+    /// Prints an overview of the directory. `until` is the expiry of the certificates, if any were
+    /// issued.
     pub fn contents(&self, until: Option<String>) {
         let plan = self.plan;
         let row = |path: &str, what: &str| {
@@ -173,7 +174,7 @@ impl Steps<'_> {
         );
     }
 
-    /// How the new files of these holders reach a cluster that runs.
+    /// Prints how to deploy the new files of these holders to a running cluster.
     pub fn hand_out(&self, holders: &[Holder]) {
         let is_affected = |group: Ca| holders.iter().any(|holder| holder.issuer == group);
 
@@ -353,7 +354,8 @@ impl Steps<'_> {
         );
     }
 
-    /// `outside` is the node's address, if the other nodes do not admit it yet.
+    /// Prints how to join a new node. `outside` is its address, if that is not yet on the other
+    /// nodes' allowlist.
     pub fn join(&self, node: &Node, replaces: Option<u64>, outside: Option<IpAddr>) {
         output::line(&format!(
             "Wrote {}, with the settings of {}. It lacks what you have changed directly on the other nodes.",
@@ -459,7 +461,8 @@ impl Steps<'_> {
             .collect()
     }
 
-    /// Restarts a node with its new files, once the others can do without it.
+    /// The commands that wait until all members are ready, and then restart `node` with its new
+    /// files.
     fn restart(&self, node: &Node) -> Vec<String> {
         let mut commands = vec![self.wait_for_members()];
         if node.runs_in_folder {

@@ -1,4 +1,4 @@
-//! The text files that follow from a plan: each node's configuration, the balancer's file, profiles
+//! The text files generated from a plan: each node's configuration, the balancer's file, profiles
 //! and the first policy.
 
 use super::holder::{API_CRL, PEER_CRL, api_name};
@@ -16,7 +16,7 @@ const HAPROXY_EXAMPLE: &str = include_str!("../../../deploy/haproxy/haproxy.cfg"
 /// Where the example expects the balancer's certificates.
 const HAPROXY_CERTIFICATES: &str = "/etc/haproxy/consigner";
 
-/// Follows the servers, if some of them are named.
+/// Appended after the `server` lines if any node is addressed by a DNS name.
 const HAPROXY_RESOLVERS: &str = "    # HAProxy's resolver follows DNS, but reads neither /etc/hosts nor search domains.
     # The backups cover such names, and an outage of DNS, with the addresses that they had at the start.
     option allbackups
@@ -32,10 +32,10 @@ pub(super) fn config_file(node: &Node) -> String {
 pub(super) fn config(plan: &Plan, node: &Node) -> String {
     let Node { id, host, .. } = node;
     let name = node.name();
-    let listen = |above: u16| {
+    let listen = |port_offset: u16| {
         SocketAddr::new(
             listen_address(plan, node),
-            host.port().saturating_add(above),
+            host.port().saturating_add(port_offset),
         )
     };
     let optional = |key: &str, value: Option<String>| {
@@ -234,7 +234,8 @@ pub(super) fn profile(plan: &Plan, admin: &str) -> String {
     )
 }
 
-/// Gives validator clients their duties, and nobody the messages that cannot be undone.
+/// The initial policy. It lets validator clients sign their duties, and lets nobody sign
+/// irreversible messages.
 pub(super) fn policy(plan: &Plan) -> String {
     let clients = plan.active_clients().map(|name| (name, "validator"));
     let admins = plan
@@ -254,7 +255,7 @@ pub(super) fn policy(plan: &Plan) -> String {
     )
 }
 
-/// The example with this cluster's addresses.
+/// The example HAProxy configuration, adapted to this cluster's addresses.
 pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
     let balancer = &plan.balancer;
     let bind = match balancer.own_address() {
@@ -275,7 +276,7 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
     };
 
     let adapted = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        // systemd starts it as root.
+        // systemd starts HAProxy as root, so make it drop privileges.
         ["global"] if !is_trial => Some("global\n    user haproxy\n    group haproxy".to_owned()),
         ["bind", ..] => Some(format!("    bind {bind}")),
         ["source", ..] => plan
@@ -315,7 +316,7 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
 fn server(node: &Node) -> String {
     let host = &node.host;
     match host.address() {
-        // HAProxy matches no IP address in a certificate, but it does match the common name.
+        // HAProxy cannot match an IP address in a certificate, so verify the common name instead.
         Some(address) => {
             format!(
                 "    server {} {} verifyhost {}",
@@ -341,7 +342,7 @@ fn server(node: &Node) -> String {
     }
 }
 
-/// One word for a shell or for HAProxy.
+/// Quotes `text`, if necessary, as a single word for a shell or for HAProxy.
 pub(super) fn word(text: &str) -> String {
     if text
         .chars()
@@ -352,7 +353,7 @@ pub(super) fn word(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// A JSON string is a YAML string, whatever it holds.
+/// Quotes a value for YAML by encoding it as JSON, since every JSON string is a valid YAML string.
 fn quoted(value: impl ToString) -> String {
     serde_json::Value::from(value.to_string()).to_string()
 }

@@ -1,5 +1,5 @@
-//! `consigner init update`: derives the folders anew, after a change of the shared settings or
-//! without some holders.
+//! `consigner init update`: regenerates the folders after the shared settings changed, or to remove
+//! nodes, clients or administrators.
 
 use super::batch::Batch;
 use super::holder::Holder;
@@ -83,7 +83,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
 
     derive::add_shared_files(&plan, dir, &mut batch)?;
     if has_new_settings(&old, &plan) {
-        hand_out::note_restart(&plan, &mut batch);
+        hand_out::mark_restart_needed(&plan, &mut batch);
     }
 
     let edited = derive::refresh(Some(&old), &plan, &mut batch)?;
@@ -184,7 +184,8 @@ fn retire_names(plan: &mut Plan, names: &[String]) -> CommandResult<()> {
     Ok(())
 }
 
-/// An id that is gone already is accepted, so that the command can be repeated.
+/// Removes nodes from the plan. An ID that was already removed is accepted, so that the command can
+/// be repeated.
 fn remove_nodes(plan: &mut Plan, ids: &[u64]) -> CommandResult<()> {
     let last_id = plan.last_id();
     if let Some(unknown) = ids.iter().find(|id| !(1..=last_id).contains(*id)) {

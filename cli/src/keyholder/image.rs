@@ -61,8 +61,8 @@ pub(super) struct ImageArgs {
     json: bool,
 }
 
-/// An expired certificate shows only when an enclave restarts, and a new one changes PCR0, PCR8 and
-/// the KMS policy.
+/// The minimum remaining lifetime of the signing certificate. Its expiry goes unnoticed until an
+/// enclave restarts, and replacing it changes PCR0, PCR8 and the KMS policy.
 const CERTIFICATE_YEARS_MIN: i64 = 2;
 
 const EXAMPLES: &str = "Examples:
@@ -226,7 +226,8 @@ fn settings(args: &ImageArgs) -> Result<Settings> {
     })
 }
 
-/// KMS names a key by its ARN in every answer, and an alias can be moved to another key.
+/// Accepts only a key ARN. KMS identifies the key by its ARN in every response, and an alias could
+/// be moved to another key.
 fn key_arn(text: &str) -> std::result::Result<String, &'static str> {
     let is_word = |word: &str| {
         !word.is_empty()
@@ -250,7 +251,8 @@ fn key_arn(text: &str) -> std::result::Result<String, &'static str> {
     }
 }
 
-/// Nitro measures the role's own ARN, not that of its instance profile or of a session.
+/// Accepts only a role ARN, because Nitro measures the ARN of the role, not of an instance profile
+/// or a session.
 fn role_arn(text: &str) -> std::result::Result<String, &'static str> {
     let is_role = |resource: &str| {
         resource

@@ -1,4 +1,5 @@
-//! `consigner keyholder run`: opens what the keyholder needs, before its sandbox closes.
+//! `consigner keyholder run`: opens the files and sockets that the keyholder needs before it enters
+//! its sandbox.
 
 use crate::exit::CommandResult;
 use clap::Args;
@@ -55,7 +56,8 @@ mod linux {
     use std::path::Path;
 
     pub(super) fn serve(args: &RunArgs) -> CommandResult {
-        // Before the key file is read; the sandbox insists on it.
+        // Harden the process before the key file is read. The result can be ignored here, because
+        // the sandbox itself requires the hardening.
         let _hardening = consigner_keys::harden_process();
 
         let mut settings = args

@@ -18,7 +18,7 @@ use serde_json::json;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// How long a keyholder that is starting is waited for.
+/// How long to wait for a keyholder that is still starting.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) const EXAMPLES: &str = "Examples:
@@ -51,7 +51,7 @@ struct NodeReport {
     encryption: Option<Encryption>,
     /// Whether the key file is the one that the keyholder was started or built with.
     own_master_key: Option<bool>,
-    /// Whether it holds all keys of the cluster.
+    /// Whether the keyholder has unsealed all of the cluster's keys.
     keys_open: Option<bool>,
     keys: Option<u64>,
     message: String,
@@ -77,11 +77,11 @@ pub(super) async fn main(args: UnlockArgs) -> CommandResult {
     let unlocker = Unlocker {
         key,
         trust,
-        takes_process: args.unattested,
+        accepts_unattested: args.unattested,
     };
 
-    let visits = keyholder::visit_all(&client, async |node, shown| {
-        unlocker.unlock(node, shown).await
+    let visits = keyholder::visit_all(&client, async |node, evidence| {
+        unlocker.unlock(node, evidence).await
     })
     .await;
 
@@ -107,26 +107,27 @@ pub(super) async fn main(args: UnlockArgs) -> CommandResult {
 struct Unlocker {
     key: MasterKey,
     trust: Trust,
-    takes_process: bool,
+    accepts_unattested: bool,
 }
 
 impl Unlocker {
-    /// Repeats the attestation while the keyholder is starting, or if it has restarted since
-    /// `shown`.
-    async fn unlock(&self, node: &ClusterClient, mut shown: KeyholderEvidence) -> NodeReport {
+    /// Unlocks one keyholder. Retries with a fresh attestation while the keyholder is starting, or
+    /// if it has restarted since `evidence` was fetched.
+    async fn unlock(&self, node: &ClusterClient, mut evidence: KeyholderEvidence) -> NodeReport {
         let started = Instant::now();
-        let id = |shown: &KeyholderEvidence| shown.report.as_ref().map(|report| report.node);
+        let id = |evidence: &KeyholderEvidence| evidence.report.as_ref().map(|report| report.node);
 
         loop {
-            match self.attempt(node, &shown).await {
+            match self.attempt(node, &evidence).await {
                 Ok(line) => return line,
                 Err(reason) if started.elapsed() > START_TIMEOUT => return error(reason),
                 Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
             }
 
             match keyholder::show(node).await {
-                Ok(latest) if id(&latest) == id(&shown) => shown = latest,
-                // A load balancer has led to another node.
+                Ok(latest) if id(&latest) == id(&evidence) => evidence = latest,
+                // The request failed, or a load balancer routed it to another node; try a new
+                // connection.
                 Ok(_) | Err(_) => node.reconnect(),
             }
         }
@@ -136,14 +137,14 @@ impl Unlocker {
     async fn attempt(
         &self,
         node: &ClusterClient,
-        shown: &KeyholderEvidence,
+        evidence: &KeyholderEvidence,
     ) -> Result<NodeReport, String> {
-        let before = shown
+        let current_status = evidence
             .report
             .as_ref()
             .and_then(|report| report.status.as_ref());
 
-        let accepted = match self.trust.judge(shown) {
+        let accepted = match self.trust.judge(evidence) {
             Ok(accepted) => accepted,
             Err(TrustError::NoKeyholder) => Accepted::Node,
             Err(TrustError::Down(cause)) => return Err(cause),
@@ -158,7 +159,7 @@ impl Unlocker {
         };
 
         if matches!(accepted, Accepted::Process(_))
-            && let Some(cause) = self.objection_to_process(before)
+            && let Some(cause) = self.objection_to_process(current_status)
         {
             return Ok(error(format!("nothing was sent: {cause}")));
         }
@@ -187,12 +188,13 @@ impl Unlocker {
     }
 
     fn objection_to_process(&self, status: Option<&KeyholderStatus>) -> Option<String> {
-        if !self.takes_process {
+        if !self.accepts_unattested {
             let reason = "the keyholder shows no attestation document; if it is meant to be a process, add --unattested";
             return Some(reason.to_owned());
         }
 
-        // A process makes the first key that it gets its own, and seals new keys under it.
+        // A keyholder process adopts the first master key it receives and seals new keys under it,
+        // so refuse to send it one that the cluster's keys do not use.
         let KeyholderStatus {
             own_master_key,
             needed_master_keys: needed,

@@ -120,7 +120,7 @@ mod tests {
             status: (*status).into(),
             message: None,
         };
-        let judged = |statuses: &[&str]| {
+        let exit_code_for = |statuses: &[&str]| {
             let data = statuses.iter().map(status).collect();
             exit_code(&Deletion {
                 data,
@@ -128,8 +128,8 @@ mod tests {
             })
         };
 
-        assert_eq!(judged(&["deleted", "not_active"]), Exit::Done);
-        assert_eq!(judged(&["deleted", "not_found"]), Exit::Partly);
-        assert_eq!(judged(&["error"]), Exit::Failed);
+        assert_eq!(exit_code_for(&["deleted", "not_active"]), Exit::Done);
+        assert_eq!(exit_code_for(&["deleted", "not_found"]), Exit::Partly);
+        assert_eq!(exit_code_for(&["error"]), Exit::Failed);
     }
 }

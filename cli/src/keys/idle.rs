@@ -23,7 +23,8 @@ pub(super) fn idle_for(text: &str) -> Result<IdleFor, String> {
             .filter(|count| *count > 0)
             .map(IdleFor::Epochs),
         None => {
-            // Rounded: `time_or_age` reads the clock a little later.
+            // Round to the nearest second, because `time_or_age` reads the clock slightly later
+            // than `now`.
             let seconds = time_or_age(text)
                 .ok()
                 .and_then(|then| now.checked_sub(then))

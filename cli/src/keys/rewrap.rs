@@ -45,15 +45,14 @@ Signing goes on meanwhile. No key moves before all members have the same master 
 At the end, each member erases the old data keys from its disk. The command may be stopped and repeated. Exit codes: 0 all
 keys lie under the new data key, 1 nothing was moved, 2 usage, 3 some keys are left, or a member failed to erase.";
 
-/// Keys per step: about 250 bytes each, so that one step is half of what one entry of the log may
-/// hold.
+/// Keys per step. At about 250 bytes each, a step fills half of the largest allowed log entry.
 const KEYS_PER_STEP: usize = 500;
 
 /// The most data keys that one API call removes.
 const REMOVED_MAX: usize = 16;
 
-/// The most rounds. Each moves the keys that were imported under an old data key during the round
-/// before.
+/// The maximum number of rounds. Each round moves the keys that were imported under an old data key
+/// during the previous round.
 const ROUNDS_MAX: u32 = 10;
 
 /// How often members that are not ready are asked again.
@@ -105,8 +104,8 @@ async fn rewrap(
 ) -> Result<()> {
     let timeout = args.patience;
 
-    // A member that is down might not open the new data key, and nobody would notice before its
-    // next start.
+    // Wait for every member: one that is down might be unable to unwrap the new data key, and
+    // nobody would notice until it restarts.
     let views = wait_for_members(client, timeout, |views| {
         report.remaining = Some(keys_outside(&views[0].1, ""));
         report.sealer = wanted_sealer(args.to.as_deref(), views)?;
@@ -118,7 +117,7 @@ async fn rewrap(
     })
     .await?;
 
-    let before: Vec<String> = views[0]
+    let existing_ids: Vec<String> = views[0]
         .1
         .data
         .iter()
@@ -134,13 +133,14 @@ async fn rewrap(
 
     report.remaining = Some(keys_outside(&views[0].1, &id));
     let opened = wait_for_members(client, timeout, |views| {
-        check_master_keys_agree(&report.sealer, views).map(|()| not_open(&id, views))
+        check_master_keys_agree(&report.sealer, views)
+            .map(|()| members_unable_to_unwrap(&id, views))
     })
     .await;
 
-    if opened.is_err() && !before.contains(&id) {
-        // Some member could never open the new data key. If removing it fails, the next rewrap
-        // removes it.
+    if opened.is_err() && !existing_ids.contains(&id) {
+        // A member failed to unwrap the data key that this run created, so remove the key again. If
+        // that fails, the next rewrap removes it.
         let _best_effort = keys::remove_data_keys(client, std::slice::from_ref(&id)).await;
     }
 
@@ -153,7 +153,7 @@ async fn rewrap(
     for _ in 0..ROUNDS_MAX {
         move_all(client, report, timeout).await?;
         remove_others(client, &view, report, timeout).await?;
-        // An import may have used an old data key meanwhile, or made another one.
+        // A concurrent import may have used an old data key, or created a new one.
         view = retry(timeout, CallError::may_pass, || keys::data_keys(client)).await?;
         report.remaining = Some(keys_outside(&view, &report.data_key));
         if view
@@ -169,7 +169,7 @@ async fn rewrap(
 
 type View = (u64, DataKeys);
 
-/// Counts the keys under other data keys.
+/// Counts the keys that are sealed under data keys other than `id`.
 fn keys_outside(view: &DataKeys, id: &str) -> u64 {
     view.data
         .iter()
@@ -208,8 +208,8 @@ async fn remove_others(
 /// Has each member erase the removed data keys from its files, one at a time, so that the others
 /// keep signing.
 ///
-/// This does not depend on what this run removed: an earlier run may have been stopped, or used an
-/// earlier release.
+/// This runs even if this run removed nothing, because an earlier run may have been interrupted
+/// before erasing, or may have used a release that did not erase.
 async fn erase_on_members(
     client: &ClusterClient,
     report: &mut RewrapReport,
@@ -218,8 +218,8 @@ async fn erase_on_members(
     let mut visited = BTreeSet::new();
     let mut failures = Vec::new();
     loop {
-        // Listed anew each time: a node that joins meanwhile may get the old log from one that has
-        // not erased it yet.
+        // List the members again each time: a node that joins meanwhile may receive the old log
+        // from a member that has not erased it yet.
         let members = retry(timeout, CallError::may_pass, || members::find(client)).await?;
         let Some((node, url)) = members
             .into_iter()
@@ -271,8 +271,8 @@ async fn retry_and_explain<T, F: Future<Output = std::result::Result<T, CallErro
     retry(timeout, may_pass, call).await
 }
 
-/// A line for each member that could not open the data key if it started now.
-fn not_open(id: &str, views: &[View]) -> Vec<String> {
+/// A message for each member that could not unwrap data key `id` if it restarted now.
+fn members_unable_to_unwrap(id: &str, views: &[View]) -> Vec<String> {
     let line = |(node, view): &View| {
         let reason = match view.data.iter().find(|data_key| data_key.id == id) {
             Some(DataKeyEntry {
@@ -318,8 +318,8 @@ async fn member_views(client: &ClusterClient) -> (Vec<View>, Vec<String>) {
     (views, missing)
 }
 
-/// Polls until every member answers and `find_missing` returns nothing. It is called with at least
-/// one view.
+/// Polls until every member answers and `find_missing` returns nothing. `find_missing` is never
+/// called with an empty list.
 async fn wait_for_members(
     client: &ClusterClient,
     timeout: Duration,
@@ -353,7 +353,8 @@ async fn wait_for_members(
     }
 }
 
-/// The requested kind, or else the one that all nodes use. It must be configured on every node.
+/// The requested sealer kind, or else the kind that all nodes use. Fails unless it is configured on
+/// every node.
 fn wanted_sealer(requested: Option<&str>, views: &[View]) -> Result<String> {
     let (first_node, first) = &views[0];
     let wanted = requested.unwrap_or(&first.in_use);
@@ -383,8 +384,8 @@ fn sealer_of<'a>(view: &'a DataKeys, kind: &str) -> Option<&'a SealerEntry> {
     view.sealers.iter().find(|sealer| sealer.kind == kind)
 }
 
-/// A line for each member whose sealer fails: a data key that it reports as current may be under a
-/// replaced master key.
+/// A message for each member whose sealer fails. Such a member may report a data key as current
+/// although its master key was replaced.
 fn failing(kind: &str, views: &[View]) -> Vec<String> {
     let line = |(node, view): &View| {
         Some(format!(
@@ -396,8 +397,8 @@ fn failing(kind: &str, views: &[View]) -> Vec<String> {
 }
 
 /// Fails if the members disagree on whether a data key is under the current master key. Comparing
-/// the names of master keys would not work: one key has several names, and earlier versions report
-/// nothing else.
+/// the names of the master keys would not work: a key can have several names, and earlier releases
+/// report nothing but the name.
 fn check_master_keys_agree(kind: &str, views: &[View]) -> Result<()> {
     let entries = || {
         views
@@ -421,10 +422,10 @@ fn check_master_keys_agree(kind: &str, views: &[View]) -> Result<()> {
     )
 }
 
-/// Of the data keys that every node finds under the current master key, the one that most keys use
-/// already.
+/// Picks an existing data key to reuse: among those that every node reports as under the current
+/// master key, the one that already seals the most keys.
 fn reusable(sealer: &str, views: &[View]) -> Option<String> {
-    let current = |id: &str, view: &DataKeys| {
+    let is_current = |id: &str, view: &DataKeys| {
         view.data
             .iter()
             .any(|entry| entry.id == id && entry.current)
@@ -432,14 +433,15 @@ fn reusable(sealer: &str, views: &[View]) -> Option<String> {
 
     let (_, first) = &views[0];
     let candidates = first.data.iter().filter(|entry| entry.sealer == sealer);
-    let everywhere =
-        candidates.filter(|entry| views.iter().all(|(_, view)| current(&entry.id, view)));
-    everywhere
+    let current_everywhere =
+        candidates.filter(|entry| views.iter().all(|(_, view)| is_current(&entry.id, view)));
+    current_everywhere
         .max_by_key(|entry| entry.keys)
         .map(|entry| entry.id.clone())
 }
 
-/// Moves the keys through each member in turn; a member moves those whose data key it has open.
+/// Asks each member in turn to move keys; a member can move only keys whose data key it has
+/// unwrapped.
 async fn move_all(
     client: &ClusterClient,
     report: &mut RewrapReport,
@@ -469,7 +471,8 @@ async fn move_all(
     )
 }
 
-/// Moves keys through one member until it moves no more. Returns why it skipped the rest.
+/// Has one member move keys until it makes no more progress. Returns its reasons for skipping the
+/// remaining keys.
 async fn move_through(
     member: &ClusterClient,
     report: &mut RewrapReport,

@@ -62,8 +62,8 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
         None => edited(&client, &args.edits).await?,
     };
 
-    // Both requests go to one node: after a lost answer, a retry on another would mistake this
-    // change for somebody else's.
+    // Send the dry run and the real request to the same node. If a response is lost, a retry on
+    // another node would mistake this change for somebody else's.
     let (node, planned) = client
         .first_to_answer(async |node| {
             node.post_within(path::POLICY_APPLY, &dry_run, QUICK_TIMEOUT)
@@ -106,8 +106,8 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// A dry run of the cluster's own policy with these edits, and the warnings that the policy earned
-/// without them.
+/// Applies `edits` to the cluster's current policy. Returns a dry-run request for the result, and
+/// the warnings that the policy already had before the edits.
 async fn edited(
     client: &ClusterClient,
     edits: &Edits,
@@ -126,7 +126,8 @@ async fn edited(
     let known_warnings = policy.warnings();
     edits.apply_to(&mut policy).map_err(failed)?;
 
-    // With the version that was read, a simultaneous change is refused instead of undone.
+    // Pass the version that was read, so that a concurrent change makes this one fail instead of
+    // being overwritten.
     Ok((
         ApplyPolicy {
             policy: policy.to_yaml(),
@@ -145,7 +146,7 @@ pub fn read(file: &Path) -> Result<(String, Policy), String> {
         file.display().to_string()
     };
 
-    // UTF-16 takes twice the room.
+    // Allow twice the limit, because the file may be UTF-16.
     let bytes_max = 2 * POLICY_TEXT_BYTES_MAX as u64;
     let result = if file == Path::new("-") {
         read_stream(io::stdin(), bytes_max)

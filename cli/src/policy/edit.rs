@@ -1,4 +1,4 @@
-//! Admits clients to a policy and shuts them out, for `consigner policy apply` without a document.
+//! Adds clients to a policy and removes them, for `consigner policy apply` without a document.
 
 use clap::Args;
 use consigner_rules::Policy;
@@ -26,7 +26,7 @@ fn parse_grant(text: &str) -> Result<(String, String), &'static str> {
 }
 
 impl Edits {
-    /// Withdraws first, so that both together replace a client's roles.
+    /// Applies withdrawals before grants, so that using both for one client replaces its roles.
     pub fn apply_to(&self, policy: &mut Policy) -> Result<(), String> {
         for name in &self.withdraw {
             withdraw(policy, name)?;
@@ -39,7 +39,7 @@ impl Edits {
 }
 
 fn withdraw(policy: &mut Policy, name: &str) -> Result<(), String> {
-    let is_meant = |client: &PolicyClient| {
+    let matches_name = |client: &PolicyClient| {
         let common_name = client
             .certificate
             .as_ref()
@@ -47,8 +47,8 @@ fn withdraw(policy: &mut Policy, name: &str) -> Result<(), String> {
         client.name == name || common_name == Some(name)
     };
 
-    // A misspelled name must not pass for a client that is shut out.
-    if !policy.clients.iter().any(is_meant) {
+    // Fail on an unknown name, so that a typo is not mistaken for a successful withdrawal.
+    if !policy.clients.iter().any(matches_name) {
         let names: Vec<&str> = policy
             .clients
             .iter()
@@ -60,7 +60,7 @@ fn withdraw(policy: &mut Policy, name: &str) -> Result<(), String> {
         ));
     }
 
-    policy.clients.retain(|client| !is_meant(client));
+    policy.clients.retain(|client| !matches_name(client));
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use http::StatusCode;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A cluster that was just formed must first elect a leader.
+/// How long to retry, since a newly formed cluster must first elect a leader.
 const WAIT: Duration = Duration::from_secs(60);
 
 /// A valid document, read before the cluster is formed.
@@ -26,7 +26,8 @@ impl FirstPolicy {
         Ok(Self { file, document })
     }
 
-    /// Applies the policy, unless the cluster has one. A cluster that is in use keeps its rights.
+    /// Applies the policy, unless the cluster already has one. A cluster that holds keys
+    /// (`is_in_use`) is left unchanged too, so that its clients keep their access.
     pub async fn apply(&self, client: &ClusterClient, is_in_use: bool) -> CommandResult<()> {
         let applied = client::retry(WAIT, CallError::may_pass, || {
             self.try_to_apply(client, is_in_use)

@@ -28,7 +28,8 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// The first line is a comment, so that the output is a document that can be applied again.
+/// Prints the version as a YAML comment, so that the output is a document that can be applied
+/// again.
 fn print(
     CurrentPolicy {
         version,

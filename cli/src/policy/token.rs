@@ -125,7 +125,8 @@ async fn create(args: &CreateArgs) -> CommandResult {
     }
 
     let client = args.access.admin()?;
-    // One node alone: after a lost answer, a second one would create a second token.
+    // Send the request to a single node: if the response were lost, failing over to another node
+    // would create a second token.
     let (node, _) = client
         .first_to_answer(async |node| node.get::<CurrentPolicy>(path::POLICY).await)
         .await?;
@@ -193,7 +194,8 @@ fn row(token: &TokenEntry) -> Vec<String> {
     ]
 }
 
-/// The time left by this machine's clock. Whether the token has expired is decided by the node's.
+/// The time left according to this machine's clock. Whether the token has expired is decided by the
+/// node's clock.
 fn left(ends_ms: u64) -> String {
     let left = Duration::from_millis(ends_ms.saturating_sub(now_ms()));
     let days = left.as_secs() / (24 * 60 * 60);

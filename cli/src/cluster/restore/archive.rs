@@ -1,7 +1,7 @@
 //! Reads the old cluster's signing records from its archive in Postgres.
 //!
-//! Its rows only raise watermarks, so an altered archive cannot cause a double signature. The floor
-//! covers what it lacks.
+//! Archive rows can only raise watermarks, so a tampered archive cannot cause double signing. Any
+//! signatures missing from the archive are covered by the floor.
 
 use crate::run::load;
 use consigner_base::bail;
@@ -11,8 +11,9 @@ use consigner_rules::command::ClusterIdentity;
 use consigner_storage::database::ArchiveDb;
 use std::path::Path;
 
-/// Reads the archive that the configuration names. It must hold records of `old`, the cluster of
-/// the other sources. Without other sources, the archive's latest cluster is used.
+/// Reads the archive named in the configuration `file`. The archive must hold records of `old`, the
+/// cluster that the other sources came from. If `old` is `None`, the archive's latest cluster is
+/// used.
 pub(super) async fn read(
     file: &Path,
     old: Option<&ClusterIdentity>,
@@ -57,7 +58,7 @@ async fn records(
     use consigner_raft::restore::{RecordsKind, Removal};
     use consigner_storage::archive::{ArchiveError, ArchivedCluster, check_network};
     let name = database.address();
-    let failed = |source: ArchiveError| {
+    let with_hint = |source: ArchiveError| {
         let hint = "if you have another source, you can restore without --archive; the floor then \
              covers the archive's records";
         Error::new(format!("{name}: {hint}: {}", Error::from(source)))
@@ -68,18 +69,18 @@ async fn records(
         application: "consigner cluster restore",
         ..database
     };
-    let mut archive = database.connect().await.map_err(failed)?;
-    archive.check_schema().await.map_err(failed)?;
-    let clusters = archive.clusters().await.map_err(failed)?;
+    let mut archive = database.connect().await.map_err(with_hint)?;
+    archive.check_schema().await.map_err(with_hint)?;
+    let clusters = archive.clusters().await.map_err(with_hint)?;
 
     let genesis_root = new.genesis_validators_root;
-    check_network(&clusters, genesis_root).map_err(failed)?;
+    check_network(&clusters, genesis_root).map_err(with_hint)?;
 
     // The new cluster may already be registered, but must not have written anything.
     if let Some(same) = clusters
         .iter()
         .find(|archived| archived.cluster_id == new.cluster_id)
-        && archive.head(same).await.map_err(failed)?.is_some()
+        && archive.head(same).await.map_err(with_hint)?.is_some()
     {
         bail!("{}", same_cluster(new));
     }
@@ -102,10 +103,10 @@ async fn records(
         genesis_validators_root: genesis_root,
     });
 
-    let newest_ms = archive.newest_ms().await.map_err(failed)?;
-    let histories = archive.maxima(None).await.map_err(failed)?;
-    let removed = archive.removed_keys(archived).await.map_err(failed)?;
-    let held = archive.held_keys(archived).await.map_err(failed)?;
+    let newest_ms = archive.newest_ms().await.map_err(with_hint)?;
+    let histories = archive.maxima(None).await.map_err(with_hint)?;
+    let removed = archive.removed_keys(archived).await.map_err(with_hint)?;
+    let held = archive.held_keys(archived).await.map_err(with_hint)?;
     let removed = removed
         .into_iter()
         .map(|(public_key, _, index)| Removal { public_key, index })
@@ -122,7 +123,7 @@ async fn records(
     })
 }
 
-/// Why a restore under the lost cluster's id is refused.
+/// The error message for a restore that reuses the lost cluster's ID.
 pub(super) fn same_cluster(new: &ClusterIdentity) -> String {
     format!(
         "cluster.id of the configuration is {}, that of the lost cluster: a restored cluster needs a new one, so that no \

@@ -7,18 +7,18 @@ use consigner_raft::restore::{Combined, delete_keys};
 use consigner_rules::PublicKey;
 use std::time::Duration;
 
-/// A disk written this recently has every agreed deletion, provided that a majority of the members'
-/// disks is present.
+/// If a majority of the members' disks is available and the base disk was written this recently,
+/// the sources are taken to include every committed key deletion.
 const FRESH_MS: u64 = 3_600_000;
 
 /// The most keys that the confirmation lists.
 const LISTED_MAX: usize = 5;
 
-/// Deletes the keys that the operator names.
+/// Removes the keys listed in `--deleted` from the restored state.
 pub(super) fn exclude_deleted(combined: &mut Combined, deleted: &[PublicKey]) {
-    let (held, others): (Vec<PublicKey>, Vec<PublicKey>) =
+    let (held, unknown): (Vec<PublicKey>, Vec<PublicKey>) =
         deleted.iter().partition(|key| combined.state.holds(key));
-    for key in others {
+    for key in unknown {
         output::complain(&format!(
             "--deleted {key}: no source holds this key; none will bring it"
         ));
@@ -29,8 +29,8 @@ pub(super) fn exclude_deleted(combined: &mut Combined, deleted: &[PublicKey]) {
     combined.missing.retain(|key| !deleted.contains(key));
 }
 
-/// The question to confirm before keys are restored; `None`: no deletion can be missing, or there
-/// is no key.
+/// The confirmation prompt to show before keys are restored. Returns `None` if there are no keys,
+/// or if the sources are recent enough to include every deletion.
 pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
     let keys: Vec<PublicKey> = combined
         .state
@@ -43,19 +43,19 @@ pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
     }
 
     let cluster = combined.identity.as_ref()?.cluster_id;
-    let members = combined
+    let member_count = combined
         .restored
         .old_members
         .iter()
         .filter(|member| member.cluster == cluster)
         .count();
-    let disks = combined
+    let survivor_count = combined
         .reports
         .iter()
         .filter(|report| report.kind == "survivor")
         .count();
     let age_ms = now_ms.saturating_sub(base.newest_ms);
-    if base.kind == "survivor" && 2 * disks > members && age_ms < FRESH_MS {
+    if base.kind == "survivor" && 2 * survivor_count > member_count && age_ms < FRESH_MS {
         return None;
     }
 

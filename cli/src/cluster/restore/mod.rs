@@ -1,4 +1,4 @@
-//! `consigner cluster restore`: a new cluster of one node out of backups, survivors' disks, the
+//! `consigner cluster restore`: builds a new one-node cluster from backups, survivors' disks, the
 //! archive and interchange files.
 //!
 //! Everything is read and checked before the first byte is written. The network is only used to
@@ -76,7 +76,8 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// Reads, checks and merges the sources, asks for confirmation and reseals the keys. Writes last.
+/// Reads, checks and merges the sources, asks for confirmation and reseals the keys. Nothing is
+/// written until all of that has succeeded.
 async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreReport> {
     check_vacant(&config.node.data_dir)?;
     let (chain, genesis_validators_root) = network::load(&config.network)?;
@@ -111,7 +112,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         .clone()
         .or_else(|| floor_at(ResumeAt::Now, true).ok())
         .map(|floor| floor.ahead);
-    let earliest = match floor_at(ResumeAt::Now, false) {
+    let earliest_epoch = match floor_at(ResumeAt::Now, false) {
         Ok(floor) => Some(floor.epoch),
         Err(FloorError::SlowClock { least, .. }) => least,
         Err(
@@ -165,7 +166,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
     }
 
     write(&new_node(config), &state, &restored)?;
-    // If this fails, the node records the network at its first start.
+    // If this fails, the node records the network on its first boot.
     let _best_effort = consigner_storage::network::write(&config.node.data_dir, &spec);
 
     Ok(RestoreReport {
@@ -183,15 +184,15 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         signs_from_epoch: floor.as_ref().map(|floor| floor.epoch),
         wait: floor.map(|floor| floor.wait),
         ahead: ahead.unwrap_or_default(),
-        earliest_epoch: earliest,
+        earliest_epoch,
         administrators,
         owner_warning: owner::chown_restored(&config.node.data_dir),
         digest: state.digest(),
     })
 }
 
-/// Unseals the old cluster's keys and seals them for the new one. A passphrase is stretched with
-/// the cluster id, so the configured sealers are built once for each cluster.
+/// Unseals the old cluster's keys and seals them for the new one. Key derivation from a passphrase
+/// depends on the cluster ID, so the configured sealers are built once for each cluster.
 async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed> {
     let to = config.cluster_id;
     let from = combined.identity.as_ref().map_or(to, |old| old.cluster_id);
@@ -214,7 +215,8 @@ async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed>
         .context("the keys cannot be sealed for the new cluster")?)
 }
 
-/// Applies the same command as `cluster resume`, so the same rule holds.
+/// Sets the floor with the same state machine command as `cluster resume`, so that the same rules
+/// apply.
 fn resume(state: &mut State, floor: Floor) -> CommandResult<()> {
     let commands = vec![Command::CorrectFloors(Correction {
         asked_at_ms: now_ms(),

@@ -1,11 +1,11 @@
-//! After a restore as root, gives the files to the node's user, or warns that it could not.
+//! After a restore run as root, transfers ownership of the files to the node's user.
 
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::Path;
 
-/// Gives the files that root restored to the owner of the data directory, or of its parent. Returns
-/// what is left for the operator to do.
+/// Transfers files restored by root to the non-root owner of the data directory or of its parent.
+/// Returns instructions for the operator if that was not possible.
 pub(super) fn chown_restored(dir: &Path) -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return None;
@@ -29,8 +29,8 @@ pub(super) fn chown_restored(dir: &Path) -> Option<String> {
     ))
 }
 
-/// Changes the contents first, so that the user owns no directory while root still works in it.
-/// Does not follow links.
+/// Changes the owner of a directory's contents before the directory itself, so that the user never
+/// controls a directory that root is still working in. Does not follow symbolic links.
 fn chown_recursively(path: &Path, user: u32, group: u32) -> io::Result<()> {
     if path.symlink_metadata()?.is_dir() {
         for entry in std::fs::read_dir(path)? {

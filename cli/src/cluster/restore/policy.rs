@@ -24,12 +24,12 @@ pub(super) struct Administrators {
 
 impl Administrators {
     pub(super) fn describe(&self) -> String {
-        let limit = |what: &str, only: &Option<Vec<String>>| {
+        let describe_restriction = |what: &str, only: &Option<Vec<String>>| {
             only.as_ref()
                 .map_or_else(String::new, |only| format!(", {what} {}", only.join(", ")))
         };
-        let hosts = limit("if they call a node by", &self.hosts);
-        let addresses = limit("from", &self.addresses);
+        let hosts = describe_restriction("if they call a node by", &self.hosts);
+        let addresses = describe_restriction("from", &self.addresses);
         format!(
             "administrated by {}{hosts}{addresses}; another policy: --policy",
             self.clients.join(", ")
@@ -37,8 +37,8 @@ impl Administrators {
     }
 }
 
-/// Replaces the restored policy with the file's, if given, and returns the administrators. `None`
-/// if there is no policy: each node's configuration then names them.
+/// Replaces the restored policy with the one in `file`, if given, and returns the administrators.
+/// Returns `None` if there is no policy; each node's configuration then names the administrators.
 pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Administrators>> {
     if let Some(file) = file {
         let (_, policy) = read(file).map_err(Error::new).context("--policy")?;
@@ -66,9 +66,9 @@ pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Ad
         return Ok(None);
     };
 
-    let needed = [AdminVerb::Cluster, AdminVerb::PolicyWrite];
+    let required_verbs = [AdminVerb::Cluster, AdminVerb::PolicyWrite];
     let mut clients = BTreeSet::new();
-    for verb in needed {
+    for verb in required_verbs {
         let allowed = policy
             .clients
             .iter()

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 /// What was restored.
 #[derive(Debug, Serialize)]
 pub(super) struct RestoreReport {
-    /// `None` if no source names it.
+    /// `None` if no source identifies the old cluster.
     pub(super) old_cluster: Option<ClusterId>,
     pub(super) new_cluster: ClusterId,
     pub(super) node: u64,
@@ -28,17 +28,17 @@ pub(super) struct RestoreReport {
     pub(super) maxima: Maxima,
     /// The base source comes first.
     pub(super) sources: Vec<SourceReport>,
-    /// `None`: nothing is signed before `cluster resume`.
+    /// `None` if the cluster signs nothing until `cluster resume` is run.
     pub(super) signs_from_epoch: Option<Epoch>,
-    /// How far away that epoch is.
+    /// The time remaining until `signs_from_epoch`.
     pub(super) wait: Option<Wait>,
     /// Validators with records in the future.
     pub(super) ahead: Vec<Ahead>,
     /// The earliest epoch that a resume would accept now; `None` without a trustworthy clock.
     pub(super) earliest_epoch: Option<Epoch>,
-    /// `None`: the restored cluster has no policy.
+    /// `None` if the restored cluster has no policy.
     pub(super) administrators: Option<Administrators>,
-    /// What to do about files that belong to root.
+    /// Instructions for the operator if the restored files still belong to root.
     pub(super) owner_warning: Option<String>,
     pub(super) digest: Root,
 }

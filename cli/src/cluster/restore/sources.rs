@@ -1,4 +1,5 @@
-//! Reads the remains of the old cluster and checks them against the new cluster's configuration.
+//! Reads the restore sources (backups, survivors' disks, interchange files and the archive) and
+//! checks them against the new cluster's configuration.
 
 use super::super::backup;
 use super::archive;
@@ -107,9 +108,9 @@ fn other_chain(name: impl std::fmt::Display) -> String {
 /// Refuses a file with a record far ahead of the clock, unless a backup or a survivor already has
 /// that record.
 fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Result<()> {
-    let mut known = BTreeMap::new();
+    let mut newest_known_epochs = BTreeMap::new();
     for history in sources.iter().flat_map(|source| source.state.histories()) {
-        let newest = known.entry(history.public_key).or_default();
+        let newest = newest_known_epochs.entry(history.public_key).or_default();
         *newest = newest_epoch(chain, &history).max(*newest);
     }
 
@@ -117,9 +118,9 @@ fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Resul
         name, histories, ..
     } in files
     {
-        let newer = histories
-            .iter()
-            .filter(|one| newest_epoch(chain, one) > known.get(&one.public_key).copied().flatten());
+        let newer = histories.iter().filter(|one| {
+            newest_epoch(chain, one) > newest_known_epochs.get(&one.public_key).copied().flatten()
+        });
         check_ahead(
             chain,
             chain.genesis_time().unwrap_or_default(),
@@ -138,11 +139,13 @@ fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Resul
 
 fn interchange(file: &Path, new: &ClusterIdentity) -> Result<Records> {
     let name = file.display().to_string();
-    let read = read_histories(&[file.to_owned()]).map_err(|error| Error::new(error.to_string()))?;
-    read.check_genesis(&new.genesis_validators_root)
+    let parsed =
+        read_histories(&[file.to_owned()]).map_err(|error| Error::new(error.to_string()))?;
+    parsed
+        .check_genesis(&new.genesis_validators_root)
         .context(&name)?;
 
-    let histories = read.reduce();
+    let histories = parsed.reduce();
     let kind = RecordsKind::Interchange;
     Ok(Records {
         name,

@@ -30,7 +30,7 @@ pub fn clients(api: &ApiConfig, policy: Option<u64>) -> CheckResult {
     }))
 }
 
-/// Version of the applied policy.
+/// Checks that a policy is applied; `version` is 0 if none is.
 pub fn policy(version: u64) -> CheckResult {
     if version > 0 {
         return CheckResult::pass(format!(
@@ -76,20 +76,21 @@ pub fn key_manager(config: &Config) -> CheckResult {
     };
 
     let listener = keymanager.listener.as_ref().unwrap_or(&config.api.listener);
-    let is_open = !listener.listen.ip().is_loopback() && allows_anybody(&listener.ip_allowlist);
+    let is_open_to_all =
+        !listener.listen.ip().is_loopback() && allows_anybody(&listener.ip_allowlist);
     let no_token = keymanager.token_file.is_none() && config.oauth.is_none();
-    let no_proof = no_token && listener.tls.client_auth == ClientAuth::Optional;
+    let needs_no_credential = no_token && listener.tls.client_auth == ClientAuth::Optional;
 
     let warn = |applies: bool, reason, fix| applies.then(|| CheckResult::warn(reason, fix));
     let fail = |applies: bool, reason, fix| applies.then(|| CheckResult::fail(reason, fix));
-    let verdicts = [
+    let results = [
         warn(
             keymanager.listener.is_none(),
             "on, on the API port",
             "keymanager.listen: a separate listener, or off",
         ),
         warn(
-            is_open,
+            is_open_to_all,
             "from any address",
             "keymanager.ip-allowlist, or api.ip-allowlist on the API port",
         ),
@@ -104,7 +105,7 @@ pub fn key_manager(config: &Config) -> CheckResult {
             "keymanager.rate.per-second",
         ),
         fail(
-            no_proof,
+            needs_no_credential,
             "neither a certificate nor a token is required",
             "keymanager.tls.client-certificate",
         ),
@@ -116,7 +117,7 @@ pub fn key_manager(config: &Config) -> CheckResult {
     ];
 
     CheckResult::worst(
-        verdicts.into_iter().flatten(),
+        results.into_iter().flatten(),
         "on, on a narrow listener of its own, with certificate and token",
     )
 }
@@ -134,12 +135,12 @@ pub fn limits(config: &Config, policy: Option<u64>) -> CheckResult {
         ),
     };
 
-    let can_guess = config
+    let tokens_can_be_guessed = config
         .listeners()
         .iter()
         .any(|listener| listener.tls.client_auth == ClientAuth::Optional);
-    let pauses = match config.limits.failed_credentials {
-        _ if !can_guess => CheckResult::pass("no listener where tokens can be guessed"),
+    let back_off_result = match config.limits.failed_credentials {
+        _ if !tokens_can_be_guessed => CheckResult::pass("no listener where tokens can be guessed"),
         Some(back_off) => {
             CheckResult::pass(format!("a pause after {} wrong tokens", back_off.free))
         }
@@ -149,7 +150,7 @@ pub fn limits(config: &Config, policy: Option<u64>) -> CheckResult {
         ),
     };
 
-    CheckResult::all([rates, pauses])
+    CheckResult::all([rates, back_off_result])
 }
 
 /// Whether decisions are recorded.
@@ -160,8 +161,8 @@ pub fn audit(config: &Config) -> CheckResult {
     }
 }
 
-/// Verifies the whole audit log as `consigner audit verify` does, against the cluster's anchors if
-/// it was asked.
+/// Verifies the whole audit log as `consigner audit verify` does, and compares it with the
+/// cluster's `anchors` if those were fetched.
 pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> CheckResult {
     let Some(audit) = config.audit.clone() else {
         return CheckResult::skip("no audit log is kept");
@@ -170,7 +171,7 @@ pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> Ch
     let has_anchors = anchors.is_some();
     let expect = Expect {
         anchors,
-        // Zero stands in for an id that is missing or wrong.
+        // An ID of zero means that the configured value is missing or invalid.
         node: Some(config.node.id).filter(|id| *id != 0),
         cluster: Some(config.cluster_id.0).filter(|id| *id != [0; 16]),
         files_max: Some(audit.files_max),
@@ -183,8 +184,8 @@ pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> Ch
     }
 }
 
-/// Judges the verification of an audit log; `has_anchors` says whether the cluster's anchors were
-/// compared.
+/// Turns the result of verifying an audit log into a check result. `has_anchors` says whether the
+/// log was compared with the cluster's anchors.
 pub fn record(verified: &Result<VerifyReport, AuditError>, has_anchors: bool) -> CheckResult {
     match verified {
         // A self-consistent chain proves nothing against an attacker who has the node's key.

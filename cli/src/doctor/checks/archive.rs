@@ -45,7 +45,7 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> CheckResult {
     )
 }
 
-/// Whether the records of signatures are kept for good.
+/// Whether the records of signatures are kept permanently.
 pub fn kept(archive: &ArchiveConfig) -> CheckResult {
     if archive.postgres.is_some() {
         return CheckResult::pass("in a database; the nodes drop rows only when it has them");
@@ -60,7 +60,8 @@ pub fn kept(archive: &ArchiveConfig) -> CheckResult {
     )
 }
 
-/// Whether the export keeps up on every node that answers; `None` for a node that reports no view.
+/// Whether the export keeps up on every node. A view is `None` if that node did not report its
+/// archive status.
 pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> CheckResult {
     if views.iter().all(|(_, view)| view.is_none()) {
         return CheckResult::skip("no node reports its archive status");
@@ -72,10 +73,10 @@ pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> CheckResult {
         }
         None => CheckResult::skip(format!("{node} does not report its archive status")),
     };
-    let verdicts: Vec<CheckResult> = views.iter().map(check_node).collect();
+    let results: Vec<CheckResult> = views.iter().map(check_node).collect();
 
-    let known = views.iter().filter_map(|(_, view)| view.as_ref());
-    let lag = known
+    let reported_views = views.iter().filter_map(|(_, view)| view.as_ref());
+    let lag = reported_views
         .clone()
         .filter_map(|view| view.exporter.as_ref())
         .map(|exporter| exporter.lag_entries)
@@ -85,7 +86,7 @@ pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> CheckResult {
         None => "each node keeps its own".to_owned(),
     };
 
-    CheckResult::worst(verdicts, pass_reason)
+    CheckResult::worst(results, pass_reason)
 }
 
 fn check_exporter(node: &str, view: &ArchiveView) -> CheckResult {

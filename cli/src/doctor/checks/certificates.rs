@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 const DAY: i64 = 86_400;
 
-/// Renewal should be done by now; the last third of a 90-day certificate.
+/// Warn when fewer days than this are left: the last third of a 90-day certificate.
 const RENEW_DAYS: i64 = 30;
 
 /// Less than a week leaves no time for an orderly renewal.
@@ -24,8 +24,8 @@ const CRL_OVERDUE_S: i64 = 3600;
 //= CA/Browser Forum Baseline Requirements, 6.3.2: 398 days for certificates since September 2020.
 const LEAF_DAYS_MAX: i64 = 398;
 
-/// A CA outlives its certificates several times, but its algorithm cannot be trusted for longer
-/// than this.
+/// The longest acceptable CA lifetime, twenty years. A CA should outlive several generations of
+/// certificates, but its algorithm cannot be trusted for longer.
 const CA_DAYS_MAX: i64 = 7305;
 
 /// Checks the expiry of one certificate or revocation list.
@@ -113,8 +113,8 @@ fn length(listener: &str, certificate: &CertificateInfo, is_ca: bool) -> CheckRe
     )
 }
 
-/// The certificates in a PEM file; none if it cannot be used, which [`files_and_lifetimes`]
-/// reports.
+/// The certificates in a PEM file. Returns an empty list for an unusable file, since
+/// [`files_and_lifetimes`] reports those.
 fn read(file: Option<&PathBuf>) -> Vec<CertificateInfo> {
     let all = file
         .and_then(|file| pem::certificates(file).ok())
@@ -132,7 +132,7 @@ fn leaf(listener: &Listener) -> Option<CertificateInfo> {
     read(Some(cert)).into_iter().next()
 }
 
-/// Whether the TLS files load as they do at a start, and how long they are valid.
+/// Checks that the TLS files load as they would at startup, and how long they are valid.
 pub fn files_and_lifetimes(config: &Config) -> (CheckResult, CheckResult) {
     let mut files = Vec::new();
     let mut lifetimes = Vec::new();
@@ -202,23 +202,23 @@ pub fn files_and_lifetimes(config: &Config) -> (CheckResult, CheckResult) {
 
 /// Whether the certificates name the hosts that the node advertises, and the node itself.
 pub fn names(config: &Config) -> CheckResult {
-    let mut verdicts = Vec::new();
+    let mut results = Vec::new();
     if let Some((url, certificate)) = config
         .api
         .advertise_url
         .as_ref()
         .zip(leaf(&config.api.listener))
     {
-        verdicts.push(host("api.advertise-url", host_of(url), &certificate));
+        results.push(host("api.advertise-url", host_of(url), &certificate));
     }
 
     if let Some(certificate) = leaf(&config.peer.listener) {
-        verdicts.push(host(
+        results.push(host(
             "peer.advertise",
             host_of(&config.peer.advertise),
             &certificate,
         ));
-        verdicts.push(if certificate.name == config.node.name {
+        results.push(if certificate.name == config.node.name {
             CheckResult::pass("peer.tls.cert has the node's name")
         } else {
             CheckResult::fail(
@@ -231,10 +231,10 @@ pub fn names(config: &Config) -> CheckResult {
         });
     }
 
-    if verdicts.is_empty() {
+    if results.is_empty() {
         CheckResult::skip("no PEM certificate to check")
     } else {
-        CheckResult::all(verdicts)
+        CheckResult::all(results)
     }
 }
 
@@ -328,7 +328,8 @@ pub fn revocation(config: &Config) -> CheckResult {
     CheckResult::all(configured.chain(config.listeners().into_iter().flat_map(missing_lists)))
 }
 
-/// Once a listener has any list, it refuses every chain with a CA that has none.
+/// Reports CAs without a revocation list. Once a listener has any list, it rejects every
+/// certificate chain that includes such a CA.
 fn missing_lists(Listener { section, tls, .. }: &Listener) -> Vec<CheckResult> {
     if tls.crls.is_empty() {
         return Vec::new();
@@ -348,8 +349,10 @@ fn missing_lists(Listener { section, tls, .. }: &Listener) -> Vec<CheckResult> {
     check_crls(section.as_str(), &loaded.expiries(), is_issued_like_callers)
 }
 
-/// Intermediate CAs are not in any bundle, so those of the listener's own chain are the best guess
-/// at its callers' intermediates.
+/// Checks that each trusted CA and intermediate CA has a revocation list.
+///
+/// The callers' intermediate CAs are not in any bundle. If `is_issued_like_callers` is set, the
+/// intermediates of the listener's own chain are used as the best guess.
 fn check_crls(section: &str, loaded: &[Expiry], is_issued_like_callers: bool) -> Vec<CheckResult> {
     let subjects = |kind| {
         loaded

@@ -8,13 +8,14 @@ use consigner_node::serve::network;
 use consigner_raft::TimeStatus;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Attestations are due a third into a slot of twelve seconds.
+/// Clock skew that fails the check: attestations are due four seconds into a slot.
 const CLOCK_FAIL_S: f64 = 4.0;
 
-/// More than network delay and load can explain.
+/// Clock skew that gives a warning: more than network delay and load can explain.
 const CLOCK_WARN_S: f64 = 1.0;
 
-/// Whether all endpoints lead to one cluster: two that hold the same keys would both sign.
+/// Checks that all endpoints belong to one cluster, since two clusters with the same keys would
+/// both sign.
 pub fn one(endpoints: &[Endpoint]) -> CheckResult {
     let ids: Vec<String> = endpoints
         .iter()
@@ -33,7 +34,7 @@ pub fn one(endpoints: &[Endpoint]) -> CheckResult {
     }
 }
 
-/// How many nodes vote.
+/// Checks the number of voters, and whether enough of them answer for a quorum.
 pub fn size(voters: usize, answering: usize) -> CheckResult {
     let quorum = voters / 2 + 1;
     let spare = answering.saturating_sub(quorum);
@@ -66,7 +67,7 @@ pub fn size(voters: usize, answering: usize) -> CheckResult {
     }
 }
 
-/// Whether each node serves.
+/// Checks that every node is ready.
 pub fn ready(nodes: &[MemberStatus]) -> CheckResult {
     let check_node = |node: &MemberStatus| match &node.status {
         Some(status) if status.ready && status.description.not_ready.is_none() => {
@@ -95,8 +96,7 @@ pub fn ready(nodes: &[MemberStatus]) -> CheckResult {
     CheckResult::worst(nodes.iter().map(check_node), "all are ready")
 }
 
-/// Whether all nodes report the same value: old and new rules in one cluster could decide
-/// differently.
+/// Checks that all nodes report the same value for `what`, such as the version or the lease.
 pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> CheckResult {
     let values: BTreeSet<&String> = by_node.values().collect();
     match (values.len(), values.first()) {
@@ -154,11 +154,12 @@ pub fn state(nodes: &[MemberStatus]) -> CheckResult {
     }
 }
 
-/// Whether the ceiling and the gap rule protect the cluster, whichever of these nodes leads.
+/// Checks that the ceiling and the gap rule are active on every node, since any of them may become
+/// leader.
 pub fn clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> CheckResult {
     const RISK: &str =
         "a restored disk can sign twice, and one request from the future can silence a validator";
-    let judge = |node: TimeStatus| match node {
+    let check_node = |node: TimeStatus| match node {
         TimeStatus {
             floor_alert: Some(alert),
             ..
@@ -189,15 +190,15 @@ pub fn clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> CheckRes
         TimeStatus { .. } => CheckResult::pass(""),
     };
 
-    let verdicts: Vec<CheckResult> = nodes.into_iter().map(judge).collect();
-    if verdicts.is_empty() {
+    let results: Vec<CheckResult> = nodes.into_iter().map(check_node).collect();
+    if results.is_empty() {
         CheckResult::skip("no node reports it")
     } else {
-        CheckResult::worst(verdicts, "on")
+        CheckResult::worst(results, "on")
     }
 }
 
-/// As much of [`clock_protection`] as a configuration shows.
+/// The part of [`clock_protection`] that can be checked from a configuration alone.
 pub fn configured_clock_protection(config: &Config) -> CheckResult {
     let Ok((network, _)) = network::load(&config.network) else {
         return CheckResult::skip("the network cannot be loaded");
@@ -233,7 +234,7 @@ impl ClockOffset {
     }
 }
 
-/// Judges the largest certain difference between any two clocks, this machine's included.
+/// Checks the largest provable skew between any two clocks, this machine's included.
 pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> CheckResult {
     if offsets.is_empty() {
         return CheckResult::skip("no node reported its time");

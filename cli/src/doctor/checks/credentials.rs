@@ -69,9 +69,9 @@ pub fn logins(node: &NodeSetup) -> CheckResult {
         source.key_config.as_deref().map(literals),
     ];
 
-    let mut verdicts: Vec<CheckResult> = services.into_iter().flatten().collect();
+    let mut results: Vec<CheckResult> = services.into_iter().flatten().collect();
     for key in KEYS.iter() {
-        verdicts.extend(
+        results.extend(
             node.settings
                 .texts(key.path)
                 .iter()
@@ -79,10 +79,10 @@ pub fn logins(node: &NodeSetup) -> CheckResult {
         );
     }
 
-    if verdicts.is_empty() {
+    if results.is_empty() {
         CheckResult::pass("no vault, no cloud, no literal")
     } else {
-        CheckResult::all(verdicts)
+        CheckResult::all(results)
     }
 }
 
@@ -104,7 +104,7 @@ fn password_in_url(key: &str, text: &str) -> Option<CheckResult> {
     let authority = text.split_once("://")?.1.split(['/', '?', '#']).next()?;
     let user = authority.rsplit_once('@')?.0;
 
-    // A database URL names its user.
+    // A user name is normal in a database URL; only a password there is a secret.
     let is_secret = key != "archive.postgres.url" || user.contains(':');
     let fix =
         format!("take it out of {key}: name a file, or leave it to the environment or a role");
@@ -112,8 +112,8 @@ fn password_in_url(key: &str, text: &str) -> Option<CheckResult> {
         .then(|| CheckResult::fail(format!("{key} has a user or a password inside a URL"), fix))
 }
 
-/// Secrets written into key configuration files. They are read as a node reads them, and erased
-/// when dropped.
+/// Reports secrets written directly into key configuration files. The files are parsed by the
+/// node's own code, which erases the secrets on drop.
 fn literals(directory: &Path) -> CheckResult {
     let candidates = match (KeyConfigSource {
         directory: directory.to_owned(),

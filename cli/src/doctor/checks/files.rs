@@ -17,13 +17,15 @@ use std::path::{Path, PathBuf};
 /// Bits that let the group or anybody change a file.
 const FOREIGN_WRITE_BITS: u32 = 0o022;
 
-/// As many keystores as a source may have, with their passwords.
+/// The most files to inspect: the largest allowed number of keystores, plus a password file for
+/// each.
 const FILES_MAX: usize = 2 * consigner_keys::source::KEYSTORES_MAX;
 
 /// No client's layout of keystores is deeper.
 const DEPTH_MAX: usize = 4;
 
-/// The node's user. If nobody was named or found, that is the owner of the data directory.
+/// The user that the node runs as. If none was specified or detected, this is assumed to be the
+/// owner of the data directory.
 fn node_user(node: &NodeSetup) -> FileUser {
     match node.data_dir().and_then(|dir| dir.metadata().ok()) {
         Some(dir) if node.user.found_by.is_none() && dir.uid() != node.user.reader.uid => {
@@ -36,13 +38,13 @@ fn node_user(node: &NodeSetup) -> FileUser {
     }
 }
 
-/// Checks a file if it exists and the node's user can read it. `judge` also receives the text
-/// "WHAT: PATH has mode MODE".
+/// Runs `check` on a file, provided that it exists and the node's user can read it. `check`
+/// receives the metadata and the text "WHAT: PATH has mode MODE".
 fn inspect(
     node: &NodeSetup,
     what: &str,
     path: &Path,
-    judge: impl FnOnce(&Metadata, String) -> CheckResult,
+    check: impl FnOnce(&Metadata, String) -> CheckResult,
 ) -> CheckResult {
     let label = format!("{what}: {}", path.display());
     match (path.metadata(), node.user.obstacle(path, user::READ)) {
@@ -57,14 +59,14 @@ fn inspect(
             format!("{label} cannot be read {obstacle}"),
             "let the node's user read it",
         ),
-        (Ok(metadata), None) => judge(
+        (Ok(metadata), None) => check(
             &metadata,
             format!("{label} has mode {:03o}", metadata.mode() & 0o777),
         ),
     }
 }
 
-/// Judges a secret by the rule that applies at startup, see [`FileUser::loose_mode`].
+/// Checks a secret file's permissions by the same rule as at startup; see [`FileUser::loose_mode`].
 fn secret(node: &NodeSetup, what: &str, path: &Path, reader: &FileUser) -> CheckResult {
     inspect(node, what, path, |metadata, mode| {
         match reader.loose_mode(path, metadata) {
@@ -95,16 +97,16 @@ pub fn configuration(node: &NodeSetup) -> CheckResult {
 pub fn secrets(node: &NodeSetup) -> CheckResult {
     let reader = node_user(node);
     let files = node.secrets();
-    let verdicts = files
+    let results = files
         .iter()
         .map(|file| secret(node, &file.key, &file.path, &reader));
-    CheckResult::worst(verdicts, format!("{} file(s), all private", files.len()))
+    CheckResult::worst(results, format!("{} file(s), all private", files.len()))
 }
 
 /// Keystores, their passwords and key configuration files.
 pub fn sources(node: &NodeSetup, sources: &SourceFiles) -> CheckResult {
     let reader = node_user(node);
-    let verdicts = sources
+    let results = sources
         .files
         .iter()
         .map(|path| secret(node, "key source", path, &reader));
@@ -113,7 +115,7 @@ pub fn sources(node: &NodeSetup, sources: &SourceFiles) -> CheckResult {
         count => format!("{count} file(s), all private"),
     };
     CheckResult::worst(
-        verdicts.chain(sources.unread.iter().map(CheckResult::skip)),
+        results.chain(sources.unread.iter().map(CheckResult::skip)),
         pass_reason,
     )
 }

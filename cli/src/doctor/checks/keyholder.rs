@@ -33,12 +33,13 @@ pub fn enclave(config: &Config) -> CheckResult {
     }
 }
 
-/// The keyholder of a configuration. `expected` is what the operator expects.
+/// Checks the keyholder settings of a configuration against the enclave measurements that the
+/// operator `expected`.
 pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
-    let is_expected = *expected != Measurements::default();
+    let expects_enclave = *expected != Measurements::default();
     let (keyholder, accepted) = match (&config.keys.keyholder, accepted(config)) {
         (Some(keyholder), Some(accepted)) => (keyholder, accepted),
-        _ if is_expected => {
+        _ if expects_enclave => {
             let fix = "set keys.keyholder.address, and keys.keyholder.pcr0 or keys.keyholder.pcr8";
             return CheckResult::fail(
                 "an enclave is expected, but the configuration asks for none",
@@ -57,7 +58,7 @@ pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
         }
     };
 
-    let mut verdicts = Vec::new();
+    let mut results = Vec::new();
     let accepts_other_image = accepted.pcr0.is_empty()
         || accepted
             .pcr0
@@ -70,26 +71,26 @@ pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
     {
         let fix =
             "make keys.keyholder.pcr0 and keys.keyholder.pcr8 say the same as --pcr0 and --pcr8";
-        verdicts.push(CheckResult::fail(
+        results.push(CheckResult::fail(
             "the configuration accepts other enclaves than those that are named",
             fix,
         ));
     }
 
     if config.keys.sealer.local.is_some() {
-        verdicts.push(CheckResult::warn(HOST_HAS_KEY, REMOVE_HOST_KEY));
+        results.push(CheckResult::warn(HOST_HAS_KEY, REMOVE_HOST_KEY));
     }
 
     if config.keys.sealer.in_use == SealerKind::VaultTransit {
         let reason = "Vault gives the data keys to the node, so root there can open the keys without the enclave";
-        verdicts.push(CheckResult::warn(
+        results.push(CheckResult::warn(
             reason,
             "use aws-kms, or a key file that only `consigner keyholder unlock` reads",
         ));
     }
 
     CheckResult::worst(
-        verdicts,
+        results,
         format!(
             "the keys are in an enclave at {}, whose measurements are named",
             keyholder.address
@@ -129,9 +130,9 @@ pub fn running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
                 "start the keyholder, or fix the reason why the node rejects it",
             );
         }
-        Err(doubt @ (TrustError::NoKeyholder | TrustError::Distrusted(_))) => {
+        Err(rejection @ (TrustError::NoKeyholder | TrustError::Distrusted(_))) => {
             return CheckResult::fail(
-                doubt.to_string(),
+                rejection.to_string(),
                 "send this node no secret until it runs the expected enclave",
             );
         }
@@ -158,10 +159,10 @@ pub fn running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
         ""
     };
 
-    let verdict = CheckResult::worst(weaknesses, format!("{sandbox}, locked memory{caveat}"));
+    let result = CheckResult::worst(weaknesses, format!("{sandbox}, locked memory{caveat}"));
     CheckResult {
-        reason: format!("{form}{keys}: {}", verdict.reason),
-        ..verdict
+        reason: format!("{form}{keys}: {}", result.reason),
+        ..result
     }
 }
 

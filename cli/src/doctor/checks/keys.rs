@@ -40,7 +40,8 @@ pub fn sealer(config: &Config) -> CheckResult {
     )
 }
 
-/// Whether a copy of the data directory would hold the key that opens it.
+/// Checks that the master key is stored outside the data directory, so that a copy of the directory
+/// cannot be decrypted.
 pub fn at_rest(node: &NodeSetup) -> CheckResult {
     let Some(data_dir) = node.data_dir() else {
         return CheckResult::skip("node.data-dir is not set");
@@ -150,8 +151,8 @@ pub fn rotation(node: &NodeSetup) -> CheckResult {
     }
 }
 
-/// Whether every data key is open on the asked node and wrapped by the sealer in use. The cluster
-/// does not record the age of a data key.
+/// Checks that the queried node can unwrap every data key, and that each is wrapped by the sealer
+/// in use. Age is not checked, because the cluster does not record it.
 pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
     let fix = "`consigner keys rewrap`";
     let check_key = |key: &DataKeyEntry| {
@@ -190,9 +191,10 @@ pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
     CheckResult::worst(keys.iter().map(check_key), pass_reason)
 }
 
-/// Whether each node has all keys open, and its sealers worked when it last tried them.
+/// Checks that each node has unsealed all keys, and that its sealers worked when it last tried
+/// them.
 pub fn opening(nodes: &[&NodeStatus]) -> CheckResult {
-    let mut verdicts = Vec::new();
+    let mut results = Vec::new();
     for NodeStatus {
         id,
         keys,
@@ -205,7 +207,7 @@ pub fn opening(nodes: &[&NodeStatus]) -> CheckResult {
                 .error
                 .as_ref()
                 .map(|error| format!("node {id}, sealer {}: {error}", sealer.kind));
-            verdicts.extend(
+            results.extend(
                 reason.map(|reason| {
                     CheckResult::fail(reason, "fix the sealer before a node restarts")
                 }),
@@ -216,17 +218,17 @@ pub fn opening(nodes: &[&NodeStatus]) -> CheckResult {
                 "node {id}: {} of {keys} keys are closed",
                 description.keys_waiting
             );
-            verdicts.push(CheckResult::fail(reason, "see the log of that node"));
+            results.push(CheckResult::fail(reason, "see the log of that node"));
         }
         if description.sealing.is_none() {
-            verdicts.push(CheckResult::skip(format!(
+            results.push(CheckResult::skip(format!(
                 "node {id} has an earlier version, which does not try its sealers"
             )));
         }
     }
 
     CheckResult::worst(
-        verdicts,
+        results,
         "all keys are open, and the sealers worked when each node last tried them",
     )
 }

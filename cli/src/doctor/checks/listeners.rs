@@ -7,8 +7,8 @@ use consigner_net::tls::{CipherSuites, ClientAuth, TlsVersion};
 use consigner_node::config::{Config, Listener, ListenerName};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// Whether the list covers all of IPv4 or all of IPv6, as `*` and `/0` do: it then holds both ends
-/// of the range.
+/// Whether the list covers all of IPv4 or all of IPv6, as `*` and `/0` do. This is approximated by
+/// testing the lowest and the highest address.
 pub fn allows_anybody(list: &IpAllowlist) -> bool {
     let ipv4 = [Ipv4Addr::UNSPECIFIED, Ipv4Addr::BROADCAST].map(IpAddr::from);
     let ipv6 = [0, u128::MAX].map(Ipv6Addr::from_bits).map(IpAddr::from);
@@ -19,7 +19,7 @@ pub fn allows_anybody(list: &IpAllowlist) -> bool {
 
 /// Where the node listens, and who may connect.
 pub fn bind(node: &NodeSetup) -> CheckResult {
-    let judge = |section: ListenerName, listen: SocketAddr, allowlist: &IpAllowlist| {
+    let check_listener = |section: ListenerName, listen: SocketAddr, allowlist: &IpAllowlist| {
         let fix = format!(
             "{section}.listen: an internal address; {section}.ip-allowlist: the networks that need it"
         );
@@ -49,16 +49,13 @@ pub fn bind(node: &NodeSetup) -> CheckResult {
         }
     };
 
-    let listeners = node
-        .config
-        .listeners()
-        .into_iter()
-        .map(|listener| judge(listener.section, listener.listen, &listener.ip_allowlist));
-    let metrics = node
-        .config
-        .metrics
-        .iter()
-        .map(|metrics| judge(ListenerName::Metrics, metrics.listen, &metrics.ip_allowlist));
+    let listeners =
+        node.config.listeners().into_iter().map(|listener| {
+            check_listener(listener.section, listener.listen, &listener.ip_allowlist)
+        });
+    let metrics = node.config.metrics.iter().map(|metrics| {
+        check_listener(ListenerName::Metrics, metrics.listen, &metrics.ip_allowlist)
+    });
 
     CheckResult::all(listeners.chain(metrics))
 }

@@ -3,8 +3,8 @@
 use crate::doctor::report::CheckResult;
 use consigner_keys::locked_bytes;
 
-/// The limit of locked memory that a node should have, 4 MiB: for 100,000 keys, and the data keys
-/// and master keys of several rotations.
+/// The recommended limit of locked memory, 4 MiB. It fits 100,000 keys, plus the data keys and
+/// master keys of several rotations.
 const MEMLOCK_BYTES: u64 = 4 << 20;
 
 /// Values from `/proc/PID/{limits,status}`.
@@ -47,7 +47,7 @@ pub fn parse(limits: &str, status: &str) -> Process {
         core_max: limit("Max core file size"),
         memlock_max: limit("Max locked memory"),
         locked_kib: kib("VmLck"),
-        // Real, effective, saved, file system.
+        // The line lists the real, effective, saved and file system UIDs; take the effective one.
         uid: field("Uid").and_then(|ids| ids.get(1)?.parse().ok()),
         undumpable: None,
     }
@@ -76,7 +76,8 @@ pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> CheckResult {
     }
 }
 
-/// Locked memory of a process that has keys.
+/// Checks the amount of locked memory and its limit. `holds_keys` says whether the process should
+/// already have locked some.
 pub fn memory_lock(process: Process, holds_keys: bool) -> CheckResult {
     let fix = "LimitMEMLOCK=infinity (systemd), ulimit -l unlimited, or CAP_IPC_LOCK";
     let Some(limit) = process.memlock_max else {

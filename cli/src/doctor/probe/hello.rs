@@ -24,7 +24,8 @@ const POINT_FORMATS: u16 = 11;
 const SIGNATURE_ALGORITHMS: u16 = 13;
 const EXTENDED_MASTER_SECRET: u16 = 23;
 
-/// The record with the hello. Its random bytes need not be random: the handshake goes no further.
+/// Builds a TLS record with the `ClientHello`. Its `random` field is a constant, which is fine
+/// because the handshake is never completed.
 pub fn weak_hello(version: u16, host: &str) -> Vec<u8> {
     let mut body = version.to_be_bytes().to_vec();
     body.extend([0x5a; 32]);
@@ -70,7 +71,8 @@ fn numbers(numbers: &[u16]) -> Vec<u8> {
         .collect()
 }
 
-/// Never longer than a record: host names are at most 253 bytes.
+/// Prefixes `content` with its 16-bit length. Nothing is truncated in practice, because host names
+/// are at most 253 bytes.
 fn with_length16(content: &[u8]) -> Vec<u8> {
     let length = u16::try_from(content.len()).unwrap_or(u16::MAX);
     let mut all = length.to_be_bytes().to_vec();

@@ -1,4 +1,4 @@
-//! Judges what a probe saw.
+//! Turns probe results into check results.
 
 use super::ProbeResult;
 use crate::doctor::report::CheckResult;

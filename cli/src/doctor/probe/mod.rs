@@ -47,7 +47,8 @@ pub async fn look(address: &str, host: &str) -> io::Result<ProbeResult> {
 
     let mut weak = Vec::new();
     for (what, version) in WEAK_OFFERS {
-        // The header of a handshake record, then the type of a ServerHello.
+        // The offer was accepted if the reply is a handshake record (0x16) that contains a
+        // ServerHello (2).
         if let Some([0x16, _, _, _, _, 2]) = exchange(address, &hello::weak_hello(version, host), 6)
             .await
             .as_deref()

@@ -17,15 +17,15 @@ use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// The most keys in one run: more would overfill a directory, and this many already take hours of
-/// scrypt.
+/// The maximum number of keys per run. More would overfill a directory, and this many already take
+/// hours of scrypt.
 const COUNT_MAX: i64 = 10_000;
 
 /// Passwords, passphrases and mnemonics are far shorter; anything longer is another kind of file.
 const SECRET_BYTES_MAX: u64 = 4096;
 
-/// Shortest password of a new keystore, in characters; the deposit command line tool asks for as
-/// many.
+/// The minimum length of a new keystore's password, in characters; the same as in the staking
+/// deposit CLI.
 const PASSWORD_CHARS_MIN: usize = 12;
 
 /// Any of these bits would let another user read or change a file.
@@ -172,11 +172,11 @@ impl GenerateArgs {
             .threads
             .or_else(|| std::thread::available_parallelism().ok())
             .unwrap_or(NonZeroUsize::MIN);
-        let bound = match self.kdf {
+        let memory_limit = match self.kdf {
             KdfName::Scrypt => usize::try_from(self.memory_max / SCRYPT_MIB).unwrap_or(usize::MAX),
             KdfName::Pbkdf2 => usize::MAX,
         };
-        requested.min(NonZeroUsize::new(bound).unwrap_or(NonZeroUsize::MIN))
+        requested.min(NonZeroUsize::new(memory_limit).unwrap_or(NonZeroUsize::MIN))
     }
 
     fn credentials(&self) -> Result<WithdrawalCredentials> {
@@ -224,9 +224,14 @@ impl GenerateArgs {
 
 /// Reads a file, and warns if other users can read it.
 pub(super) fn read_secret(path: &Path) -> Result<SecretFile> {
-    let failed = || format!("{} cannot be read", path.display());
-    let file = File::open(path).with_context(failed)?;
-    let mode = file.metadata().with_context(failed)?.permissions().mode() & 0o777;
+    let unreadable = || format!("{} cannot be read", path.display());
+    let file = File::open(path).with_context(unreadable)?;
+    let mode = file
+        .metadata()
+        .with_context(unreadable)?
+        .permissions()
+        .mode()
+        & 0o777;
 
     if mode & FOREIGN_MODE_BITS != 0 {
         output::complain(&format!(
@@ -237,7 +242,7 @@ pub(super) fn read_secret(path: &Path) -> Result<SecretFile> {
 
     consigner_base::file::read_open(&file, SECRET_BYTES_MAX)
         .map(SecretFile::new)
-        .with_context(failed)
+        .with_context(unreadable)
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! `consigner keys generate`: new validator keys below a mnemonic, with keystores and deposit data.
+//! `consigner keys generate`: derives validator keys from a mnemonic, and writes keystores and
+//! deposit data.
 //!
 //! ```text
 //! mnemonic (new or given) -> keys -> keystores, deposit data in --out -> with --import: into the cluster
@@ -81,7 +82,8 @@ pub(super) async fn main(args: GenerateArgs) -> CommandResult {
     Ok(exit)
 }
 
-/// Keys are still generated if the cluster is merely unavailable.
+/// Creates the importer and checks the nodes. Fails if the nodes are not trusted with secrets, but
+/// not if they are merely unavailable: the keys can be imported later.
 async fn importer(args: &GenerateArgs) -> CommandResult<Importer> {
     let mut importer = Importer::new(
         &args.access.admin()?,
@@ -152,7 +154,8 @@ type GenerateOutput = (
 async fn make(args: &GenerateArgs, plan: &Plan) -> Result<GenerateOutput> {
     let mnemonic = words::obtain(args)?;
 
-    // A new mnemonic has no earlier keys that could show how its passphrase was read.
+    // Look for earlier keys only with an existing mnemonic; a new one cannot have any that would
+    // show how the passphrase file was read.
     let earlier = args.mnemonic_file.is_some().then(|| EarlierKeys {
         out: &args.out,
         cluster: (args.import || args.access.flags_name_cluster()).then_some(&args.access),
@@ -172,7 +175,7 @@ async fn make(args: &GenerateArgs, plan: &Plan) -> Result<GenerateOutput> {
 
     create_private_dir(&args.out).with_context(|| args.out.display().to_string())?;
     let mut time = now_secs();
-    // The time is in every file's name, and a script can run twice in a second.
+    // Every file name contains the timestamp, so skip one that a run in the same second has used.
     while args.out.join(deposit_data_file_name(time)).exists() {
         time += 1;
     }

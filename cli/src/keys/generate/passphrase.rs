@@ -1,5 +1,7 @@
-//! The passphrase of a mnemonic. Every reading of its file gives valid keys, so none is chosen
-//! silently.
+//! Reads the passphrase of a mnemonic from a file.
+//!
+//! The file can be interpreted in several ways (see [`ReadAs`]). Each yields valid but different
+//! keys, so an ambiguous file is never interpreted silently.
 
 use crate::access::AccessArgs;
 use crate::output;
@@ -15,8 +17,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// How many keys of each reading are searched for: from index 0, and on either side of the run's
-/// first index.
+/// How many keys are derived per interpretation when looking for existing keys: this many from
+/// index 0, and this many on each side of the run's first index.
 const SEARCH_WINDOW: u32 = 16;
 
 const CHOOSE: &str = "choose with --mnemonic-passphrase-as typed or saved";
@@ -37,14 +39,15 @@ pub(super) enum ReadAs {
 pub(super) struct Passphrase {
     path: PathBuf,
     text: Zeroizing<String>,
-    /// The file as saved, if that differs and no reading was chosen.
+    /// The file's content as saved, if it differs from `text` and the operator chose no
+    /// interpretation.
     saved: Option<Zeroizing<String>>,
-    /// The text with a byte-order mark, as an earlier copy of the file may have had it, if no
-    /// reading was chosen.
+    /// `text` with a byte-order mark in front, which an earlier copy of the file may have had.
+    /// `None` if the operator chose an interpretation.
     marked: Option<Zeroizing<String>>,
 }
 
-/// Where keys of the same mnemonic may be.
+/// Where to look for keys that were derived earlier from the same mnemonic.
 pub(super) struct EarlierKeys<'a> {
     pub(super) out: &'a Path,
     pub(super) cluster: Option<&'a AccessArgs>,
@@ -97,7 +100,8 @@ impl Passphrase {
         })
     }
 
-    /// Derives the seed. If the file has two readings, reports both and which one is used.
+    /// Derives the seed. If the file has two interpretations, prefers the one that matches existing
+    /// keys, and prints a warning that names both.
     pub(super) async fn seed(
         &self,
         words: &Mnemonic,
@@ -106,7 +110,8 @@ impl Passphrase {
     ) -> Result<Seed> {
         let typed = words.seed(&self.text);
         let Some(saved) = self.saved.as_ref().map(|saved| words.seed(saved)) else {
-            self.check_lost_mark(words, &typed, start, earlier).await?;
+            self.check_lost_byte_order_mark(words, &typed, start, earlier)
+                .await?;
             return Ok(typed);
         };
 
@@ -142,8 +147,9 @@ impl Passphrase {
         Ok(seed)
     }
 
-    /// Refuses a plain file if the keys that exist were made while it had a byte-order mark.
-    async fn check_lost_mark(
+    /// Fails if the file has no byte-order mark, but the existing keys were derived while it had
+    /// one.
+    async fn check_lost_byte_order_mark(
         &self,
         words: &Mnemonic,
         typed: &Seed,
@@ -154,7 +160,8 @@ impl Passphrase {
             return Ok(());
         };
 
-        // A plain file must work even while the cluster is unreachable.
+        // An unambiguous file must work even while the cluster is unreachable, so fall back to the
+        // keys in `--out`.
         let known = earlier
             .keys()
             .await
@@ -180,12 +187,12 @@ impl EarlierKeys<'_> {
             .flatten()
             .flatten()
             .map(|entry| entry.path());
-        let named = |path: PathBuf| {
+        let public_key_of = |path: PathBuf| {
             Keystore::named_in(&consigner_base::file::read(&path, KEYSTORE_BYTES_MAX as u64).ok()?)
         };
         paths
             .filter(|path| path.is_file())
-            .filter_map(named)
+            .filter_map(public_key_of)
             .collect()
     }
 
@@ -206,6 +213,7 @@ impl EarlierKeys<'_> {
 }
 
 fn derives_known_key(seed: &Seed, start: u32, known: &BTreeSet<PublicKey>) -> bool {
+    // The indexes around `start`, without those below `SEARCH_WINDOW`, which are always searched.
     let around =
         start.saturating_sub(SEARCH_WINDOW).max(SEARCH_WINDOW)..start.saturating_add(SEARCH_WINDOW);
     let is_known = |index| {

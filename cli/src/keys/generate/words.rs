@@ -1,4 +1,4 @@
-//! The mnemonic: read from a file, or made and shown once.
+//! Reads the mnemonic from a file, or generates one and shows it once.
 //!
 //! It is never taken from the command line, where every user of the machine could read it.
 
@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 const TERMINAL: &str = "/dev/tty";
 
 /// A mnemonic and, for a new one, where it was written or shown.
-pub(super) struct Obtained {
+pub(super) struct ObtainedMnemonic {
     pub(super) words: Mnemonic,
     /// The file that it was written to.
     pub(super) file: Option<PathBuf>,
@@ -23,12 +23,12 @@ pub(super) struct Obtained {
 }
 
 /// Reads the mnemonic, or generates one.
-pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained> {
+pub(super) fn obtain(args: &GenerateArgs) -> Result<ObtainedMnemonic> {
     if let Some(file) = &args.mnemonic_file {
         let content = read_secret(file)?;
         let text = content.text().with_context(|| file.display().to_string())?;
         let words = Mnemonic::parse(text).with_context(|| file.display().to_string())?;
-        return Ok(Obtained {
+        return Ok(ObtainedMnemonic {
             words,
             file: None,
             shown: None,
@@ -36,7 +36,7 @@ pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained> {
     }
 
     let words = Mnemonic::generate()?;
-    let mut obtained = Obtained {
+    let mut obtained = ObtainedMnemonic {
         words,
         file: None,
         shown: None,

@@ -1,7 +1,7 @@
-//! Batches of secrets on their way to the cluster, sent while the next ones are still decrypted.
+//! Sends batches of secret keys to the cluster while later keys are still being decrypted.
 //!
-//! A batch that gets no answer is sent again, which is harmless. Once one has failed for good, no
-//! more are sent.
+//! A batch that gets no response is sent again, which is harmless. After a batch has failed
+//! permanently, no further batches are sent.
 
 use super::history::History;
 use super::importer::{Importer, SendError};
@@ -16,15 +16,15 @@ use tokio::sync::mpsc;
 /// Keys per request: few enough for a quick answer, and enough that round trips do not dominate.
 pub(in crate::keys) const BATCH: usize = 100;
 
-/// A secret with its origin.
+/// A decrypted key, with the file or secret name it came from.
 pub(in crate::keys) struct OpenedKey {
     pub(super) origin: String,
     pub(in crate::keys) public_key: PublicKey,
     pub(in crate::keys) secret: SecretKey,
 }
 
-/// Sends batches until the channel closes. Sets `stopped` to the first failure, and reports the
-/// rest as not sent.
+/// Sends batches until the channel closes. After the first failure, stores the reason in `stopped`
+/// and reports all remaining keys as unconfirmed.
 pub(super) async fn send_all(
     importer: &Importer,
     history: Option<&History>,
@@ -60,11 +60,14 @@ async fn send(
     batch: &[OpenedKey],
 ) -> Result<Vec<KeyStatus>, SendError> {
     let secrets: Vec<&SecretKey> = batch.iter().map(|opened| &opened.secret).collect();
-    let text = history.map(|history| history.of(batch.iter().map(|opened| &opened.public_key)));
+    let interchange =
+        history.map(|history| history.of(batch.iter().map(|opened| &opened.public_key)));
     let is_in_batch = |key: &&PublicKey| batch.iter().any(|opened| opened.public_key == **key);
     let accept: Vec<PublicKey> = accept.iter().filter(is_in_batch).copied().collect();
 
-    importer.send(&secrets, text.as_deref(), &accept).await
+    importer
+        .send(&secrets, interchange.as_deref(), &accept)
+        .await
 }
 
 fn outcome(key: OpenedKey, result: KeyStatus) -> KeyOutcome {

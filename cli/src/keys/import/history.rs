@@ -10,8 +10,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// The blocks, and the attestations, that are kept for each key. The nodes compare them with what
-/// they signed last.
+/// How many blocks, and how many attestations, are kept per key. The nodes compare these records
+/// with their own most recent signatures.
 const RECENT_RECORDS: usize = 64;
 
 /// Keys whose histories are merged in one call.
@@ -24,8 +24,8 @@ pub(crate) struct History {
     by_key: BTreeMap<PublicKey, Records>,
     /// Validators that the file names without a single record.
     unrecorded: usize,
-    /// Validators whose records prove that two signers ran. Kept here, because the reduced parts
-    /// may not show it.
+    /// Validators whose records prove that two signers ran. Computed from the full file, because
+    /// the reduced records may no longer contain the proof.
     two_signers: BTreeSet<PublicKey>,
 }
 
@@ -62,14 +62,14 @@ impl History {
     }
 
     /// A warning if the file names validators without any record.
-    pub(super) fn doubt(&self) -> Option<String> {
+    pub(super) fn unrecorded_warning(&self) -> Option<String> {
         let count = self.unrecorded;
         let what = "validators that it names: their keys count as keys without a history";
         (count > 0)
             .then(|| format!("warning: the slashing protection holds no record of {count} {what}"))
     }
 
-    /// The interchange text for these keys. A key that the file does not know has no record in it.
+    /// Builds an interchange file with the records of these keys. Keys without records are omitted.
     pub(super) fn of<'k>(&self, public_keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
         let mut part = Interchange::new(self.genesis_validators_root);
         for (key, records) in public_keys
@@ -103,7 +103,8 @@ impl History {
     }
 }
 
-/// The newest records, which have the same maxima as all of them; `None` if there are none.
+/// Reduces `records` to the newest ones, preserving the highest slot and epochs. Returns `None` if
+/// there are no records.
 fn recent(records: &Records) -> Option<Records> {
     let mut blocks = records.blocks.clone();
     blocks.sort_unstable_by_key(|block| Reverse(*block));
@@ -114,6 +115,7 @@ fn recent(records: &Records) -> Option<Records> {
     attestations.sort_unstable_by_key(|vote| Reverse((vote.target_epoch, *vote)));
     attestations.dedup();
     attestations.truncate(RECENT_RECORDS);
+    // The attestation with the highest source epoch may be too old to be among the newest targets.
     let highest_source = records
         .attestations
         .iter()
@@ -192,7 +194,10 @@ mod tests {
             ),
             (key(2), 20)
         );
-        assert_eq!((history.knows(&key(3)), history.doubt()), (false, None));
+        assert_eq!(
+            (history.knows(&key(3)), history.unrecorded_warning()),
+            (false, None)
+        );
 
         let nothing = format!(
             r#"{{"pubkey":"{}","signed_blocks":[],"signed_attestations":[]}}"#,
@@ -206,7 +211,7 @@ mod tests {
         assert!(
             History::read(&files)
                 .unwrap()
-                .doubt()
+                .unrecorded_warning()
                 .unwrap()
                 .contains("holds no record of 1 validators")
         );

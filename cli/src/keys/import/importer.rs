@@ -1,5 +1,7 @@
-//! Finds a node that may be sent secrets, anew for each call: after a failover, behind a load
-//! balancer or after a keyholder's restart, a different process may answer.
+//! Sends secrets only to trusted nodes.
+//!
+//! Trust is checked again before every call, because a different process may answer after a
+//! failover, behind a load balancer, or after a keyholder restarts.
 
 use crate::enclave::{Accepted, Encryption, Trust, TrustError};
 use crate::output;
@@ -16,10 +18,11 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// An endpoint that takes longer to show its keyholder is asked only when its turn comes.
+/// How long the initial survey waits for an endpoint's keyholder evidence. A slower endpoint is
+/// checked later, when a call reaches it.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the first attestation waits for a keyholder that is starting.
+/// How long the first enclave attestation check waits for a keyholder that is still starting.
 const FIRST_ATTESTATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why no node accepted a call.
@@ -27,7 +30,8 @@ const FIRST_ATTESTATION_TIMEOUT: Duration = Duration::from_secs(10);
 pub(in crate::keys) enum SendError {
     /// The call failed.
     Call(CallError),
-    /// Nodes were refused. `may_pass` if others were only unavailable.
+    /// Some nodes failed the trust check. `may_pass` is set if other nodes were merely unavailable,
+    /// so that a retry may succeed.
     Refused {
         reasons: BTreeSet<String>,
         may_pass: bool,
@@ -87,9 +91,11 @@ impl Importer {
         }
     }
 
-    /// Checks all endpoints without sending anything. Fails if none may be sent secrets, or if one
-    /// is an enclave whose measurements were not named. From then on, those with a keyholder are
-    /// tried first.
+    /// Checks all endpoints without sending secrets, and reorders them so that nodes with a
+    /// keyholder are tried first.
+    ///
+    /// Fails if no endpoint can be trusted with secrets, or if one is an enclave and the operator
+    /// specified no measurements.
     pub(in crate::keys) async fn survey(&mut self) -> Result<(), SendError> {
         let fetch = async |node| {
             tokio::time::timeout(SURVEY_TIMEOUT, keyholder::show(node))
@@ -97,16 +103,16 @@ impl Importer {
                 .ok()?
                 .ok()
         };
-        let shown = join_all(self.nodes.iter().map(fetch)).await;
+        let evidence = join_all(self.nodes.iter().map(fetch)).await;
 
         let mut reasons = BTreeSet::new();
         let mut ranked = Vec::new();
-        for (node, shown) in self.nodes.iter().zip(shown) {
-            let encryption = shown.and_then(|shown| match self.trust.judge(&shown) {
+        for (node, evidence) in self.nodes.iter().zip(evidence) {
+            let encryption = evidence.and_then(|evidence| match self.trust.judge(&evidence) {
                 Ok(accepted) => Some(accepted.encryption()),
                 Err(TrustError::Down(_)) => None,
                 Err(rejection) => {
-                    reasons.insert(explain(node, &shown, &rejection));
+                    reasons.insert(explain(node, &evidence, &rejection));
                     None
                 }
             });
@@ -137,7 +143,7 @@ impl Importer {
         Ok(())
     }
 
-    /// The weakest way in which a secret was sent; `None` if none was.
+    /// The weakest encryption with which any secret was sent; `None` if no secret was sent.
     pub(in crate::keys) fn encryption(&self) -> Option<Encryption> {
         self.weakest.get()
     }
@@ -156,7 +162,7 @@ impl Importer {
         .await
     }
 
-    /// [`Self::send`] without waiting for what is unavailable.
+    /// Like [`Self::send`], but does not retry when the cluster is unavailable.
     pub(in crate::keys) async fn send_once(
         &self,
         secrets: &[&SecretKey],
@@ -185,8 +191,8 @@ impl Importer {
         .await
     }
 
-    /// Merges a history without sending its keys. Returns those for which it proves that two
-    /// signers ran.
+    /// Merges a history without sending its keys. Returns the keys for which the history proves
+    /// that two signers ran.
     pub(in crate::keys) async fn merge(&self, history: &str) -> Result<Vec<PublicKey>, Error> {
         let report = self
             .once(async |node, _| admin::import(node, history.to_owned().into(), false).await)
@@ -221,8 +227,8 @@ impl Importer {
         .await
     }
 
-    /// Makes a call at the first node that is accepted and available. An endpoint that led to a
-    /// wrong node is tried again on new connections.
+    /// Runs `call` on the first node that is trusted and available. An endpoint that led to the
+    /// wrong node is retried on new connections, since a load balancer may route those elsewhere.
     pub(in crate::keys) async fn once<T>(
         &self,
         call: impl AsyncFn(&ClusterClient, &Accepted) -> Result<T, CallError>,
@@ -236,15 +242,15 @@ impl Importer {
             for node in std::mem::take(&mut nodes) {
                 let call_result = match keyholder::show(node)
                     .await
-                    .map(|shown| (self.trust.judge(&shown), shown))
+                    .map(|evidence| (self.trust.judge(&evidence), evidence))
                 {
                     Ok((Ok(accepted), _)) => Some(call(node, &accepted).await),
-                    Ok((Err(rejection @ TrustError::Down(_)), shown)) => {
-                        down = Some(explain(node, &shown, &rejection));
+                    Ok((Err(rejection @ TrustError::Down(_)), evidence)) => {
+                        down = Some(explain(node, &evidence, &rejection));
                         None
                     }
-                    Ok((Err(rejection), shown)) => {
-                        reasons.insert(explain(node, &shown, &rejection));
+                    Ok((Err(rejection), evidence)) => {
+                        reasons.insert(explain(node, &evidence, &rejection));
                         if !self.trust.wants_enclave {
                             return Err(SendError::Refused {
                                 reasons,
@@ -281,7 +287,7 @@ impl Importer {
     }
 }
 
-/// The error when every endpoint has failed, has no keyholder at present, or was refused.
+/// Builds the error for when every endpoint failed, had no keyholder connected, or was not trusted.
 fn give_up(failure: CallError, down: Option<String>, mut reasons: BTreeSet<String>) -> SendError {
     if reasons.is_empty() {
         return down.map_or(SendError::Call(failure), SendError::Down);
@@ -293,9 +299,9 @@ fn give_up(failure: CallError, down: Option<String>, mut reasons: BTreeSet<Strin
     SendError::Refused { reasons, may_pass }
 }
 
-fn explain(node: &ClusterClient, shown: &KeyholderEvidence, rejection: &TrustError) -> String {
+fn explain(node: &ClusterClient, evidence: &KeyholderEvidence, rejection: &TrustError) -> String {
     let url = node.endpoints().concat();
-    match &shown.report {
+    match &evidence.report {
         Some(report) => format!("node {} at {url}: {rejection}", report.node),
         None => format!("{url}, which runs an earlier release: {rejection}"),
     }

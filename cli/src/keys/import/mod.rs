@@ -1,11 +1,11 @@
-//! `consigner keys import`: decrypts on this machine, so that no signing node pays for scrypt, and
-//! sends batches.
+//! `consigner keys import`: decrypts keys on this machine, so that no signing node spends CPU and
+//! memory on scrypt, and sends them in batches.
 //!
 //! ```text
 //! flags -> SourceConfig -> gather -> skip what the cluster holds -> decrypt -> batches -> POST /admin/v1/keys/import
 //! ```
-//! Repeating the command continues where it stopped: what the cluster holds is not decrypted again.
-//! No secret is written to disk.
+//! Running the command again resumes the import, because keys that the cluster already holds are
+//! not decrypted again. No secret is written to disk.
 
 mod batch;
 mod flags;
@@ -41,8 +41,8 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-/// A batch that decrypts slowly is sent anyway, so that less is decrypted again after an
-/// interruption.
+/// A partial batch is sent after this long, so that less decryption work is lost if the command is
+/// interrupted.
 const BATCH_AGE_MAX: Duration = Duration::from_secs(5);
 
 const TWO_SIGNERS: &str =
@@ -59,7 +59,7 @@ pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
         .map(History::read)
         .transpose()
         .map_err(usage)?;
-    if let Some(import_warning) = history.as_ref().and_then(History::doubt) {
+    if let Some(import_warning) = history.as_ref().and_then(History::unrecorded_warning) {
         output::complain(&import_warning);
     }
 
@@ -92,7 +92,7 @@ async fn import(
         args.enclave.trust(&args.access)?,
         args.justified_epoch,
     );
-    let known: BTreeSet<PublicKey> = keys::list(client)
+    let cluster_keys: BTreeSet<PublicKey> = keys::list(client)
         .await?
         .into_iter()
         .map(|KeyEntry { pubkey, .. }| pubkey)
@@ -102,12 +102,12 @@ async fn import(
     let gathered = source::gather(config, LoosePermissions::Warn).await;
     let candidates = &gathered.candidates;
 
-    // Fail before minutes of decryption. Other errors are ignored: older nodes do not know this
-    // check.
+    // Ask with one new key whether the cluster accepts imports, to fail before minutes of
+    // decryption. Errors other than 409 are ignored, because older nodes do not support this check.
     if let Some(new) = candidates
         .iter()
         .filter_map(|candidate| candidate.public_key)
-        .find(|key| !known.contains(key))
+        .find(|key| !cluster_keys.contains(key))
         && let Err(
             refusal @ CallError::Status {
                 status: StatusCode::CONFLICT,
@@ -133,13 +133,13 @@ async fn import(
         .unwrap_or_default();
     let mut merged = BTreeSet::new();
     if let Some(history) = history {
-        // An import without keys detects a history of another chain.
+        // Send an import without keys first, so that a history of another chain is rejected early.
         importer.send(&[], Some(&history.of([])), &[]).await?;
         merged.extend(
             candidates
                 .iter()
                 .filter_map(|candidate| candidate.public_key)
-                .filter(|key| known.contains(key)),
+                .filter(|key| cluster_keys.contains(key)),
         );
         let two_signers = history.merge_for(&merged, &importer).await?;
         conflicting.extend(
@@ -153,7 +153,7 @@ async fn import(
         gathered.candidates,
         args.source.pool(),
         Some(fetcher()),
-        move |key: &PublicKey| known.contains(key),
+        move |key: &PublicKey| cluster_keys.contains(key),
     );
     let (sender, batches) = mpsc::channel(1);
     let stopped = OnceLock::new();
@@ -246,8 +246,8 @@ async fn merge_unsent(
     }
 }
 
-/// Decrypts the keys and passes them on in batches, until sending has `stopped`. Returns those that
-/// are not to be sent.
+/// Decrypts the keys and forwards them in batches, until `stopped` is set. Returns the outcomes of
+/// the keys that were not forwarded.
 async fn decrypt_all(
     mut loading: Loading,
     conflicting: &BTreeSet<PublicKey>,

@@ -31,7 +31,7 @@ pub(in crate::keys) struct ImportReport {
     pub(super) warnings: Vec<String>,
     /// Why the import was aborted, if it was.
     pub(super) stopped: Option<String>,
-    /// The weakest way in which a secret was sent, if any was.
+    /// The weakest encryption with which any secret was sent.
     pub(super) encryption: Option<Encryption>,
     /// Errors that are about a whole source, not about a key.
     #[serde(skip)]
@@ -119,7 +119,7 @@ impl ImportReport {
         }
     }
 
-    /// A key that failed on its own means "done in part", even if it was the only key.
+    /// An error in an individual key gives [`Exit::Partly`], even if it was the only key.
     pub(in crate::keys) fn exit_code(&self) -> Exit {
         match (&self.stopped, self.imported + self.duplicate, self.error) {
             (None, _, 0) => Exit::Done,

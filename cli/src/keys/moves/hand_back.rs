@@ -2,7 +2,7 @@
 
 use super::preflight;
 use super::report::{ERROR, LEFT, MOVED, MOVES, MoveOutcome, UNCHANGED, move_all};
-use super::sides::{Sides, SidesArgs, signed_here};
+use super::sides::{Sides, SidesArgs, fetch_cluster_history};
 use super::signers::MoveDecision;
 use crate::confirm::confirmed;
 use crate::exit::{CommandResult, usage};
@@ -48,17 +48,17 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     let mut report = args.sides.report();
 
     let mut leaving = Vec::new();
-    let mut arrived = Vec::new();
+    let mut already_moved = Vec::new();
     for key in selected {
         match sides.signers.to_web3signer(&key) {
             MoveDecision::Moves => leaving.push(key),
-            MoveDecision::Unchanged => arrived.push(key),
+            MoveDecision::Unchanged => already_moved.push(key),
             MoveDecision::Left(reason) => report.add(MoveOutcome::new(key, LEFT, Some(reason))),
         }
     }
 
     let preflight_result =
-        preflight::check(&sides, Way::Back, &leaving, &arrived, &mut report).await;
+        preflight::check(&sides, Way::Back, &leaving, &already_moved, &mut report).await;
     let refused = preflight_result.context("nothing was changed")?.refused;
     leaving.retain(|key| !refused.contains_key(key));
     refused
@@ -73,7 +73,7 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     }
 
     if *dry_run {
-        arrived
+        already_moved
             .into_iter()
             .for_each(|key| report.add(MoveOutcome::new(key, UNCHANGED, None)));
         leaving
@@ -90,7 +90,7 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
         confirmed(*yes, &question)?;
     }
 
-    for batch in arrived.chunks(BATCH) {
+    for batch in already_moved.chunks(BATCH) {
         let merged = merge(&sides, batch)
             .await
             .context("Web3Signer may sign without the cluster's history, repeat the command");
@@ -119,9 +119,10 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     Ok(report.end())
 }
 
-/// Gives Web3Signer the history of keys that left the cluster earlier, perhaps without it.
+/// Merges into Web3Signer's database the history of keys that left the cluster earlier, in case
+/// they were moved without it.
 async fn merge(sides: &Sides, keys: &[PublicKey]) -> Result<()> {
-    let signed = signed_here(&sides.client, keys, None).await?;
+    let signed = fetch_cluster_history(&sides.client, keys, None).await?;
     Ok(retry(RETRY_TIMEOUT, Web3SignerError::may_pass, || {
         moves::merge(&sides.database, &signed)
     })
@@ -146,7 +147,7 @@ async fn move_batch(
         .copied()
         .collect();
 
-    let refused = |reason| {
+    let not_moved = |reason| {
         (
             LEFT,
             format!("not moved, because it could not be handed over: {reason}"),
@@ -155,12 +156,12 @@ async fn move_batch(
 
     // Keys that left the cluster earlier are already recorded in the database.
     if !held.is_empty() {
-        let signed = signed_here(client, &held, None)
+        let signed = fetch_cluster_history(client, &held, None)
             .await
-            .map_err(|error| refused(error.to_string()))?;
+            .map_err(|error| not_moved(error.to_string()))?;
         moves::leave(database, cluster, &held, &signed)
             .await
-            .map_err(|error| refused(one_line(&error)))?;
+            .map_err(|error| not_moved(one_line(&error)))?;
     }
 
     output::complain(&format!(
@@ -168,7 +169,7 @@ async fn move_batch(
         keys.len()
     ));
 
-    let unclear = |reason| {
+    let outcome_unknown = |reason| {
         (
             ERROR,
             format!("it may be without a signer, repeat the command: {reason}"),
@@ -182,9 +183,9 @@ async fn move_batch(
     let Deletion {
         data,
         slashing_protection,
-    } = deleted.map_err(|error| unclear(one_line(&error)))?;
-    let signed =
-        Interchange::parse(slashing_protection).map_err(|error| unclear(one_line(&error)))?;
+    } = deleted.map_err(|error| outcome_unknown(one_line(&error)))?;
+    let signed = Interchange::parse(slashing_protection)
+        .map_err(|error| outcome_unknown(one_line(&error)))?;
     let (failed, removed): (Vec<_>, Vec<_>) = keys
         .iter()
         .zip(data)
@@ -197,8 +198,12 @@ async fn move_batch(
     ));
     let switch_on = || moves::switch_on(database, &removed, &signed);
     let gaps = retry(RETRY_TIMEOUT, Web3SignerError::may_pass, switch_on).await;
-    let gaps = gaps.map_err(|error| unclear(one_line(&error)))?;
-    let gap = |key: &PublicKey| gaps.get(key).filter(|_| !signers.is_doubled(key)).copied();
+    let gaps = gaps.map_err(|error| outcome_unknown(one_line(&error)))?;
+    let gap = |key: &PublicKey| {
+        gaps.get(key)
+            .filter(|_| !signers.can_sign_on_both_sides(key))
+            .copied()
+    };
 
     let mut lines: Vec<MoveOutcome> = removed
         .iter()

@@ -1,7 +1,7 @@
 //! The checks that both directions of a move make before anything changes.
 
 use super::report::MoveReport;
-use super::sides::{Sides, signed_here};
+use super::sides::{Sides, fetch_cluster_history};
 use crate::history::maxima::{Marks, Maxima, parse};
 use crate::history::validators;
 use crate::keys::import::BATCH;
@@ -14,24 +14,24 @@ use consigner_rules::{Network, PublicKey, Root};
 use consigner_storage::web3signer::moves::Way;
 use std::collections::BTreeMap;
 
-/// Floors and repaired watermarks lie a few epochs ahead on purpose. Records further ahead silence
-/// a validator.
+/// How many epochs a record may be ahead of the clock. Floors and repaired watermarks are a few
+/// epochs ahead on purpose; a record further ahead would keep the validator from signing.
 const AHEAD_MAX: u64 = 10;
 
-/// What the checks found out.
+/// The result of the preflight checks.
 pub(super) struct Preflight {
     /// The genesis validators root of both sides.
     pub(super) root: Root,
     /// Keys that would not sign at the destination, with the reasons.
     pub(super) refused: BTreeMap<PublicKey, String>,
-    /// Keys that have arrived, and whose records at the origin are newer.
+    /// Keys that are already at the destination, but have newer records at the origin.
     pub(super) behind: Vec<PublicKey>,
 }
 
 /// One side of a move.
 struct Side {
     name: &'static str,
-    /// The command that removes its high watermark.
+    /// The command that removes this side's high watermark.
     clear_limit: &'static str,
     limit: Option<HighWatermark>,
     signed: Maxima,
@@ -62,9 +62,10 @@ pub(super) async fn check(
     let mut contradicted = Vec::new();
     for batch in keys.chunks(BATCH) {
         let mut records =
-            signed_here(&sides.client, batch, sides.found.genesis_validators_root).await?;
+            fetch_cluster_history(&sides.client, batch, sides.found.genesis_validators_root)
+                .await?;
         root = *records.genesis_validators_root();
-        let web3signer_history = sides.signed_there(batch, root);
+        let web3signer_history = sides.web3signer_history_of(batch, root);
         database.add(&web3signer_history);
         records.merge(web3signer_history)?;
         contradicted.extend(
@@ -101,8 +102,9 @@ pub(super) async fn check(
         let reached = highest(origin.signed.get(key), now);
         destination.check_limit(reached)?;
 
-        // A key that signs on neither side, or on both, is better off if its move is completed.
-        if sides.signers.is_held(key) != sides.signers.is_there(key)
+        // Refuse only keys that currently sign on exactly one side. For a key that signs on neither
+        // side or on both, completing the move is the better outcome.
+        if sides.signers.is_held(key) != sides.signers.is_enabled_in_web3signer(key)
             && origin.objection(key, now).is_none()
         {
             refused.extend(destination.objection(key, now).map(|reason| (*key, reason)));
@@ -164,7 +166,7 @@ fn warn_of_other_signers(
     let doubled = sides
         .signers
         .held_and_known()
-        .filter(|key| sides.signers.is_doubled(key));
+        .filter(|key| sides.signers.can_sign_on_both_sides(key));
     let (included, others): (Vec<_>, Vec<_>) = doubled.partition(|key| moving.contains(key));
     for (keys, advice) in [
         (included, "Continuing resolves this"),
@@ -234,7 +236,8 @@ impl Side {
         Ok(())
     }
 
-    /// Why this side's own records would keep a key from attesting.
+    /// Why this side's records would keep `key` from attesting: its target epoch is too far in the
+    /// future. `None` if they would not.
     fn objection(&self, key: &PublicKey, [_, _, epoch]: Marks) -> Option<String> {
         let [_, _, target] = self.signed.get(key);
         let target = target?;

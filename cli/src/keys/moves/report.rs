@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The key now signs on the target side.
 pub(super) const MOVED: &str = "moved";
-/// The key signed there already; its history was merged.
+/// The key was already signing on the target side; only its history was merged.
 pub(super) const UNCHANGED: &str = "unchanged";
 /// The key would move, but this is a dry run.
 pub(super) const MOVES: &str = "moves";
@@ -37,7 +37,7 @@ pub(super) struct MoveReport {
     pub(super) data: Vec<MoveOutcome>,
     pub(super) dry_run: bool,
     pub(super) warnings: Vec<String>,
-    /// The weakest way in which a secret was sent, if any was.
+    /// The weakest encryption with which any secret was sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) encryption: Option<Encryption>,
     /// Print one JSON report at the end instead of a line for each key.
@@ -60,8 +60,8 @@ impl MoveOutcome {
     }
 
     /// The outcome of a key that does not move; `None` if it moves.
-    pub(super) fn from_decision(pubkey: PublicKey, verdict: MoveDecision) -> Option<Self> {
-        match verdict {
+    pub(super) fn from_decision(pubkey: PublicKey, decision: MoveDecision) -> Option<Self> {
+        match decision {
             MoveDecision::Moves => None,
             MoveDecision::Unchanged => Some(Self::new(pubkey, UNCHANGED, None)),
             MoveDecision::Left(reason) => Some(Self::new(pubkey, LEFT, Some(reason))),
@@ -155,7 +155,7 @@ impl MoveReport {
     }
 }
 
-/// The first item goes alone, as a trial; the rest in full batches.
+/// Splits `all` into a trial batch of one item, followed by full batches.
 fn batches<T>(all: &[T]) -> impl Iterator<Item = &[T]> {
     let (first, others) = all.split_at(all.len().min(1));
     first.chunks(BATCH).chain(others.chunks(BATCH))
@@ -165,7 +165,7 @@ fn batches<T>(all: &[T]) -> impl Iterator<Item = &[T]> {
 pub(super) async fn move_all<T>(
     report: &mut MoveReport,
     all: &[T],
-    name: impl Fn(&T) -> PublicKey,
+    public_key_of: impl Fn(&T) -> PublicKey,
     move_batch: impl AsyncFn(&[T]) -> Vec<MoveOutcome>,
 ) {
     let mut is_aborted = false;
@@ -175,7 +175,7 @@ pub(super) async fn move_all<T>(
                  resolved";
             batch
                 .iter()
-                .map(|item| MoveOutcome::new(name(item), LEFT, Some(reason.to_owned())))
+                .map(|item| MoveOutcome::new(public_key_of(item), LEFT, Some(reason.to_owned())))
                 .collect()
         } else {
             move_batch(batch).await

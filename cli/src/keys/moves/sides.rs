@@ -30,7 +30,7 @@ pub(super) struct SidesArgs {
     pub(super) yes: bool,
 }
 
-/// Both signers, as they are before anything moves.
+/// A snapshot of Web3Signer and the cluster, taken before any key moves.
 pub(super) struct Sides {
     pub(super) database: Web3SignerDb,
     pub(super) found: SignerRecords,
@@ -42,7 +42,7 @@ pub(super) struct Sides {
 
 impl Sides {
     /// Web3Signer's history of these keys, as it was before anything moved.
-    pub(super) fn signed_there(&self, keys: &[PublicKey], root: Root) -> Interchange {
+    pub(super) fn web3signer_history_of(&self, keys: &[PublicKey], root: Root) -> Interchange {
         let selected = self
             .found
             .validators
@@ -89,9 +89,9 @@ impl SidesArgs {
     }
 }
 
-/// Returns the cluster's history of these keys. Fails if they cannot move: the cluster is on
-/// another chain, waits for its floor, or denies this operator access to them.
-pub(super) async fn signed_here(
+/// Returns the cluster's history of these keys. Fails if the keys cannot move: the cluster is on
+/// another chain, is still waiting for its floor to be set, or denies this operator access to them.
+pub(super) async fn fetch_cluster_history(
     client: &ClusterClient,
     keys: &[PublicKey],
     chain: Option<Root>,

@@ -30,7 +30,7 @@ pub(super) enum MoveDecision {
     Moves,
     /// The key already signs on the target side, which may still lack its history.
     Unchanged,
-    /// The key is left alone; holds the reason and what to do.
+    /// The key does not move; the text gives the reason and what to do.
     Left(String),
 }
 
@@ -55,7 +55,7 @@ impl Signers {
         }
     }
 
-    /// Decides about a key that is to sign in the cluster.
+    /// Decides whether a key can move from Web3Signer to the cluster.
     pub(super) fn to_cluster(&self, key: &PublicKey) -> MoveDecision {
         if let Some(reason) = self
             .moves_elsewhere(key)
@@ -83,7 +83,7 @@ impl Signers {
         }
     }
 
-    /// Decides about a key that is to sign in Web3Signer.
+    /// Decides whether a key can move from the cluster to Web3Signer.
     pub(super) fn to_web3signer(&self, key: &PublicKey) -> MoveDecision {
         if let Some(reason) = self
             .moves_elsewhere(key)
@@ -122,13 +122,13 @@ impl Signers {
     }
 
     /// Whether Web3Signer signs with the key.
-    pub(super) fn is_there(&self, key: &PublicKey) -> bool {
+    pub(super) fn is_enabled_in_web3signer(&self, key: &PublicKey) -> bool {
         self.there.get(key) == Some(&true)
     }
 
     /// Whether both sides may sign with the key now.
-    pub(super) fn is_doubled(&self, key: &PublicKey) -> bool {
-        self.is_held(key) && self.is_there(key)
+    pub(super) fn can_sign_on_both_sides(&self, key: &PublicKey) -> bool {
+        self.is_held(key) && self.is_enabled_in_web3signer(key)
     }
 
     /// The cluster's keys that Web3Signer's database knows too.
@@ -153,7 +153,8 @@ impl Signers {
         self.moves.get(key).is_some_and(is_under_way)
     }
 
-    /// The reason to leave a key alone that is moving between Web3Signer and another cluster.
+    /// If the key is in the middle of a move between Web3Signer and another cluster, returns the
+    /// message that explains why it is skipped.
     fn moves_elsewhere(&self, key: &PublicKey) -> Option<String> {
         if self.is_held(key) {
             return None;
@@ -184,8 +185,9 @@ mod tests {
 
     const KEY: PublicKey = PublicKey([7; 48]);
 
-    /// Web3Signer's `enabled`, a move (minutes without a signer, seconds for which an import may
-    /// arrive), whether the cluster holds the key.
+    /// Builds the state of [`KEY`]. `there` is Web3Signer's `enabled` flag; `moved` is a recorded
+    /// move (minutes without a signer, seconds during which an import may still arrive); `held` is
+    /// whether the cluster holds the key.
     fn signers(there: Option<bool>, moved: Option<(Option<u64>, u64)>, held: bool) -> Signers {
         let validator = |enabled| SignerValidator {
             public_key: KEY,

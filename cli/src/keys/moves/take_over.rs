@@ -24,7 +24,8 @@ use consigner_storage::web3signer::SignerRecords;
 use consigner_storage::web3signer::moves::Way;
 use std::sync::Arc;
 
-/// A database in use has an attestation within this many epochs: about an hour on mainnet.
+/// A database that is in use has an attestation within this many epochs (about an hour on mainnet);
+/// an older one triggers a warning.
 const AGE_MAX: u64 = 10;
 
 const EXAMPLES: &str = "Examples:
@@ -103,15 +104,15 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     left.into_iter().for_each(|line| report.add(line));
 
     // Keys of an interrupted move come first: they may be without a signer.
-    ready.sort_by_key(|ready| signers.is_there(&ready.public_key));
+    ready.sort_by_key(|ready| signers.is_enabled_in_web3signer(&ready.public_key));
 
     let mut keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
-    let checked = check(&sides, &importer, &keys, &args.accept, &mut report).await;
+    let preflight_result = check(&sides, &importer, &keys, &args.accept, &mut report).await;
     let Preflight {
         root,
         refused,
         behind,
-    } = checked.context("nothing was changed")?;
+    } = preflight_result.context("nothing was changed")?;
 
     keys.retain(|key| !refused.contains_key(key));
     ready.retain(|ready| !refused.contains_key(&ready.public_key));
@@ -119,7 +120,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     refused
         .into_iter()
         .for_each(|(key, reason)| report.add(refusal(signers, key, &reason)));
-    report.warn_of_rest(found, &keys);
+    report.warn_of_keys_left_behind(found, &keys);
 
     if !*dry_run && !keys.is_empty() {
         let question = format!(
@@ -136,7 +137,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     } else {
         for batch in behind.chunks(BATCH) {
             let merged = importer
-                .merge(&sides.signed_there(batch, root).to_json())
+                .merge(&sides.web3signer_history_of(batch, root).to_json())
                 .await;
             if let Err(error) =
                 merged.context("the cluster signs without Web3Signer's history, repeat the command")
@@ -155,10 +156,13 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
             root,
             accept: &args.accept,
         };
-        let name = |ready: &OpenedKey| ready.public_key;
-        move_all(&mut report, &ready, name, async |batch: &[OpenedKey]| {
-            transfer.batch(batch).await
-        })
+        let public_key_of = |ready: &OpenedKey| ready.public_key;
+        move_all(
+            &mut report,
+            &ready,
+            public_key_of,
+            async |batch: &[OpenedKey]| transfer.batch(batch).await,
+        )
         .await;
         report.encryption = importer.encryption();
     }
@@ -181,7 +185,8 @@ async fn check(
     accept: &[PublicKey],
     report: &mut MoveReport,
 ) -> Result<Preflight> {
-    // These sign here, so they need their history whether or not their keystores were found.
+    // These keys are already in the cluster, so they need their history even if their keystores
+    // were not found.
     let arrived: Vec<PublicKey> = sides
         .signers
         .held_and_known()
@@ -190,7 +195,7 @@ async fn check(
     let mut checked = preflight::check(sides, Way::Over, moving, &arrived, report).await?;
 
     for batch in [moving, &checked.behind].concat().chunks(BATCH) {
-        let history = sides.signed_there(batch, checked.root).to_json();
+        let history = sides.web3signer_history_of(batch, checked.root).to_json();
         for KeyStatus {
             pubkey, message, ..
         } in importer.objections(batch, &history, accept).await?
@@ -209,7 +214,7 @@ async fn check(
 }
 
 fn refusal(signers: &Signers, key: PublicKey, reason: &str) -> MoveOutcome {
-    if signers.is_held(&key) || signers.is_there(&key) {
+    if signers.is_held(&key) || signers.is_enabled_in_web3signer(&key) {
         MoveOutcome::new(
             key,
             LEFT,
@@ -224,9 +229,9 @@ fn refusal(signers: &Signers, key: PublicKey, reason: &str) -> MoveOutcome {
 }
 
 impl MoveReport {
-    /// Warns of validators that stay behind, before somebody points their validator client at the
-    /// cluster.
-    fn warn_of_rest(&mut self, found: &SignerRecords, moving: &[PublicKey]) {
+    /// Warns about validators that stay in Web3Signer, so that the operator does not point their
+    /// validator client at the cluster.
+    fn warn_of_keys_left_behind(&mut self, found: &SignerRecords, moving: &[PublicKey]) {
         let is_covered = |key: &PublicKey| {
             moving.contains(key) || self.data.iter().any(|line| line.pubkey == Some(*key))
         };

@@ -12,8 +12,8 @@ use consigner_storage::web3signer::moves::{self, SwitchedOff};
 use consigner_storage::web3signer::{Web3SignerDb, Web3SignerError};
 use std::time::{Duration, Instant};
 
-/// The deadline of one import call over all endpoints. The database relies on no import being sent
-/// much later than it was announced there.
+/// The deadline of one import call across all endpoints. Each import is announced in Web3Signer's
+/// database first, and the move protocol relies on the import not being sent much later than that.
 const CALL_MAX: Duration = Duration::from_secs(400);
 
 /// The message for a key that left Web3Signer and that the cluster refused.
@@ -57,8 +57,8 @@ impl Transfer<'_> {
             "{count} validators: switching them off in Web3Signer's database"
         ));
         let switch_off = || moves::switch_off(self.database, self.cluster, &keys);
-        let off = match retry(RETRY_TIMEOUT, Web3SignerError::may_pass, switch_off).await {
-            Ok(off) => off,
+        let switched_off = match retry(RETRY_TIMEOUT, Web3SignerError::may_pass, switch_off).await {
+            Ok(switched_off) => switched_off,
             Err(error) => {
                 let reason = one_line(&error);
                 let reason = format!(
@@ -79,7 +79,7 @@ impl Transfer<'_> {
             validators,
             histories,
             import_arrives,
-        } = off;
+        } = switched_off;
 
         let history = Interchange::minimal(self.root, histories).to_json();
         let (moving, others): (Vec<&OpenedKey>, Vec<&OpenedKey>) = batch
@@ -164,7 +164,8 @@ impl Transfer<'_> {
         }
     }
 
-    /// One import call, with an answer for each key. Fails if its outcome is unknown.
+    /// Makes one import call and returns a result for each key. Fails if the outcome of the call is
+    /// unknown.
     async fn attempt(
         &self,
         moving: &[&OpenedKey],
