@@ -43,11 +43,11 @@ fn json_preference(headers: &HeaderMap) -> Option<bool> {
     ranges
         .filter_map(covers_json)
         .max_by_key(|(specificity, _)| *specificity)
-        .map(|(_, wanted)| wanted)
+        .map(|(_, is_accepted)| is_accepted)
 }
 
 /// How specifically a media range covers `application/json` (a greater number is more specific),
-/// and whether it is wanted.
+/// and whether the range accepts it, that is, has no `q=0`.
 fn covers_json(range: &str) -> Option<(u8, bool)> {
     let mut parts = range.split(';').map(str::trim);
     let media = parts.next().unwrap_or_default();
@@ -58,7 +58,7 @@ fn covers_json(range: &str) -> Option<(u8, bool)> {
         () => return None,
     };
 
-    let refused = parts
+    let has_zero_weight = parts
         .filter_map(|part| part.split_once('='))
         .any(|(name, value)| {
             name.trim().eq_ignore_ascii_case("q")
@@ -68,7 +68,7 @@ fn covers_json(range: &str) -> Option<(u8, bool)> {
                     .is_ok_and(|weight| weight <= 0.0)
         });
 
-    Some((specificity, !refused))
+    Some((specificity, !has_zero_weight))
 }
 
 #[cfg(test)]

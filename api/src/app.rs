@@ -76,15 +76,15 @@ impl App {
     }
 }
 
-/// Whether the process around the cluster is ready to serve, or why not (it is importing keys, it
-/// is stopping). Asked on every `/ready`, `/healthcheck` and `/leader`, so it must not wait for
-/// anything.
+/// Reports whether the rest of the process is ready to serve, or why not (it is importing keys, or
+/// stopping). It is called for every `/ready`, `/healthcheck` and `/leader` request, so it must not
+/// block.
 pub type NodeReadiness = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// What a follower does with a request that only the leader can order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum FollowerRequests {
-    /// Redirect clients that are known to follow, forward for all others.
+    /// Redirect clients that are known to follow redirects, and forward the requests of all others.
     #[default]
     Auto,
     /// Redirect whenever the leader advertises a URL.
@@ -149,11 +149,12 @@ pub(crate) struct ListenerState {
     pub(crate) node_ready: NodeReadiness,
     /// `None`: this listener does not serve the key manager API.
     pub(crate) keymanager: Option<KeyManagerAuth>,
-    /// Has a lock of its own, which may be taken under the state's and takes no other.
+    /// Lock order: this cache's lock may be taken while holding the state's lock, and no other lock
+    /// is taken while holding it.
     pub(crate) bounds: SourceRulesCache,
     pub(crate) limiter: Limiter,
     pub(crate) sign_requests: ConcurrencyLimit,
-    /// The sign bodies in memory.
+    /// Limits the total size of the sign request bodies in memory.
     pub(crate) body_bytes: Budget,
     pub(crate) large_parses: Arc<Semaphore>,
     pub(crate) history_files: Arc<Semaphore>,

@@ -6,21 +6,22 @@ use consigner_rules::{PublicKey, Root};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How long this node may take to catch up before an answer that must not be stale. Longer than an
-/// election.
+/// How long a barrier may wait for this node to catch up, before a response that must not be stale.
+/// It is longer than an election takes.
 pub(crate) const BARRIER_DEADLINE: Duration = Duration::from_secs(3);
 
 /// How long one batch of commands may take, an election included.
 pub(crate) const COMMIT_DEADLINE: Duration = Duration::from_secs(10);
 
-/// How long an acknowledgement waits for every member, and for the lease of one that does not
-/// answer.
+/// How long to wait for every member to confirm a change, or for the lease of an unresponsive
+/// member to expire.
 const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The answer to calls that need a cluster before there is one.
 pub(crate) const NOT_INITIALISED: &str = "the cluster is not initialised yet";
 
-/// The genesis validators root of the cluster's chain; `fail` picks the status while there is none.
+/// The genesis validators root of the cluster's chain. `fail` builds the error if the cluster is
+/// not initialised yet.
 pub(crate) fn genesis_root(
     cluster: &Cluster,
     fail: fn(String) -> ApiError,
@@ -43,8 +44,8 @@ pub(crate) fn held_keys(cluster: &Cluster, keys: &[PublicKey]) -> BTreeSet<Publi
     })
 }
 
-/// The answer to a failed proposal. It begins with `advice` only if the proposal may have been
-/// committed.
+/// The error for a failed proposal. It begins with `advice` only if the proposal may have been
+/// committed despite the failure.
 pub(crate) fn commit_failed(advice: &str, error: ProposeError) -> ApiError {
     if matches!(error, ProposeError::Unavailable(_)) {
         ApiError::Unavailable(format!(
@@ -61,8 +62,8 @@ pub(crate) async fn wait_until_applied(cluster: &Cluster, what: &str) -> Result<
     log_unreached(cluster.settle(SETTLE_DEADLINE).await, what)
 }
 
-/// As [`wait_until_applied`], and until the leases of all other members have run out: then no node
-/// acts on older state.
+/// Like [`wait_until_applied`], but also waits until the leases of unreachable members have
+/// expired, so that no node still acts on older state.
 pub(crate) async fn wait_until_enforced(cluster: &Cluster, what: &str) -> Result<(), String> {
     log_unreached(cluster.settle_strictly(SETTLE_DEADLINE).await, what)
 }

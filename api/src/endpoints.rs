@@ -237,7 +237,7 @@ fn cluster_administration() -> Vec<Endpoint> {
         membership(path::MEMBERS_REPLACE, members::read_replace),
         membership(path::MEMBERS_MOVE, members::read_move),
         membership(path::TRANSFER_LEADER, members::read_transfer),
-        // It changes nothing on a node that has a quorum.
+        // Safe without a barrier, because it changes nothing on a node that has a quorum.
         endpoint(
             path::ACCEPT_RESTART,
             Requirement::WithoutQuorum(Operation::Admin(Cluster)),
@@ -261,7 +261,8 @@ fn cluster_administration() -> Vec<Endpoint> {
 fn keyholder_administration() -> Vec<Endpoint> {
     use AdminVerb::{Cluster, KeysImport, Status};
     use Operation::Admin;
-    // Whoever imports, unlocks or runs `doctor` verifies the keyholder first.
+    // Key imports, unlocks and `doctor` all verify the keyholder first, so any of their permissions
+    // suffices.
     let verifies = Requirement::AnyOf(&[Admin(Status), Admin(KeysImport), Admin(Cluster)]);
 
     vec![
@@ -342,7 +343,8 @@ fn content_administration() -> Vec<Endpoint> {
             post(key_delete::delete),
         ),
         admin(path::KEYS_REWRAP, KeysRewrap, KEYS, post(rewrap::post)),
-        // Only a rewrap needs this list, and it names master keys.
+        // Needs `KeysRewrap`: only a rewrap uses this list, and it reveals the names of master
+        // keys.
         admin(path::DATA_KEYS, KeysRewrap, KEYS, get(data_keys::list)),
         admin(path::DATA_KEYS, KeysRewrap, KEYS, post(data_keys::create)),
         admin(

@@ -1,7 +1,7 @@
-//! Every answer that is not 200, and the only place that knows status codes.
+//! The API's errors, and the only place that maps them to HTTP status codes.
 //!
-//! Three kinds never mix: misuse (4xx but 412), refusal (412) and failure (5xx). No error holds a
-//! secret.
+//! There are three distinct kinds: client errors (4xx except 412), refusals to sign (412), and
+//! failures of the node (5xx). No error contains a secret.
 
 use crate::admission::path::OriginalTarget;
 use crate::audit::line::AuditError;
@@ -54,8 +54,8 @@ pub(crate) enum ApiError {
     NotAcceptable,
     #[error(transparent)]
     Body(#[from] BodyError),
-    /// Slashable; `log_index` is the index of the refusal in the cluster's log, unless the
-    /// keyholder refused.
+    /// Refused by slashing protection. `log_index` is the index of the refusal in the cluster's
+    /// log; it is `None` if the keyholder refused.
     #[error("{violation}")]
     Refused {
         violation: Violation,
@@ -105,7 +105,7 @@ pub(crate) enum Exhausted {
 }
 
 impl ApiError {
-    /// Completes a redirect with what the client asked for.
+    /// Adds the client's original path and query to a redirect. Other errors are unchanged.
     pub(crate) fn for_request(mut self, original: Option<OriginalTarget>) -> Self {
         if let Self::NotLeader { target, .. } = &mut self {
             *target = original;
@@ -205,7 +205,7 @@ impl ApiError {
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status = self.status();
-        let leaves_body = matches!(self, Self::Body(BodyError::TooLarge { .. }));
+        let has_unread_body = matches!(self, Self::Body(BodyError::TooLarge { .. }));
         let location = self.location();
         if status == StatusCode::TEMPORARY_REDIRECT && location.is_none() {
             tracing::error!(error = ?self, "the leader's advertised API URL is not usable");
@@ -224,7 +224,7 @@ impl IntoResponse for ApiError {
         if let Some(location) = location {
             headers.insert(LOCATION, location);
         }
-        if leaves_body {
+        if has_unread_body {
             // The rest of the body is drained only for a while, so no request can follow on this
             // connection.
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
@@ -271,7 +271,7 @@ impl From<AuthorizeError> for ApiError {
 impl From<SignError> for ApiError {
     fn from(error: SignError) -> Self {
         match error {
-            // The cluster agreed, so it has the key: never 404.
+            // The cluster permitted the signature, so it has the key: answer 503, never 404.
             SignError::UnknownKey => Self::Unavailable(
                 "the cluster has the key, but it is not opened on this node (yet): ask another node".to_owned(),
             ),
@@ -333,7 +333,8 @@ impl From<MembershipError> for ApiError {
             MembershipError::Refused(
                 MembershipRefusal::IdZero | MembershipRefusal::TokenLifetime { .. },
             ) => Self::BadRequest(text),
-            // Something was done and undone: trying again with the same id would be refused.
+            // Not a 503: the change was begun and rolled back, so a retry with the same id would be
+            // refused.
             MembershipError::Refused(_) | MembershipError::NotLevel { .. } => Self::Conflict(text),
             MembershipError::NotLeader { .. }
             | MembershipError::Busy

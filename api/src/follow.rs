@@ -8,8 +8,8 @@ use consigner_raft::Routing;
 use http::HeaderMap;
 use http::header::USER_AGENT;
 
-/// Products that re-send a POST with its body on 307, as they name themselves (the part before the
-/// `/`).
+/// The `User-Agent` product names (the part before the `/`) of clients that repeat a POST with its
+/// body after a 307.
 ///
 /// | product | library, clients | tested with |
 /// |---|---|---|
@@ -20,8 +20,9 @@ use http::header::USER_AGENT;
 /// | `Lighthouse` | reqwest, where it names itself | reqwest 0.11.27 |
 /// | `Grandine` | reqwest, where it names itself | reqwest 0.12.24 |
 ///
-/// Not here: Teku (`Java-http-client`), which follows no redirect; Nimbus, whose next `Host` lacks
-/// the port and which gives up after 3 s in all; curl, which follows only with `-L`.
+/// Deliberately left out: Teku (`Java-http-client`), which follows no redirect; Nimbus, which omits
+/// the port from `Host` after a redirect and gives up after 3 s in total; and curl, which follows
+/// redirects only with `-L`.
 const FOLLOWING: &[&str] = &[
     "go-http-client",
     "node",

@@ -116,7 +116,8 @@ pub fn record_ready(app: &App, node_ready: &NodeReadiness) {
 pub fn record_gauges(app: &App) {
     gauge!(SIGNERS_LOADED).set(app.keyring.len() as f64);
 
-    // A gauge cannot be removed, and the date of a client that has left must not raise an alert.
+    // Use NaN if there is no recent client: a gauge cannot be removed, and the expiry date of a
+    // client that has left must not raise an alert.
     let recent = app.recent_callers.list();
     let first_expiry = recent
         .iter()
@@ -133,8 +134,8 @@ fn readiness(shared: &ListenerState, query: Option<&str>) -> Result<(), String> 
 
 /// What `/ready` says, on every listener.
 ///
-/// A single key that cannot be unsealed fails alike on all nodes, so it must not take them out of
-/// service. Having no open key at all does.
+/// A key that cannot be unsealed fails on every node alike, so it must not take the nodes out of
+/// service. A node is not ready, however, if it has unsealed no key at all.
 pub fn check_ready(app: &App, node_ready: &NodeReadiness) -> Result<(), String> {
     node_ready()?;
     app.cluster
@@ -161,14 +162,14 @@ fn report(
     node: &Result<(), String>,
     protection: &Result<(), String>,
     is_up: bool,
-    held: usize,
+    loaded: usize,
     missing: usize,
     bulk: &[BulkLoad],
 ) -> Value {
     // Keys that are missing while others serve are reported as errors, but do not take the node out
     // of service.
-    let keys = up_or_down(held > 0 || missing == 0);
-    let mut loads = vec![loading("config-files-loading", keys, held, missing)];
+    let keys = up_or_down(loaded > 0 || missing == 0);
+    let mut loads = vec![loading("config-files-loading", keys, loaded, missing)];
     loads.extend(bulk.iter().map(|load| {
         loading(
             load.id,

@@ -50,8 +50,8 @@ pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<Strin
     ))
 }
 
-/// Answers 409 if this node may lack records: a signer that took a partial export for complete
-/// would sign again.
+/// Answers 409 if this node may lack records. A signer that trusted an incomplete export could sign
+/// a slashable message.
 pub(crate) fn check_records_complete(cluster: &Cluster) -> Result<(), ApiError> {
     cluster
         .lacks_records()
@@ -68,13 +68,15 @@ pub(crate) fn interchange(root: Root, histories: Vec<HistoryImport>) -> String {
 pub(crate) fn contradicted(cluster: &Cluster, file: &Interchange) -> BTreeSet<PublicKey> {
     let mut keys = BTreeSet::new();
     for (key, records) in file.validators() {
-        let own = cluster.read(|state| state.validator(key).map(|validator| validator.history));
-        if own.is_some_and(|own| records.contradict(&own)) {
+        let local_history =
+            cluster.read(|state| state.validator(key).map(|validator| validator.history));
+        if local_history.is_some_and(|local_history| records.contradict(&local_history)) {
             keys.insert(*key);
         }
     }
 
-    // The merge erases the evidence, and the answer may never reach the caller.
+    // Log the conflict, because the merge erases the evidence and the response may never reach the
+    // caller.
     if let Some(first) = keys.first() {
         tracing::warn!(validators = keys.len(), %first, "a history contradicts what was signed here: two signers ran");
     }
@@ -100,24 +102,25 @@ pub(crate) fn rises(state: &State, history: &HistoryImport) -> bool {
 /// Whether a watermark rose, or why the merge could not be confirmed.
 pub(crate) type Merged = Result<bool, String>;
 
-/// Whether each history raised anything, or why it was not merged. Fails as a whole only while
-/// nothing was merged.
+/// Merges the histories. Returns, for each key, whether a watermark rose or why the merge failed.
+/// The call itself fails only if the first batch does, so that nothing was merged.
 ///
-/// The caller has just rechecked the authorization; that is repeated before each further batch.
+/// The caller must have just rechecked the authorization. It is checked again before each further
+/// batch.
 pub(crate) async fn merge(
     admin: &Admin,
     histories: Vec<HistoryImport>,
 ) -> Result<BTreeMap<PublicKey, Merged>, ProposeError> {
     let mut results = BTreeMap::new();
-    let mut stopped: Option<String> = None;
+    let mut abort_reason: Option<String> = None;
 
     for batch in histories.chunks(BATCH) {
         let keys = batch.iter().map(|history| history.public_key);
-        if stopped.is_none() && !results.is_empty() {
-            stopped = admin.recheck_locally().err().map(|error| error.to_string());
+        if abort_reason.is_none() && !results.is_empty() {
+            abort_reason = admin.recheck_locally().err().map(|error| error.to_string());
         }
 
-        if stopped.is_none() {
+        if abort_reason.is_none() {
             let proposals = batch
                 .iter()
                 .cloned()
@@ -137,7 +140,7 @@ pub(crate) async fn merge(
                 }
                 Err(error) if results.is_empty() => return Err(error),
                 Err(error) => {
-                    stopped = Some(format!(
+                    abort_reason = Some(format!(
                         "could not confirm the merge; import the file again: {}",
                         one_line(&error)
                     ))
@@ -145,7 +148,7 @@ pub(crate) async fn merge(
             }
         }
 
-        if let Some(error) = &stopped {
+        if let Some(error) = &abort_reason {
             results.extend(keys.map(|key| (key, Err(error.clone()))));
         }
     }
@@ -153,7 +156,8 @@ pub(crate) async fn merge(
     Ok(results)
 }
 
-/// The audit outcome and summary of a merge. Each status is `changed`, "unchanged" or "error".
+/// The audit outcome and summary of a merge. `changed` is the status that means success; the other
+/// statuses are "unchanged" and "error".
 pub(crate) fn tally<'a>(
     changed: &str,
     statuses: impl Iterator<Item = &'a str> + Clone,

@@ -1,5 +1,5 @@
-//! Validators that have not attested lately, judged by the replicated slashing records: every node
-//! gives the same answer.
+//! Finds validators that have not attested recently. It uses the replicated slashing records, so
+//! every node gives the same answer.
 
 use crate::app::App;
 use crate::cached::Cached;
@@ -20,7 +20,7 @@ const EPOCHS_EARLY_MAX: u64 = 2;
 const IDLE_COUNT: &str = "consigner_validators_idle";
 const IDLE_NAMED: &str = "consigner_validator_idle";
 
-/// Bounds the series of [`IDLE_NAMED`].
+/// The most series of [`IDLE_NAMED`] that are exported.
 const NAMED_MAX: usize = 100;
 
 /// The idle validators that an overview names.
@@ -52,7 +52,7 @@ impl IdleWindow {
         }
     }
 
-    /// `None`: it is not idle.
+    /// Why a validator with this attestation record is idle; `None` if it is not.
     fn judge(self, mark: Option<AttestationMark>) -> Option<IdleReason> {
         let Some(mark) = mark else {
             return Some(IdleReason::Never);
@@ -77,8 +77,8 @@ fn marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMa
         .validators()
         .filter(|(_, validator)| validator.key.is_some());
 
-    // An import or a restore starts the count anew. An outage must not hide the validators that had
-    // stopped.
+    // Apply the floors of imports and restores, so that idle time is counted from then. Ignore a
+    // floor that was set after an outage, which would hide validators that had already stopped.
     let restored = state
         .timeline()
         .floor()
@@ -254,8 +254,8 @@ impl IdleGauges {
     }
 }
 
-/// The number of idle validators, and those to name: keys that wait for activation must not crowd
-/// out stopped ones.
+/// The number of idle validators, and the ones to list by key. Stopped validators come first, so
+/// that keys that await activation cannot crowd them out.
 fn census(
     window: IdleWindow,
     marks: impl Iterator<Item = (PublicKey, Option<AttestationMark>)>,

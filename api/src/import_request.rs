@@ -28,10 +28,10 @@ const NEEDS_JUSTIFIED: &str = "it has no recent history, and the records show a 
 
 /// One key of a request.
 pub(crate) enum Item {
-    /// A keystore whose key is held already, so it was not decrypted.
+    /// A keystore whose key the cluster already has, so it was not decrypted.
     Held(PublicKey),
     Secret(PublicKey, ImportSecret),
-    /// The key that it names, if any, and why there is no secret.
+    /// An entry whose secret could not be read: its public key, if known, and the reason.
     Unreadable(Option<PublicKey>, String),
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct KeyResult {
     status: Status,
     #[serde(skip_serializing_if = "Option::is_none")]
     message: Option<String>,
-    /// For the audit.
+    /// The log index of the import, for the audit log.
     #[serde(skip)]
     log_index: Option<u64>,
 }
@@ -89,13 +89,14 @@ pub(crate) struct Protection {
     /// What the keys signed elsewhere.
     histories: BTreeMap<PublicKey, HistoryImport>,
     file: Option<Interchange>,
-    /// Keys whose records prove that two signers ran.
+    /// Keys whose records prove that they were used by two signers at once.
     two_signers: BTreeSet<PublicKey>,
     /// Keys to import despite objections: the caller knows that no other signer has them.
     accepted: BTreeSet<PublicKey>,
-    /// The highest justified epoch, if the caller named it.
+    /// The highest justified epoch, if the caller supplied it.
     justified: Option<Epoch>,
-    /// Whether the caller could have named it and did not. The key manager API has no field for it.
+    /// Whether the caller could have supplied `justified` but did not. Always false for the key
+    /// manager API, which has no such field.
     lacks_justified: bool,
 }
 
@@ -138,7 +139,8 @@ impl Protection {
         })
     }
 
-    /// For a caller that can name the justified epoch, and is asked for it where a floor needs it.
+    /// Sets the justified epoch, for an API that has a field for it. If it is `None`, keys whose
+    /// floor depends on that epoch are refused.
     pub(crate) fn with_justified(self, justified: Option<Epoch>) -> Self {
         Self {
             justified,
@@ -147,8 +149,7 @@ impl Protection {
         }
     }
 
-    /// Adds the keys whose history contradicts the cluster's own record to those that ran on two
-    /// signers.
+    /// Adds to `two_signers` the keys whose imported history contradicts the cluster's own record.
     pub(crate) fn compared_with(mut self, cluster: &Cluster) -> Self {
         self.two_signers.extend(
             self.file
@@ -158,7 +159,8 @@ impl Protection {
         self
     }
 
-    /// Those of `keys` that the caller may not import, or that may be signing elsewhere.
+    /// The keys among `keys` that the caller may not import or that may be signing elsewhere, each
+    /// with the reason.
     pub(crate) fn objections(
         &self,
         admin: &Admin,
@@ -193,11 +195,12 @@ impl Protection {
         }))
     }
 
-    /// Splits those of `keys` whose history is newer than the cluster's into the ones to merge and
-    /// the refused ones.
+    /// Finds the keys whose imported history is newer than the cluster's. Returns the keys whose
+    /// history may be merged, and the keys for which merging is refused.
     ///
-    /// The right to import a key includes its history. But for a key that is held already, a
-    /// history could stop it from signing, so that needs the right to import histories.
+    /// Permission to import a key includes permission to import its history. But a history could
+    /// stop a key that the cluster already has from signing, so that case requires
+    /// `admin.history-import`.
     pub(crate) fn mergeable(
         &self,
         admin: &Admin,
@@ -205,7 +208,7 @@ impl Protection {
     ) -> Result<(Vec<PublicKey>, Objections), ApiError> {
         let cluster = &admin.app.cluster;
         let mut not_merged = Objections::new();
-        let mut rising = BTreeSet::new();
+        let mut with_newer_history = BTreeSet::new();
 
         for history in keys.iter().filter_map(|key| self.histories.get(key)) {
             if !cluster.read(|state| rises(state, history)) {
@@ -216,23 +219,27 @@ impl Protection {
                     "if this is intended, merge it first: consigner history import --allow-future";
                 not_merged.insert(history.public_key, format!("{reason}; {advice}"));
             } else {
-                rising.insert(history.public_key);
+                with_newer_history.insert(history.public_key);
             }
         }
 
-        let (held, new): (Vec<_>, Vec<_>) =
-            cluster.read(|state| rising.into_iter().partition(|key| state.holds(key)));
+        let (existing, new): (Vec<_>, Vec<_>) = cluster.read(|state| {
+            with_newer_history
+                .into_iter()
+                .partition(|key| state.holds(key))
+        });
         let mut permitted = admin.key_access()?.among(new);
         let history_import = KeyAccess::new(
             admin.authorizer(),
             policy::Operation::Admin(AdminVerb::HistoryImport),
         );
-        permitted.extend(history_import.among(held.clone()));
+        permitted.extend(history_import.among(existing.clone()));
 
         let reason = "it is held already, and keeps signing without its history from elsewhere: merging \
              that history requires admin.history-import";
         not_merged.extend(
-            held.into_iter()
+            existing
+                .into_iter()
                 .filter(|key| !permitted.contains(key))
                 .map(|key| (key, reason.to_owned())),
         );
@@ -245,17 +252,19 @@ impl Protection {
             return None;
         }
 
-        let is_up_to_date = |known: &Validator| match self.histories.get(key) {
+        let is_up_to_date = |validator: &Validator| match self.histories.get(key) {
             Some(history) => {
-                known.history.is_covered_by(history) && floor.too_old(history, now_ms()).is_none()
+                validator.history.is_covered_by(history)
+                    && floor.too_old(history, now_ms()).is_none()
             }
-            // It never signed, so the file exported by its deletion could not name it.
-            None => self.file.is_some() && state.covered(known) == History::default(),
+            // A key that never signed does not appear in the file that was exported when it was
+            // deleted.
+            None => self.file.is_some() && state.covered(validator) == History::default(),
         };
 
         if state
             .validator(key)
-            .is_some_and(|known| known.deletions > 0 && !is_up_to_date(known))
+            .is_some_and(|validator| validator.deletions > 0 && !is_up_to_date(validator))
         {
             return Some(
                 "it was deleted here and may sign elsewhere by now: import it with what it has signed since \
@@ -282,12 +291,13 @@ pub(crate) struct ImportRequest {
     pub(crate) admin: Admin,
     protection: Protection,
     deletions: Deletions,
-    /// Where the keys come from, for the audit.
+    /// Where the keys come from, for the audit log.
     source: &'static str,
 }
 
 impl ImportRequest {
-    /// A key that is deleted after this call stays deleted, however long the import takes.
+    /// Starts an import. It records the deletions so far, so that a key deleted after this point
+    /// stays deleted, however long the import takes.
     pub(crate) async fn begin(
         admin: Admin,
         protection: Protection,
@@ -305,8 +315,8 @@ impl ImportRequest {
         })
     }
 
-    /// Imports the keys without an objection; one result per item, in order. The caller has just
-    /// rechecked the authorization.
+    /// Imports the keys that have no objection, and returns one result per item, in order. The
+    /// caller must have just rechecked the authorization.
     pub(crate) async fn import(&self, items: Vec<Item>) -> Result<Vec<KeyResult>, ApiError> {
         let app = &self.admin.app;
         let origin = ImportOrigin {
@@ -315,27 +325,27 @@ impl ImportRequest {
             reason: self.source,
         };
 
-        let held = items.iter().filter_map(|item| {
+        let existing = items.iter().filter_map(|item| {
             if let Item::Held(key) = item {
                 Some(key)
             } else {
                 None
             }
         });
-        origin.record_intents(held).await?;
+        origin.record_intents(existing).await?;
 
         let keys: Vec<PublicKey> = items.iter().filter_map(Item::public_key).collect();
         let not_merged = self.merge_histories(&keys).await?;
         let objections = self.protection.objections(&self.admin, &keys)?;
 
         let mut candidates = Vec::new();
-        // `None` stands for the next candidate.
-        let mut decided = Vec::with_capacity(items.len());
+        // One entry per item. `None` is a placeholder for the import result of the next candidate.
+        let mut early_results = Vec::with_capacity(items.len());
         for item in items {
             let key = item.public_key();
             let merge_error = key.and_then(|key| not_merged.get(&key));
             let objection = merge_error.or_else(|| objections.get(&key?));
-            decided.push(match (item, objection) {
+            early_results.push(match (item, objection) {
                 (Item::Unreadable(_, reason), _) => {
                     let suffix = merge_error
                         .map(|reason| format!("; what it has signed was not merged: {reason}"));
@@ -378,7 +388,7 @@ impl ImportRequest {
             .map(|result| self.result(result));
 
         let missing = || KeyResult::error(None, "no outcome".to_owned());
-        let results = decided
+        let results = early_results
             .into_iter()
             .map(|result| result.or_else(|| imported.next()).unwrap_or_else(missing));
 
@@ -400,8 +410,9 @@ impl ImportRequest {
         self.record(items.into_iter().map(result).collect()).await
     }
 
-    /// Merges the histories of `keys`, even of those that did not decrypt: a retry without the file
-    /// must not import them without a history. Returns the keys whose history was not merged.
+    /// Merges the histories of `keys`, including keys whose keystore did not decrypt. Otherwise a
+    /// retry without the interchange file would import those keys with no history. Returns the keys
+    /// whose history was not merged.
     async fn merge_histories(&self, keys: &[PublicKey]) -> Result<Objections, ApiError> {
         let Self {
             admin, protection, ..

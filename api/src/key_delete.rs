@@ -1,7 +1,8 @@
 //! Disables keys on all nodes, and only then exports what they signed.
 //!
-//! There is no answer before every node has stopped signing with the keys (invariant S6): the call
-//! fails instead, and is repeated. History is kept for ever, so a second call returns it again.
+//! The call succeeds only after every node has stopped signing with the keys (invariant S6).
+//! Otherwise it fails and must be repeated. Histories are kept forever, so a repeated call returns
+//! them again.
 
 use crate::admission::{Admin, BodyLimits, read_body};
 use crate::audit::{Event, Operation, Outcome};
@@ -44,7 +45,8 @@ enum Status {
 /// The status of each key, and the log index of its deletion.
 type Disabled = BTreeMap<PublicKey, (Status, u64)>;
 
-/// The handler of both APIs. Once begun, a deletion is completed even if the client hangs up.
+/// The handler for both the admin API and the key manager API. Once begun, a deletion is completed
+/// even if the client disconnects.
 pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<Deletion>, ApiError> {
     admin.take_key_call_permit().await?;
     let keys = pubkeys::read(&read_body(request, BodyLimits::PUBLIC_KEYS, None).await?)?;
@@ -59,7 +61,8 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
     let cluster = &admin.app.cluster;
     let audit = &admin.app.audit;
 
-    // Keys imported before this call must count as held, even if that was through another node.
+    // The barrier ensures that this node sees every key imported before this call, even through
+    // another node.
     admin.app.barrier().await?;
     let root = genesis_root(cluster, ApiError::Unavailable)?;
 
@@ -70,22 +73,22 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
         .into_iter()
         .collect();
 
-    let begun = admin.event(
+    let intent = admin.event(
         Operation::KeyDelete,
         Outcome::Begun,
         "to be disabled on all nodes",
     );
     audit
-        .record_intents(unique.iter().map(|key| begun.about(Some(key))))
+        .record_intents(unique.iter().map(|key| intent.about(Some(key))))
         .await?;
 
     let (disabled, histories) = match disable_and_export(cluster, &unique).await {
-        Ok(done) => done,
+        Ok(result) => result,
         Err(error) => {
             let failed = Event {
                 outcome: Outcome::Failed,
                 reason: &error.to_string(),
-                ..begun
+                ..intent
             };
             audit
                 .record_outcomes(unique.iter().map(|key| failed.about(Some(key))))
@@ -101,20 +104,20 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
             reason,
             key: Some(key),
             log_index: Some(*log_index),
-            ..begun
+            ..intent
         }
     });
     audit.record_outcomes(outcomes).await?;
 
     let has_signed =
         |history: &&HistoryImport| history.block.is_some() || history.attestation.is_some();
-    let signed = histories
+    let keys_with_history = histories
         .iter()
         .filter(has_signed)
         .map(|history| history.public_key)
         .collect();
 
-    let data = statuses(&keys, &disabled, &signed);
+    let data = statuses(&keys, &disabled, &keys_with_history);
     let slashing_protection = compute(move || interchange(root, histories)).await?;
     Ok(Deletion {
         data,
@@ -137,8 +140,9 @@ async fn disable_and_export(
         })?;
     }
 
-    // Checked before the histories are read: missing records may arrive a moment later, but records
-    // that are present never go missing.
+    // Check this before reading the histories. In the other order, missing records could arrive
+    // between the read and the check, and the export would be incomplete. Records never disappear
+    // once present.
     if let Some(reason) = cluster.lacks_records() {
         return Err(ApiError::Conflict(format!(
             "the keys are disabled on all nodes, but what they have signed is not known: \
@@ -146,8 +150,8 @@ async fn disable_and_export(
         )));
     }
 
-    // "Slashing protection data must only be returned for keys .. for which a `deleted` or
-    // `not_active` status is returned."
+    // The key manager API specifies: "Slashing protection data must only be returned for keys ..
+    // for which a `deleted` or `not_active` status is returned."
     let exported = disabled
         .iter()
         .filter(|(_, (status, _))| matches!(status, Status::Deleted | Status::NotActive));
@@ -158,7 +162,7 @@ async fn disable_and_export(
 
 /// Disables the keys in the replicated state.
 async fn disable(cluster: &Cluster, keys: &[PublicKey]) -> Result<Disabled, ApiError> {
-    let held = held_keys(cluster, keys);
+    let existing = held_keys(cluster, keys);
     let deletions = Deletions::seen(cluster);
     let mut disabled = Disabled::new();
 
@@ -167,7 +171,7 @@ async fn disable(cluster: &Cluster, keys: &[PublicKey]) -> Result<Disabled, ApiE
             .iter()
             .map(|key| proposal::delete_key(*key, deletions.of(key)))
             .collect();
-        let answers = cluster
+        let responses = cluster
             .commit_all(proposals, COMMIT_DEADLINE)
             .await
             .map_err(|error| {
@@ -176,10 +180,13 @@ async fn disable(cluster: &Cluster, keys: &[PublicKey]) -> Result<Disabled, ApiE
                     "could not confirm that all keys are disabled; repeat the call: {error}"
                 ))
             })?;
-        for (key, logged) in batch.iter().zip(answers) {
+        for (key, logged) in batch.iter().zip(responses) {
             disabled.insert(
                 *key,
-                (Status::of(logged.answer, held.contains(key)), logged.index),
+                (
+                    Status::of(logged.answer, existing.contains(key)),
+                    logged.index,
+                ),
             );
         }
     }
@@ -189,11 +196,15 @@ async fn disable(cluster: &Cluster, keys: &[PublicKey]) -> Result<Disabled, ApiE
 
 /// One status per key, in request order. A key that is listed twice is already gone the second
 /// time.
-fn statuses(keys: &[PublicKey], disabled: &Disabled, signed: &BTreeSet<PublicKey>) -> Vec<Status> {
+fn statuses(
+    keys: &[PublicKey],
+    disabled: &Disabled,
+    keys_with_history: &BTreeSet<PublicKey>,
+) -> Vec<Status> {
     let mut seen = BTreeSet::new();
     let status = |key: &PublicKey| match disabled.get(key) {
         Some((status, _)) if seen.insert(*key) || *status != Status::Deleted => status.clone(),
-        Some(_) if signed.contains(key) => Status::NotActive,
+        Some(_) if keys_with_history.contains(key) => Status::NotActive,
         Some(_) => Status::NotFound,
         None => Status::Error {
             message: "no outcome".to_owned(),
@@ -203,8 +214,8 @@ fn statuses(keys: &[PublicKey], disabled: &Disabled, signed: &BTreeSet<PublicKey
 }
 
 impl Status {
-    /// A batch is proposed again if its answer is lost, and then finds nothing to delete. So what
-    /// counts is whether the key was held before the call.
+    /// A batch is proposed again if its response is lost, and the retry finds nothing to delete. So
+    /// a key counts as deleted if the cluster had it before the call.
     fn of(answer: Result<KeyDeletion, Rejection>, was_held: bool) -> Self {
         match answer {
             Ok(_) if was_held => Self::Deleted,

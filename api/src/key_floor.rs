@@ -1,4 +1,5 @@
-//! The floor of a key that arrives without a recent history, and may have signed elsewhere.
+//! Computes the floor for a key that is imported without a recent history and may have signed
+//! elsewhere.
 
 use crate::archive::ArchiveAccess;
 use crate::cluster::held_keys;
@@ -20,20 +21,21 @@ use std::time::Duration;
 /// How long an import waits for the archive before it continues without it.
 const ARCHIVE_DEADLINE: Duration = Duration::from_secs(5);
 
-/// How many recent log entries are searched for the newest time: not all of them leave a record.
+/// How many recent log entries are searched for the newest timestamp. One is not enough, because
+/// not every entry leaves a record.
 const LAST_ENTRIES: u64 = 32;
 
-/// Epochs after which a history may be incomplete, about an hour on mainnet. A validator votes in
-/// every epoch, and exporting its history, stopping the signer and moving the keys takes less time
-/// than this.
+/// The age in epochs beyond which an imported history may be incomplete, about an hour on mainnet.
+/// A validator attests in every epoch, and exporting its history, stopping the old signer and
+/// moving the keys takes less time than this.
 const AGE_MAX: u64 = 10;
 
-/// Epochs after which votes no longer tell whether the chain is justifying: five weeks on mainnet,
-/// by when the inactivity leak has ended any stall.
+/// The age in epochs beyond which an attestation no longer shows whether the chain is justifying.
+/// This is five weeks on mainnet, by which time the inactivity leak has ended any stall.
 const STALL_MAX: u64 = 8_192;
 
-/// Stands in for the history of keys that the cluster does not hold and that arrive without one, or
-/// with an old one.
+/// Computes the floors that substitute for the history of new keys that are imported with no
+/// history or an outdated one.
 pub struct KeyFloor {
     /// Gives the current epoch; `None` if the genesis time is unknown.
     pub clock: Option<Arc<Network>>,
@@ -43,23 +45,25 @@ pub struct KeyFloor {
     pub archive: Option<Arc<dyn ArchiveAccess>>,
 }
 
-/// A secret on its way into the cluster.
+/// A validator key that is about to be imported.
 pub struct ImportCandidate {
     /// The public key of `secret`.
     pub public_key: PublicKey,
     /// The validator's key.
     pub secret: ImportSecret,
-    /// What it has signed elsewhere.
+    /// What the key has signed elsewhere.
     pub history: Option<HistoryImport>,
-    /// The highest justified epoch, if the operator named it: the source of its floor.
+    /// The highest justified epoch, if the operator supplied it. It becomes the source epoch of the
+    /// key's floor.
     pub justified: Option<Epoch>,
 }
 
 /// The secret of an [`ImportCandidate`].
 pub enum ImportSecret {
-    /// This process can read it.
+    /// The secret in plain text.
     Plain(SecretKey),
-    /// Only this node's keyholder can, which also checks that it belongs to the public key.
+    /// The secret, encrypted to this node's keyholder. The keyholder also checks that it matches
+    /// the public key.
     Encrypted(Parcel),
 }
 
@@ -69,11 +73,11 @@ impl From<SecretKey> for ImportSecret {
     }
 }
 
-/// How a key without a recent history starts.
+/// When a key without a recent history may start signing.
 pub(crate) struct KeyStart {
-    /// The floor to import it with.
+    /// The floor to import the key with.
     pub(crate) floor: Option<Floor>,
-    /// A note for people on when it starts signing.
+    /// Tells the operator when the key starts signing.
     pub(crate) note: String,
 }
 
@@ -81,7 +85,8 @@ impl KeyFloor {
     /// Finds a floor for each key that comes without a recent history, and adds what the archive
     /// knows to that history.
     ///
-    /// A key that is held gets none, or each repeated import would silence it for an epoch.
+    /// A key that the cluster already has gets no floor; otherwise each repeated import would stop
+    /// it from signing for an epoch.
     pub(crate) async fn begin(
         &self,
         cluster: &Cluster,
@@ -89,7 +94,7 @@ impl KeyFloor {
         batch: &mut [ImportCandidate],
     ) -> BTreeMap<PublicKey, KeyStart> {
         let keys: Vec<PublicKey> = batch.iter().map(|candidate| candidate.public_key).collect();
-        // Another node may have imported it since the call began.
+        // Another node may have imported some of the keys since the call began.
         let held_now = held_keys(cluster, &keys);
         let now_ms = now_ms().max(agreed_ms(cluster).await);
         let cluster_floor = cluster
@@ -106,13 +111,14 @@ impl KeyFloor {
         {
             let reason = match history {
                 _ if held.contains(public_key) || held_now.contains(public_key) => continue,
-                // It may have signed since that was merged.
+                // The cluster has an earlier history of this key, but the key may have signed
+                // elsewhere since.
                 None if cluster.read(|state| state.validator(public_key).is_some()) => {
                     "no newer history came with it".to_owned()
                 }
                 None => "without a history".to_owned(),
-                // Our own exports raise deleted keys to the floor too, however long they have been
-                // signing elsewhere.
+                // Our own exports raise the history of a deleted key to the cluster's floor, even
+                // if the key has long been signing elsewhere. Such a history only looks recent.
                 Some(history) if cluster_floor.is_some_and(|floor| ends_at(history, floor)) => {
                     "its history is only this cluster's floor".to_owned()
                 }
@@ -131,9 +137,9 @@ impl KeyFloor {
         let archived = self
             .archived(&Vec::from_iter(reasons.keys().copied()))
             .await;
-        let by_clock = self.by_clock(now_ms);
-        let keeps_floors_apart =
-            matches!(by_clock, Ok(Some(_))) && cluster.supports_rules(RULES_WITH_TIMELINE).await;
+        let clock_floor = self.by_clock(now_ms);
+        let stores_floors_separately =
+            matches!(clock_floor, Ok(Some(_))) && cluster.supports_rules(RULES_WITH_TIMELINE).await;
         let highest_vote = cluster.read(|state| self.highest_vote(state));
 
         let mut starts = BTreeMap::new();
@@ -148,7 +154,7 @@ impl KeyFloor {
                 continue;
             };
 
-            let mut floor = by_clock.ok().flatten();
+            let mut floor = clock_floor.ok().flatten();
             if let Some((floor, justified)) = floor.as_mut().zip(*justified) {
                 floor.source = justified;
             }
@@ -161,7 +167,7 @@ impl KeyFloor {
             let known = combined(
                 archived
                     .iter()
-                    .filter(|one| one.public_key == *public_key)
+                    .filter(|archived_history| archived_history.public_key == *public_key)
                     .chain(&*history),
             );
             let covered = combined(
@@ -171,17 +177,21 @@ impl KeyFloor {
             );
             let first_duty = match &covered {
                 Some(covered) => first_duty(covered),
-                None if by_clock.is_err() => NO_GENESIS_TIME.to_owned(),
+                None if clock_floor.is_err() => NO_GENESIS_TIME.to_owned(),
                 None => continue,
             };
             let hint = if needs_justified { NOT_JUSTIFYING } else { "" };
 
-            *history = if keeps_floors_apart { known } else { covered };
+            *history = if stores_floors_separately {
+                known
+            } else {
+                covered
+            };
             let note = format!("{reason}: {first_duty}{hint}");
             starts.insert(
                 *public_key,
                 KeyStart {
-                    floor: floor.filter(|_| keeps_floors_apart),
+                    floor: floor.filter(|_| stores_floors_separately),
                     note,
                 },
             );
@@ -198,13 +208,13 @@ impl KeyFloor {
         starts
     }
 
-    /// The highest vote on record that is not in the future.
+    /// The source and target epochs of the highest recorded attestation that is not in the future.
     pub(crate) fn highest_vote(&self, state: &State) -> Option<(Epoch, Epoch)> {
         state.highest_vote(self.by_clock(now_ms()).ok()??.target)
     }
 
-    /// Whether a new key with this history gets a floor although the records show a chain that is
-    /// not justifying.
+    /// Whether the operator should supply the justified epoch: a new key with this history would
+    /// get a floor, and the recorded attestations show that the chain is not justifying.
     pub(crate) fn needs_justified(
         &self,
         highest_vote: Option<(Epoch, Epoch)>,
@@ -215,16 +225,16 @@ impl KeyFloor {
             return false;
         };
 
-        let own = history
+        let imported_vote = history
             .and_then(|history| history.attestation)
             .map(|vote| (vote.max_source_epoch, vote.max_target_epoch));
-        let recent = own
+        let recent_votes = imported_vote
             .into_iter()
             .chain(highest_vote)
             .filter(|(source, _)| floor.target.saturating_sub(*source) < STALL_MAX);
 
         history.is_none_or(|history| self.too_old(history, now_ms).is_some())
-            && stalled_at(recent).is_some()
+            && stalled_at(recent_votes).is_some()
     }
 
     /// Refuses a justified epoch that has not begun.
@@ -256,8 +266,8 @@ impl KeyFloor {
         Some(age).filter(|age| *age > AGE_MAX)
     }
 
-    /// The floor that the clock calls for. There is none before genesis, when nothing can have been
-    /// signed.
+    /// The floor that covers everything signed up to `now_ms`. There is none before genesis, when
+    /// nothing can have been signed.
     fn by_clock(&self, now_ms: u64) -> Result<Option<Floor>, NoGenesisTime> {
         if self.is_development {
             return Ok(None);
@@ -266,7 +276,8 @@ impl KeyFloor {
         let clock = self.clock.as_deref().ok_or(NoGenesisTime)?;
         let genesis_s = clock.genesis_time().ok_or(NoGenesisTime)?;
         let covering = Floor::covering(clock.clock().ok_or(NoGenesisTime)?, now_ms);
-        // The other signer may have had no ceiling, so blocks wait for the next epoch too.
+        // The previous signer may have had no ceiling, so block proposals also wait for the next
+        // epoch.
         let floor = Floor {
             slot: floor_before(clock, covering.target.saturating_add(1)).slot,
             ..covering
@@ -275,8 +286,8 @@ impl KeyFloor {
         Ok((now_ms / 1000 >= genesis_s).then_some(floor))
     }
 
-    /// The archived histories of these keys. Signing must not depend on the database, so without an
-    /// answer the clock's floor has to suffice.
+    /// The archived histories of these keys. Signing must not depend on the database, so if it does
+    /// not respond, the result is empty and only the floor from the clock applies.
     async fn archived(&self, keys: &[PublicKey]) -> Vec<HistoryImport> {
         let Some(archive) = &self.archive else {
             return Vec::new();
@@ -336,9 +347,11 @@ fn first_duty(history: &HistoryImport) -> String {
     }
 }
 
-/// The newest timestamp in the last log entries, or 0: this node's clock may be behind the others'.
+/// The newest timestamp in the last log entries, or 0. It is used because this node's clock may be
+/// behind those of the other nodes.
 async fn agreed_ms(cluster: &Cluster) -> u64 {
-    // Unlike the entries, this forgets a wrong time when the operator corrects it.
+    // Prefer the timeline: unlike the log entries, it drops a wrong timestamp once the operator
+    // corrects it.
     if let Some(newest_ms) =
         cluster.read(|state| state.timeline().rules().and(state.timeline().newest_ms()))
     {

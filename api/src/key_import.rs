@@ -20,11 +20,10 @@ pub(crate) const BATCH: usize = 200;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportResult {
     pub public_key: PublicKey,
-    /// Whether the cluster holds its key.
     pub status: ImportStatus,
-    /// The log index of its import, if one is known.
+    /// The log index of the import, if known.
     pub log_index: Option<u64>,
-    /// A note for people on when a new key starts signing, if not at once.
+    /// Tells the operator when a new key starts signing, if not immediately.
     pub note: Option<String>,
 }
 
@@ -35,7 +34,7 @@ pub enum ImportStatus {
     Imported,
     /// The key was held already; the history that came with it was merged.
     Duplicate,
-    /// The key is not known to be held; the import may be repeated.
+    /// The import failed or could not be confirmed; it may be repeated.
     Failed(String),
 }
 
@@ -45,7 +44,7 @@ pub struct ImportOrigin<'a> {
     pub audit: &'a Auditor,
     /// The importer.
     pub actor: &'a Actor,
-    /// The source of the keys, for people.
+    /// Where the keys come from, in words for the audit log.
     pub reason: &'a str,
 }
 
@@ -71,8 +70,8 @@ impl ImportOrigin<'_> {
     }
 }
 
-/// A snapshot of how often each key has been deleted. The default knows of no deletion, so it
-/// brings no key back.
+/// A snapshot of how often each key has been deleted. The default counts no deletions, so an import
+/// that uses it never restores a deleted key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Deletions(BTreeMap<PublicKey, u64>);
 
@@ -93,11 +92,11 @@ impl Deletions {
     }
 }
 
-/// Imports keys, each with the history that belongs to it; one result per key, in order. A key that
-/// was deleted more often than `deletions` says stays deleted.
+/// Imports keys, each with its history, and returns one result per key, in order. A key that was
+/// deleted after the `deletions` snapshot was taken stays deleted.
 ///
-/// Keys are sealed under a data key that every member can open, which is created if necessary. The
-/// results describe the replicated state: nodes may still be opening the keys.
+/// Keys are sealed under a data key that every member can unseal, which is created if necessary.
+/// The results describe the replicated state: nodes may still be unsealing the keys.
 ///
 /// Each key is recorded durably in the audit before it is proposed; only development keys have no
 /// `origin`. The caller records the outcomes ([`Auditor::record_outcomes`]).
@@ -122,7 +121,7 @@ pub async fn import_keys(
             .collect())
     };
 
-    // What was acknowledged before this call must count as held, also if it was imported through
+    // The barrier ensures that this node sees every key imported before this call, even through
     // another node.
     if let Err(reason) = cluster.barrier(BARRIER_DEADLINE).await {
         return all_failed(reason.to_string());
@@ -131,18 +130,18 @@ pub async fn import_keys(
         return Ok(Vec::new());
     }
 
-    let mut held = held_keys(cluster, &keys);
+    let mut existing = held_keys(cluster, &keys);
     let mut data_key = match current_data_key(cluster, key_loader).await {
         Ok(data_key) => data_key,
         Err(reason) => return all_failed(reason),
     };
 
     let mut results = Vec::with_capacity(keys.len());
-    let mut stopped: Option<String> = None;
+    let mut abort_reason: Option<String> = None;
     let mut candidates = candidates.into_iter().peekable();
     while candidates.peek().is_some() {
         let mut batch: Vec<ImportCandidate> = candidates.by_ref().take(BATCH).collect();
-        if let Some(reason) = &stopped {
+        if let Some(reason) = &abort_reason {
             results.extend(
                 batch
                     .iter()
@@ -157,15 +156,15 @@ pub async fn import_keys(
                 .await?;
         }
 
-        let starts = floor.begin(cluster, &held, &mut batch).await;
+        let starts = floor.begin(cluster, &existing, &mut batch).await;
         let batch = Arc::new(batch);
-        let mut answers = attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
-        if is_removed(&answers) {
+        let mut attempts = attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
+        if is_removed(&attempts) {
             // A rewrap has removed the data key meanwhile. That is rare, so one retry will do.
             match renewed_data_key(cluster, key_loader).await {
                 Ok(current) => {
                     data_key = current;
-                    answers =
+                    attempts =
                         attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
                 }
                 Err(reason) => tracing::warn!(
@@ -175,26 +174,26 @@ pub async fn import_keys(
             }
         }
 
-        stopped = answers.iter().find_map(|answer| {
-            if let KeyAttempt::Unknown(reason) = answer {
+        abort_reason = attempts.iter().find_map(|key_attempt| {
+            if let KeyAttempt::Unknown(reason) = key_attempt {
                 Some(reason.clone())
             } else {
                 None
             }
         });
 
-        results.extend(batch.iter().zip(answers).map(|(candidate, answer)| {
+        results.extend(batch.iter().zip(attempts).map(|(candidate, key_attempt)| {
             let public_key = candidate.public_key;
-            let log_index = if let KeyAttempt::Committed(logged) = &answer {
+            let log_index = if let KeyAttempt::Committed(logged) = &key_attempt {
                 Some(logged.index)
             } else {
                 None
             };
 
-            let status = answer.status(held.contains(&public_key));
+            let status = key_attempt.status(existing.contains(&public_key));
             if !matches!(status, ImportStatus::Failed(_)) {
-                // So that a second copy of a secret is a duplicate.
-                held.insert(public_key);
+                // If the request contains the same key again, report that copy as a duplicate.
+                existing.insert(public_key);
             }
 
             let note = starts
@@ -216,10 +215,10 @@ pub async fn import_keys(
 /// The result for one key of a batch.
 enum KeyAttempt {
     Committed(Logged<Result<(), Rejection>>),
-    /// It was not proposed.
+    /// The key could not be sealed, so it was not proposed.
     NotSealed {
         why: String,
-        /// Because its data key is not open here (any more).
+        /// Whether the cause is that this node does not have the data key unsealed.
         is_closed: bool,
     },
     /// It may or may not have been committed.
@@ -227,8 +226,8 @@ enum KeyAttempt {
 }
 
 impl KeyAttempt {
-    /// A batch is proposed again if its answer is lost, and is then full of duplicates of itself.
-    /// So what counts is whether the key was held before the call.
+    /// A batch is proposed again if its response is lost, and the retry finds all of its keys
+    /// present. So a key counts as a duplicate only if the cluster had it before the call.
     fn status(self, was_held: bool) -> ImportStatus {
         match self {
             Self::Committed(Logged { answer: Ok(()), .. }) if was_held => ImportStatus::Duplicate,
@@ -252,7 +251,7 @@ fn is_removed(answers: &[KeyAttempt]) -> bool {
     })
 }
 
-/// Seals and proposes one batch; one answer per key, in order.
+/// Seals and proposes one batch. Returns one result per key, in order.
 async fn attempt(
     cluster: &Cluster,
     key_loader: &Arc<KeyLoader>,
@@ -296,6 +295,7 @@ async fn attempt(
         .into_iter()
         .map(KeyAttempt::Committed);
 
+    // Only sealed keys were proposed, so each of them takes the next commit result.
     sealed
         .into_iter()
         .map(|sealed| {

@@ -193,7 +193,8 @@ fn attestation_agreements() -> Histogram {
     histogram!(AGREEMENT_DURATION, "signingOperation" => "attestation")
 }
 
-/// The wait for the cluster's verdict is over. As in Web3Signer, only what can be slashed counts.
+/// Records how long the cluster's verdict took. As in Web3Signer, only blocks and attestations are
+/// timed.
 pub(crate) fn agreement(signing_type: SigningType, elapsed: Duration) {
     if matches!(signing_type, SigningType::Block | SigningType::BlockV2) {
         block_agreements().record(elapsed);
@@ -209,7 +210,7 @@ pub(crate) fn sign_abandoned(signing_type: Option<SigningType>, elapsed: Duratio
     counter!(SIGN_REQUESTS, "type" => name, "outcome" => "abandoned").increment(1);
 }
 
-/// A sign request was turned away for its caller or its host, before its body was read.
+/// Counts a sign request that was rejected because of its caller or host, before its body was read.
 pub(crate) fn sign_not_admitted(error: &ApiError) {
     counter!(SIGN_REQUESTS, "type" => "unknown", "outcome" => error.outcome()).increment(1);
 }

@@ -13,8 +13,9 @@ pub(crate) async fn compute<T: Send + 'static>(
         .map_err(|panic| internal(&panic))
 }
 
-/// Runs `work` to completion even if the request is dropped, so that the audit learns the outcome
-/// of what was begun. To stay bounded, `work` must own the permits of its request.
+/// Runs `work` to completion even if the request is dropped, so that the outcome of a change is
+/// always audited. `work` must own the request's concurrency permits; otherwise nothing would limit
+/// the number of detached tasks.
 pub(crate) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
 ) -> Result<T, ApiError> {

@@ -16,7 +16,7 @@ pub trait Reloader: Send + Sync {
 pub struct BulkLoad {
     /// Web3Signer's id of the check, such as `aws-bulk-loading`.
     pub id: &'static str,
-    /// Keys that it offers and that did not fail.
+    /// The number of keys in this source that loaded without an error.
     pub loaded: usize,
     /// Keys that failed; 1 for a source that could not be read.
     pub errors: usize,
@@ -30,29 +30,29 @@ pub struct AlreadyRunning;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReloadStatus {
     pub state: ReloadState,
-    /// When it started, while it runs; else when it ended. `None` before the first.
+    /// When the running reload started, or when the last one ended. `None` before the first reload.
     pub last_operation: Option<SystemTime>,
     /// The error, after [`ReloadState::CompletedWithErrors`] and [`ReloadState::Failed`]. Holds no
     /// secret.
     pub last_error: Option<String>,
     /// How many sources and keys the last finished reload could not import.
     pub failures: usize,
-    /// Its result for each source that Web3Signer loads in bulk.
+    /// The last reload's result for each source that Web3Signer loads in bulk.
     pub bulk_loads: Vec<BulkLoad>,
 }
 
 /// The states of Web3Signer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ReloadState {
-    /// No reload since the start.
+    /// There has been no reload since the process started.
     #[default]
     Idle,
     /// A reload is running.
     Running,
-    /// Everything that was found is held.
+    /// Every key that was found is in the cluster.
     Completed,
     /// Some of what was found could not be imported.
     CompletedWithErrors,
-    /// It could not be done.
+    /// The reload failed as a whole.
     Failed,
 }

@@ -63,9 +63,9 @@ pub fn keymanager_router(app: Arc<App>, options: KeyManagerListener) -> Router {
     assemble(shared, hosts, endpoints::key_manager())
 }
 
-/// `/admin/v1` and `/reload` alone, to be served by a listener of their own; with
-/// [`App::admin_on_api`] unset. Where the client certificate is optional, a token or an access
-/// token may do without one.
+/// Serves only `/admin/v1` and `/reload`, on a dedicated listener; [`App::admin_on_api`] should
+/// then be false. If the client certificate is optional, a cluster token or an access token
+/// suffices.
 pub fn admin_router(app: Arc<App>, hosts: HostAllowlist, client_auth: ClientAuth) -> Router {
     let listener = ListenerKind::Admin {
         certificate: client_auth == ClientAuth::Required,

@@ -31,9 +31,10 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, 
     })
 }
 
-/// Decodes a body that is a text file as some editor saved it. Returns `None` if it starts like
-/// plain JSON, which avoids a copy.
+/// Decodes a body that may have a byte-order mark or be UTF-16. Returns `None` if it starts like
+/// plain UTF-8 JSON, which avoids a copy.
 pub(crate) fn decode(body: &[u8]) -> Result<Option<Text>, ApiError> {
+    // In UTF-16, the `{` would be followed by a zero byte.
     if matches!(body.trim_ascii_start(), [b'{', 1..=0xff, ..]) {
         return Ok(None);
     }

@@ -1,7 +1,7 @@
 //! `GET /admin/v1/archive`: the archive's progress as this node sees it; changes nothing.
 //!
-//! `POST /admin/v1/archive/backfill`, on the leader: refills a database that lost rows it had
-//! confirmed.
+//! `POST /admin/v1/archive/backfill`, on the leader: rewrites rows that the archive database
+//! confirmed and then lost.
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::archive::ArchiveAccessError;

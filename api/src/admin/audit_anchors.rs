@@ -1,5 +1,5 @@
-//! `GET /admin/v1/audit/anchors`: the newest line of each node's audit log that the cluster
-//! remembers. With these, `consigner audit verify` detects a log that was truncated or rewritten.
+//! `GET /admin/v1/audit/anchors`: for each node, the newest audit log line that the cluster has
+//! recorded. `consigner audit verify` uses these anchors to detect a truncated or rewritten log.
 
 use crate::admission::Admin;
 use crate::error::ApiError;

@@ -1,7 +1,7 @@
-//! `GET /admin/v1/cluster/backup`: sealed keys, histories and policy, with everything acknowledged
-//! before the call.
+//! `GET /admin/v1/cluster/backup`: a backup of the sealed keys, histories and policy. It includes
+//! every change that was acknowledged before the call.
 //!
-//! The caller encrypts it, so that the nodes never learn the passphrase.
+//! The caller encrypts the backup, so that the nodes never learn the passphrase.
 
 use crate::admission::Admin;
 use crate::audit::{Operation, Outcome};

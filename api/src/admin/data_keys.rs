@@ -1,8 +1,8 @@
-//! `/admin/v1/keys/data-keys`: lists and creates data keys, removes unused ones, and erases those
-//! from the disk.
+//! `/admin/v1/keys/data-keys`: lists and creates data keys, removes unused ones, and erases removed
+//! ones from the disk.
 //!
-//! The list shows only this node's view of which are open, waiting or failed, so a rewrap must ask
-//! every member.
+//! The list shows which data keys are unsealed, waiting or failed on this node only, so a rewrap
+//! must ask every member.
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::app::App;
@@ -27,8 +27,8 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The most data keys that one call removes. For each, the state machine scans all keys while
-/// signing waits. A cluster has only a handful.
+/// The most data keys that one call removes. For each one, the state machine scans all validator
+/// keys, which delays signing. A cluster has only a handful of data keys.
 const REMOVED_MAX: usize = 16;
 
 /// Timeout for asking a sealer for its current master key; a healthy service answers in
@@ -38,8 +38,9 @@ const REFRESH_DEADLINE: Duration = Duration::from_secs(5);
 /// Time for a node to catch up and write a snapshot, which takes seconds with 100,000 validators.
 const ERASE_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Asks the remote sealers for their current master key: an alias may have been moved, or a key
-/// rotated. Returns the errors by sealer kind; such a sealer keeps its previous answer.
+/// Asks the remote sealers for their current master key, because an alias may have been moved or a
+/// key rotated. Returns the errors by sealer kind; a sealer that fails keeps its previous master
+/// key.
 async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
     let remote = app
         .key_loader
@@ -63,7 +64,8 @@ async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let app = &admin.app;
 
-    // The caller is about to act on the answer, so a probe from 20 s ago is too old.
+    // The caller is about to act on the response, so probe now: the last periodic probe may be 20 s
+    // old.
     let probes = join_all(
         app.key_loader
             .sealers()
@@ -74,22 +76,22 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
         futures::join!(refresh(app), tokio::time::timeout(REFRESH_DEADLINE, probes));
 
     app.barrier().await?;
-    let keys = app.cluster.read(consigner_rules::State::keys_by_data_key);
+    let key_counts = app.cluster.read(consigner_rules::State::keys_by_data_key);
     admin.recheck_locally()?;
 
     // Leaves out data keys that were created here but are not in the replicated state.
-    let known = app
+    let replicated = app
         .key_loader
         .status()
         .data_keys
         .into_iter()
-        .filter(|data_key| keys.contains_key(&data_key.id));
-    let data = known.map(|data_key| DataKeyEntry {
+        .filter(|data_key| key_counts.contains_key(&data_key.id));
+    let data = replicated.map(|data_key| DataKeyEntry {
         id: hex::encode(data_key.id),
         sealer: data_key.sealer,
         current: data_key.current,
         open: data_key.open,
-        keys: keys.get(&data_key.id).copied().unwrap_or_default(),
+        keys: key_counts.get(&data_key.id).copied().unwrap_or_default(),
         waiting_keys: data_key.waiting_keys as u64,
         error: data_key.error,
     });
@@ -194,7 +196,8 @@ pub(crate) async fn remove(mut admin: Admin, request: Request) -> Result<Respons
     Ok(Json(Data { data }).into_response())
 }
 
-/// One result and two audit records per data key, in order.
+/// Removes the data keys. Returns one result per data key, in order, and audits an intent and an
+/// outcome for each.
 async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKey>, ApiError> {
     let App { cluster, audit, .. } = &*admin.app;
     let event = |outcome, reason| admin.event(Operation::DataKeyRemove, outcome, reason);
@@ -210,8 +213,8 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
     let existed: Vec<bool> =
         cluster.read(|state| ids.iter().map(|id| state.data_key(id).is_some()).collect());
     let proposals = ids.iter().copied().map(proposal::remove_data_key).collect();
-    let answers = match cluster.commit_all(proposals, COMMIT_DEADLINE).await {
-        Ok(answers) => answers,
+    let responses = match cluster.commit_all(proposals, COMMIT_DEADLINE).await {
+        Ok(responses) => responses,
         Err(why) => {
             let why = format!(
                 "could not confirm that all data keys were removed; repeat the call: {}",
@@ -226,9 +229,11 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
 
     let mut results = Vec::new();
     let mut records = Vec::new();
-    for (((id, name), existed_before), logged) in ids.iter().zip(&names).zip(existed).zip(answers) {
+    for (((id, name), existed_before), logged) in ids.iter().zip(&names).zip(existed).zip(responses)
+    {
         let (status, message) = match logged.answer {
-            // A proposal is repeated if its answer is lost, and then finds nothing to remove.
+            // A proposal is retried if its response is lost, and the retry finds nothing to remove.
+            // So a data key that existed before the call also counts as removed.
             Ok(was_removed) if was_removed || existed_before => ("removed", None),
             Ok(_) => ("not_found", None),
             Err(rejection @ Rejection::DataKeyInUse { .. }) => {
@@ -263,7 +268,7 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
     Ok(results)
 }
 
-/// Erases the data keys that were removed from the files of this node. Each member must be asked.
+/// Erases removed data keys from this node's files. It must be called on every member.
 pub(crate) async fn erase(mut admin: Admin) -> Result<Json<Value>, ApiError> {
     admin.take_key_call_permit().await?;
     admin.recheck_authorization().await?;

@@ -1,4 +1,5 @@
-//! `GET /admin/v1/history/explain?pubkey=KEY[&slot=N|&epoch=N]`, and the same as a page.
+//! `GET /admin/v1/history/explain?pubkey=KEY[&slot=N|&epoch=N]`: explains what happened to a
+//! validator's duties, as JSON or as an HTML page.
 
 use super::history_query::{decimal, pairs};
 use crate::admission::Admin;
@@ -30,13 +31,14 @@ async fn report(admin: Admin, query: Option<String>) -> Result<DutyReport, ApiEr
 
     let report = duty::explain(&admin.app, pubkey, when).await?;
 
-    // The search takes seconds, in which the policy may change.
+    // Check again, because the policy may have changed during the search, which takes seconds.
     admin.recheck_locally()?;
     check_permissions(&admin, pubkey)?;
     Ok(report)
 }
 
-/// The report quotes the key's records, and names clients.
+/// The report quotes the key's records and names clients, so the caller needs both access to the
+/// key and the right to read the policy.
 fn check_permissions(admin: &Admin, pubkey: PublicKey) -> Result<(), ApiError> {
     admin.key_access()?.all_of(&[pubkey])?;
     KeyAccess::new(admin.authorizer(), Operation::Admin(AdminVerb::PolicyRead)).all_of(&[pubkey])

@@ -1,7 +1,8 @@
-//! `GET /admin/v1/history/export`: the minimal interchange (EIP-3076) of everything applied when it
-//! was asked for.
+//! `GET /admin/v1/history/export`: a minimal interchange (EIP-3076) that covers everything applied
+//! before the request.
 //!
-//! `?pubkeys=0x..,0x..` limits it to these validators; one that signed nothing is left out.
+//! `?pubkeys=0x..,0x..` limits the export to these validators. A validator that has signed nothing
+//! is left out.
 
 use super::history_query;
 use crate::admission::Admin;
@@ -17,7 +18,7 @@ use consigner_rules::HistoryImport;
 use http::header::CONTENT_TYPE;
 
 pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
-    let only = history_query::only_keys(query.as_deref().unwrap_or_default())
+    let key_filter = history_query::only_keys(query.as_deref().unwrap_or_default())
         .map_err(ApiError::BadRequest)?;
 
     admin.take_history_permit()?;
@@ -25,16 +26,17 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
 
     // The export must contain everything acknowledged before the request (invariant S2).
     admin.app.barrier().await?;
-    admin.key_access()?.only(only.as_ref())?;
+    admin.key_access()?.only(key_filter.as_ref())?;
     check_records_complete(cluster)?;
     let root = genesis_root(cluster, ApiError::Conflict)?;
 
-    let wanted = |history: &HistoryImport| {
-        only.as_ref()
+    let is_requested = |history: &HistoryImport| {
+        key_filter
+            .as_ref()
             .is_none_or(|keys| keys.contains(&history.public_key))
     };
     let histories: Vec<HistoryImport> =
-        cluster.read(|state| state.covered_histories().filter(wanted).collect());
+        cluster.read(|state| state.covered_histories().filter(is_requested).collect());
     admin.recheck_locally()?;
 
     let reason = format!("{} validators", histories.len());

@@ -1,8 +1,8 @@
 //! `POST /admin/v1/history/import`: merges an interchange file (EIP-3076) into the history of the
 //! cluster.
 //!
-//! A file with any error is refused as a whole. Merging takes maxima, so a request that broke off
-//! is simply sent again.
+//! A file with any error is refused as a whole. Merging keeps the maximum of each watermark, so an
+//! interrupted request can safely be sent again.
 
 use super::history_query;
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
@@ -22,8 +22,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Fits a complete history of 6,000 validators over the 250 epochs that Web3Signer keeps, or the
-/// minimal history of 500,000. Half the limit of `rules`, because here the text comes over the
-/// network and is in memory beside its parsed form.
+/// minimal history of 500,000. This is half the limit in the `rules` crate, because here the text
+/// arrives over the network and stays in memory beside its parsed form.
 const BODY: BodyLimits = BodyLimits {
     bytes_max: 256 << 20,
     time_max: Duration::from_secs(120),

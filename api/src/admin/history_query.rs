@@ -5,7 +5,7 @@ use crate::wire::Number;
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
 
-/// The pairs of a query, in order.
+/// The name-value pairs of a query string, in order.
 pub(super) fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
     query
         .split('&')
@@ -13,9 +13,9 @@ pub(super) fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
         .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
 }
 
-/// Adds the keys of one `pubkeys=`.
+/// Adds the keys in the value of one `pubkeys=` parameter to `keys`.
 pub(super) fn add_keys(keys: &mut Option<BTreeSet<PublicKey>>, value: &str) -> Result<(), String> {
-    // The only character of a list of keys that clients escape.
+    // The comma is the only character in a key list that clients percent-encode.
     let list = value.replace("%2C", ",").replace("%2c", ",");
     for text in list.split(',').filter(|text| !text.is_empty()) {
         let key = text
@@ -54,9 +54,9 @@ impl Number {
     }
 }
 
-/// A number as decimal text.
+/// Parses a decimal number; `field` names it in the error.
 pub(super) fn decimal(field: &str, text: &str) -> Result<u64, String> {
-    // `u64::from_str` alone would also take a sign.
+    // `u64::from_str` alone would also accept a leading `+`.
     let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
     is_digits
         .then(|| text.parse().ok())

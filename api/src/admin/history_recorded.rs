@@ -6,8 +6,8 @@
 //! bounded size. It holds an interchange, the start of the next page, and the log index from which
 //! no record is missing. A page that needs the database is 503 while that is unreachable.
 //!
-//! Imported histories appear as their maxima. The client joins the pages and adds the minimal
-//! export, which covers every gap.
+//! Imported histories appear only as their highest slot and epochs. The client joins the pages and
+//! adds the minimal export, which covers every gap.
 
 use super::history_query;
 use crate::admission::Admin;
@@ -31,7 +31,7 @@ use std::collections::BTreeSet;
 /// thousand more.
 const PAGE_RECORDS: usize = 50_000;
 
-/// Rows read at one time; a row holds one entry of the log, at most 256 KiB.
+/// How many outbox rows are read at a time. A row holds one log entry, at most 256 KiB.
 const ROWS_AT_ONCE: usize = 128;
 
 /// The most entries that one page scans, so that a query for one validator in a long log ends in
@@ -118,7 +118,7 @@ impl PageQuery {
 
 /// One part of a complete export.
 struct Page {
-    asked: PageQuery,
+    query: PageQuery,
     upto: u64,
     file: Interchange,
     records: usize,
@@ -126,9 +126,9 @@ struct Page {
     /// The last log index of this page, if more follow.
     next: Option<u64>,
     since: u64,
-    /// The end of the last hole that the read skipped. Even if it is filled before the page ends,
-    /// the page lacks its rows.
-    passed: u64,
+    /// The log index at which the last skipped range of missing rows ends. Even if the range is
+    /// filled while the page is being read, the page lacks those rows.
+    skipped_upto: u64,
 }
 
 impl Page {
@@ -136,14 +136,14 @@ impl Page {
         let mut after = query.after;
         let file = Interchange::new(root);
         let mut page = Self {
-            asked: query,
+            query,
             upto,
             file,
             records: 0,
             rows_read: 0,
             next: None,
             since: u64::MAX,
-            passed: 0,
+            skipped_upto: 0,
         };
 
         let mut used_archive = false;
@@ -154,40 +154,40 @@ impl Page {
             }
 
             let since = since(&app.cluster).await?;
-            let (rows, reached) = match archived(app, after, since) {
-                Some((archive, mark)) => {
+            let (rows, last_read) = match archived(app, after, since) {
+                Some((archive, cursor_index)) => {
                     used_archive = true;
-                    let last = mark.min(upto);
+                    let last = cursor_index.min(upto);
                     let rows = archive.recorded(after, last, PAGE_RECORDS).await?;
                     let is_complete =
                         rows.iter().map(|row| row.changes.len()).sum::<usize>() < PAGE_RECORDS;
-                    let reached = if is_complete {
+                    let last_read = if is_complete {
                         last
                     } else {
                         rows.last().map_or(last, |row| row.index)
                     };
-                    (rows, reached)
+                    (rows, last_read)
                 }
                 None => {
                     let Some(rows) = outbox_rows(app, after).await? else {
                         continue;
                     };
                     if since > after {
-                        page.passed = page.passed.max(since);
+                        page.skipped_upto = page.skipped_upto.max(since);
                     }
-                    let reached = rows.last().map_or(upto, |row| row.index);
-                    (rows, reached)
+                    let last_read = rows.last().map_or(upto, |row| row.index);
+                    (rows, last_read)
                 }
             };
 
             page = compute(move || page.with(rows)).await?;
-            after = reached;
+            after = last_read;
         }
 
         page.since = page
             .complete_after(app, used_archive)
             .await?
-            .max(page.passed);
+            .max(page.skipped_upto);
         Ok(page)
     }
 
@@ -198,7 +198,7 @@ impl Page {
     fn with(mut self, rows: Vec<Recorded>) -> Self {
         self.rows_read += rows.len();
         for row in rows.iter().take_while(|row| row.index <= self.upto) {
-            let wanted = row.changes.iter().filter(|change| self.asked.wants(change));
+            let wanted = row.changes.iter().filter(|change| self.query.wants(change));
             self.records += wanted
                 .map(|change| add_change(&mut self.file, change))
                 .sum::<usize>();
@@ -206,14 +206,18 @@ impl Page {
         self
     }
 
-    /// Called last, so that the page does not claim rows that were purged while it was read.
+    /// The log index after which no record is missing. Call it after reading the rows, so that the
+    /// page does not claim to include rows that were purged during the read.
     async fn complete_after(&self, app: &App, used_archive: bool) -> Result<u64, ApiError> {
         let since = since(&app.cluster).await?;
-        let mark = app.cluster.archive_cursor().map_or(0, |mark| mark.index);
+        let cursor = app
+            .cluster
+            .archive_cursor()
+            .map_or(0, |cursor| cursor.index);
 
         match &app.archive {
-            // The database has what this node lacks, except for its own gaps.
-            Some(archive) if since <= mark => match archive.complete_after().await {
+            // The database has the rows that this node lacks, except for the archive's own gaps.
+            Some(archive) if since <= cursor => match archive.complete_after().await {
                 Ok(after) => Ok(after),
                 Err(error) if used_archive => Err(error.into()),
                 Err(_) => Ok(since),
@@ -227,7 +231,7 @@ impl Page {
         let next = self
             .next
             .map_or_else(|| "null".to_owned(), |next| format!("\"{next}\""));
-        // If `since` is the maximum, no completeness is claimed.
+        // Saturate: `since` is `u64::MAX` if no range is known to be complete.
         let from = self.since.saturating_add(1);
         let file = self.file.to_json();
         format!(
@@ -238,11 +242,12 @@ impl Page {
     }
 }
 
-/// The database and its cursor, if the rows after `after` were purged here and are archived there.
+/// The archive and its cursor, if the rows after index `after` were purged from this node's outbox
+/// and are in the archive.
 fn archived(app: &App, after: u64, since: u64) -> Option<(&dyn ArchiveAccess, u64)> {
     let archive = app.archive.as_deref().filter(|_| after < since)?;
-    let mark = app.cluster.archive_cursor()?.index;
-    (after < mark).then_some((archive, mark))
+    let cursor_index = app.cluster.archive_cursor()?.index;
+    (after < cursor_index).then_some((archive, cursor_index))
 }
 
 /// The rows in this node's outbox; `None` if they were purged meanwhile and are now in the
@@ -267,10 +272,10 @@ async fn since(cluster: &Cluster) -> Result<u64, ApiError> {
 impl PageQuery {
     fn wants(&self, change: &Change) -> bool {
         let Some(only) = &self.only else { return true };
-        let of_signed = change
+        let is_signed_by_requested_key = change
             .signed()
             .is_some_and(|record| only.contains(&record.public_key));
-        of_signed
+        is_signed_by_requested_key
             || matches!(change, Change::HistoryMerged(import) if only.contains(&import.public_key))
     }
 }

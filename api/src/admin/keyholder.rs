@@ -1,7 +1,8 @@
 //! `GET /admin/v1/keyholder` and `POST /admin/v1/keyholder/unlock`: an operator reaches the
 //! keyholder through its node.
 //!
-//! Neither needs a quorum or a cluster: a node is not ready before its keyholder is unlocked.
+//! Neither endpoint needs a quorum or a cluster, because a node cannot become ready before its
+//! keyholder is unlocked.
 
 use super::request::read_json;
 use crate::admission::{Admin, Audited};
@@ -18,7 +19,7 @@ use consigner_rules::Root;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How long an unlock waits for the keys to open; 100,000 take a few seconds.
+/// How long an unlock waits for the keys to be unsealed; 100,000 keys take a few seconds.
 const OPENING_DEADLINE: Duration = Duration::from_secs(60);
 
 pub(crate) async fn get(
@@ -93,11 +94,12 @@ pub(crate) async fn unlock(
             };
 
             key_loader.unlock(parcel).await.map_err(to_api_error)?;
-            // A timeout is not an error: the status shows how far the keys have opened.
+            // A timeout is not an error: the status shows how many keys are unsealed so far.
             let _timed_out = tokio::time::timeout(OPENING_DEADLINE, key_loader.settled()).await;
             let status = status(&admin.app, keyholder).await.map_err(to_api_error)?;
 
-            // Until its next probe the sealer would count as failing, and imports would be refused.
+            // Probe now. Otherwise the sealer counts as failing, and imports are refused, until the
+            // next periodic probe.
             if let Some(local) = key_loader.sealers().get(LOCAL_SEALER) {
                 key_loader.probe_sealer(local).await;
             }
@@ -119,7 +121,7 @@ pub(crate) async fn unlock(
     unlocked.await.map(Json)
 }
 
-/// Refuses a request whose parcels this node's keyholder cannot open.
+/// Refuses a request whose parcels this node's keyholder cannot decrypt.
 pub(super) fn check_recipient(app: &App, recipient: &Recipient) -> Result<(), ApiError> {
     let node = app.cluster.node_id();
     let Some(keyholder) = app.keyring.keyholder() else {
@@ -143,7 +145,7 @@ async fn status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatus, Key
     let status = keyholder.status().ok_or(KeyholderError::Gone)?;
 
     let loader = app.key_loader.status();
-    let needed: BTreeSet<String> = app.cluster.read(|state| {
+    let needed_fingerprints: BTreeSet<String> = app.cluster.read(|state| {
         let local = state
             .data_keys()
             .filter(|data_key| data_key.sealer == LOCAL_SEALER);
@@ -161,7 +163,7 @@ async fn status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatus, Key
         landlock: status.has_landlock,
         master_keys: status.master_keys.iter().map(hex::encode).collect(),
         own_master_key: status.own_master_key.map(hex::encode),
-        needed_master_keys: needed.into_iter().collect(),
+        needed_master_keys: needed_fingerprints.into_iter().collect(),
         node_has_master_key: app
             .key_loader
             .sealers()

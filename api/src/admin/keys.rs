@@ -1,7 +1,8 @@
 //! `GET /admin/v1/keys` and `POST /admin/v1/keys/import`.
 //!
-//! The import takes secrets that the operator's machine has decrypted, so that scrypt does not slow
-//! a signing node. They are plain, or encrypted for the node's keyholder.
+//! The import takes secrets that the operator's machine has already decrypted, so that scrypt does
+//! not slow down a signing node. The secrets arrive in plain text, or encrypted to the node's
+//! keyholder.
 
 use super::keyholder::check_recipient;
 use crate::admission::{Admin, BodyLimits, read_secret_body};
@@ -40,7 +41,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     });
     admin.recheck_locally()?;
 
-    // 100,000 lines are 20 MB of text.
+    // Off the async threads, because 100,000 entries are 20 MB of JSON.
     compute(move || {
         let allowed = admin.key_access()?.among(keys.keys().copied().collect());
         let to_entry = |pubkey: PublicKey| {
@@ -103,13 +104,14 @@ async fn import_all(
         let batch = items.by_ref().take(BATCH).collect();
         results.extend(match request.admin.recheck_authorization().await {
             Ok(()) => request.import(batch).await?,
-            // Not a failure of the call: its answer must still report the keys that were imported.
+            // Fail only this batch: the response must still report the keys that were already
+            // imported.
             Err(error) => request.refuse(batch, &error).await?,
         });
     }
 
-    let is_lost = |recipient| check_recipient(&request.admin.app, &recipient).is_err();
-    if results.iter().any(KeyResult::is_error) && recipient.is_some_and(is_lost) {
+    let is_keyholder_lost = |recipient| check_recipient(&request.admin.app, &recipient).is_err();
+    if results.iter().any(KeyResult::is_error) && recipient.is_some_and(is_keyholder_lost) {
         return Err(ApiError::Unavailable(
             "the keyholder was lost during the import; some keys may have been imported".to_owned(),
         ));
@@ -119,7 +121,8 @@ async fn import_all(
     Ok(results)
 }
 
-/// Those of `keys` that an import would refuse, or that would not sign after it.
+/// A dry run: returns an error for each key that an import would refuse, or that could not sign
+/// after the import.
 async fn check(
     admin: &Admin,
     protection: Protection,

@@ -28,7 +28,7 @@ pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Respo
     .await?
 }
 
-/// A time is rounded up to whole epochs.
+/// Parses the query into a number of epochs. Seconds are rounded up to whole epochs.
 fn epochs(query: &str, epoch_ms: u64) -> Option<u64> {
     let epochs = match pairs(query).collect::<Vec<_>>()[..] {
         [] => IDLE_EPOCHS,

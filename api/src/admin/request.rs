@@ -5,7 +5,7 @@ use crate::error::ApiError;
 use axum::extract::Request;
 use serde::de::DeserializeOwned;
 
-/// Parses a body; `shape` is how a refusal describes what is expected.
+/// Parses a body. `shape` describes the expected JSON in the error message.
 pub(super) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, ApiError> {
     serde_json::from_slice(body)
         .map_err(|error| ApiError::BadRequest(format!("the body is not {shape}: {error}")))

@@ -1,8 +1,8 @@
 //! `POST /admin/v1/cluster/resume`: lets a restored or paused cluster sign again above a floor, or
-//! corrects the floors of one that signs.
+//! corrects the floors of a cluster that is already signing.
 //!
-//! Refused for a floor too near to the clock or too far from it, while the clock is behind the
-//! sources of the restore, and while a node of the old cluster answers.
+//! The call is refused if the floor is too close to the current time or too far from it, if the
+//! clock is behind the data that was restored, or if a node of the old cluster still responds.
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::Operation;
@@ -23,7 +23,7 @@ const BODY: BodyLimits = BodyLimits {
     time_max: Duration::from_secs(10),
 };
 
-/// For one command, an election included.
+/// The time allowed to commit one command, including a possible election.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>, ApiError> {
@@ -79,7 +79,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
     });
     let raised = raised.await?;
 
-    // A correction leaves a lower floor where it is.
+    // A correction does not raise a floor that is already lower, so read back the actual floor.
     admin.app.barrier().await?;
     let Floor {
         slot,
@@ -117,7 +117,8 @@ async fn plan(
             .await
             .map_err(|why| ApiError::Conflict(why.to_string()))?;
     } else if let Some(reason) = cluster.lacks_records() {
-        // The next entry may bring a pause, which must not be ended unseen.
+        // The next log entry may pause the cluster, and the operator must see that pause before
+        // ending it.
         return Err(ApiError::Unavailable(reason.to_owned()));
     }
 
@@ -138,12 +139,12 @@ async fn plan(
     }
 }
 
-/// Covers every floor that can be corrected.
+/// The maximum of all floors that can be corrected: those of the keys and that of the cluster.
 fn highest_floor(state: &State) -> Option<Floor> {
-    let of_keys = state
+    let key_floors = state
         .validators()
         .filter_map(|(_, validator)| validator.floor);
-    of_keys
+    key_floors
         .chain(state.timeline().floor())
         .map(|floor| floor.marks)
         .reduce(Floor::max)

@@ -1,8 +1,8 @@
 //! `POST /admin/v1/keys/rewrap`: seals a bounded number of keys under another data key, while they
 //! keep signing.
 //!
-//! The caller creates the data key, waits until every member has it open, and repeats the call
-//! until no key remains.
+//! The caller creates the data key, waits until every member has unsealed it, and repeats the call
+//! until no key is left to move.
 
 use super::data_keys::parse_id;
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
@@ -22,10 +22,10 @@ use consigner_rules::{SealedKey, State as Agreed};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Keys moved by one call unless it says otherwise.
+/// How many keys one call moves if the request has no `max`.
 const MOVED_DEFAULT: usize = 500;
 
-/// Keys moved by one call at most: a second of computation.
+/// The most keys that one call moves: about a second of computation.
 const MOVED_MAX: usize = 5000;
 
 /// Keys in one command: about 200 bytes each, so a command is less than half of what an entry may
@@ -121,8 +121,8 @@ async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Rewrapped, A
     Ok(report)
 }
 
-/// The data key must be held by the cluster and open here; it may have been made a moment ago
-/// elsewhere.
+/// Unseals the target data key on this node, since another node may have created it only a moment
+/// ago. Fails if the cluster does not have that data key.
 async fn open(app: &App, to: [u8; 16]) -> Result<(), ApiError> {
     let data_key: Option<DataKey> = app.cluster.read(|state| state.data_key(&to).cloned());
     let Some(data_key) = data_key else {
@@ -146,8 +146,8 @@ async fn open(app: &App, to: [u8; 16]) -> Result<(), ApiError> {
 
 type Blocked = std::collections::BTreeMap<[u8; 16], usize>;
 
-/// The keys that this node can move, and the number of the others per data key that is not open
-/// here.
+/// The keys that this node can reseal and, for each data key that it has not unsealed, the number
+/// of keys that it therefore cannot.
 fn candidates(
     state: &Agreed,
     key_loader: &KeyLoader,
@@ -187,6 +187,8 @@ async fn reseal(
 ) -> Result<(Vec<ResealedKey>, Vec<String>), ApiError> {
     let key_loader = Arc::clone(&app.key_loader);
     compute(move || {
+        // Try the whole batch at once. If that fails, `resealed` is empty and each key is tried
+        // alone.
         let mut resealed = key_loader
             .reseal(&batch, &to)
             .unwrap_or_default()

@@ -35,7 +35,8 @@ pub(crate) struct Admin {
     pub(crate) caller: Caller,
     pub(crate) actor: Actor,
     needs: Requirement,
-    /// Released with the last clone, so that it also bounds work that outlives its request.
+    /// The concurrency permit. It is released when the last clone is dropped, so it also limits
+    /// work that outlives the request.
     permit: Option<Arc<OwnedSemaphorePermit>>,
 }
 
@@ -98,8 +99,8 @@ impl Admin {
         Ok(())
     }
 
-    /// Checks the permission again, behind a barrier: it may have been revoked while the body
-    /// arrived or the call waited. To be called before anything is changed (invariant S9).
+    /// Checks the permission again after a barrier, because it may have been revoked while the body
+    /// arrived or the call waited. Call this before changing anything (invariant S9).
     pub(crate) async fn recheck_authorization(&self) -> Result<(), ApiError> {
         self.app.barrier().await?;
         self.recheck_locally()
@@ -108,7 +109,7 @@ impl Admin {
     /// [`Self::recheck_authorization`] without the barrier, for handlers that have just passed one.
     pub(crate) fn recheck_locally(&self) -> Result<(), ApiError> {
         let by_policy = || authorize_locally(&self.shared, &self.caller, self.needs).map(drop);
-        by_token_file(&self.shared, &self.caller)
+        authorize_by_token_file(&self.shared, &self.caller)
             .unwrap_or_else(by_policy)
             .inspect_err(|error| {
                 let access = Operation::access_to(self.needs.operation());
@@ -242,8 +243,9 @@ impl<T> Audited<T> {
     }
 }
 
-/// The decision by the key manager's token file alone; `None` if the policy decides.
-pub(super) fn by_token_file(
+/// Authorizes a caller by the key manager's token file alone. Returns `None` if the policy must
+/// decide instead.
+pub(super) fn authorize_by_token_file(
     shared: &ListenerState,
     caller: &Caller,
 ) -> Option<Result<(), ApiError>> {

@@ -1,6 +1,6 @@
 //! Verifies the credentials of a request.
 //!
-//! An invalid credential is refused even if another one would suffice. Errors never repeat the
+//! An invalid credential is refused even if another one would suffice. Errors never quote the
 //! credential.
 
 use super::caller::Caller;
@@ -23,8 +23,8 @@ const NO_POLICY: &str =
 /// Identifies the caller, provided that its address may request `operation`. `node_token` is the
 /// hash of the token in the token file, on listeners that accept it.
 ///
-/// Only a node in contact with a quorum refuses an address or an unknown token; any other answers
-/// 503.
+/// A node refuses an address or an unknown token only while it is in contact with a quorum.
+/// Otherwise its policy may be outdated, so it answers 503.
 pub(super) async fn authenticate(
     parts: &Parts,
     shared: &ListenerState,
@@ -103,7 +103,8 @@ impl Verifier<'_> {
         let (has_policy, record) =
             cluster.read(|state| (state.policy().is_some(), state.token(&claim.id).cloned()));
         let Some(record) = record.filter(|_| has_policy) else {
-            // A node out of contact may have missed a new token.
+            // A node that is not in contact with a quorum may have missed a new token, so it
+            // answers 503.
             cluster.ready()?;
             if !has_policy {
                 return refused(NO_POLICY);
@@ -181,7 +182,8 @@ impl Verifier<'_> {
             .read(|state| state.policy().is_some())
     }
 
-    /// Refuses what may be a guess, and counts it against the caller's address.
+    /// Refuses a credential that may be a brute-force guess, and counts the failure against the
+    /// caller's address.
     fn reject_guess<T>(&self, reason: &str) -> Result<T, ApiError> {
         self.shared.limiter.credentials_failed(self.peer);
         refused(reason)

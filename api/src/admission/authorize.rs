@@ -42,7 +42,7 @@ impl Requirement {
         })
     }
 
-    /// The operation whose list of addresses applies, if one does.
+    /// The operation that selects which of the policy's address lists applies, if any.
     pub(crate) const fn operation(self) -> Option<Operation> {
         match self {
             Self::Nothing | Self::AnyOf(_) => None,
@@ -71,15 +71,15 @@ pub(super) async fn admit(
     shared: &ListenerState,
     access: audit::Operation,
 ) -> Result<Caller, ApiError> {
-    let needs = Requirement::of(parts)?;
+    let requirement = Requirement::of(parts)?;
     let record =
         |actor: Actor, error: &ApiError| record_refusal(parts, shared, &actor, access, error);
 
-    let authenticated = authenticate(parts, shared, needs.operation(), None).await;
+    let authenticated = authenticate(parts, shared, requirement.operation(), None).await;
     let caller = authenticated
         .inspect_err(|error| record(unauthenticated(parts, shared.listener), error))?;
 
-    authorize(shared, &caller, needs)
+    authorize(shared, &caller, requirement)
         .await
         .inspect_err(|error| record(caller.actor(), error))?;
 
@@ -88,31 +88,34 @@ pub(super) async fn admit(
 
 /// Checks the caller's rate and permission.
 ///
-/// Only a node in contact with a quorum denies: any other may have an outdated policy. A change is
-/// permitted after a barrier; a signature is checked again under the lease, in `raft`.
+/// A node denies a request only while it is in contact with a quorum, because otherwise its policy
+/// may be outdated. A change is permitted only after a barrier. A signature needs no barrier here:
+/// the `raft` crate checks the permission again under the lease.
 pub(super) async fn authorize(
     shared: &ListenerState,
     caller: &Caller,
-    needs: Requirement,
+    requirement: Requirement,
 ) -> Result<(), ApiError> {
     let cluster = &shared.app.cluster;
-    let permission = authorize_locally(shared, caller, needs);
-    let needs_no_quorum = permission.is_ok() && matches!(needs, Requirement::WithoutQuorum(_));
+    let permission = authorize_locally(shared, caller, requirement);
+    let needs_no_quorum =
+        permission.is_ok() && matches!(requirement, Requirement::WithoutQuorum(_));
     let decision = permission.and_then(|permission| {
         let rate = permission
             .rate
             .map(|Rate { per_second, burst }| RateLimit { burst, per_second });
-        if needs == Requirement::Overview {
+        if requirement == Requirement::Overview {
             return shared.limiter.admit_poll(&permission.client);
         }
         shared.limiter.admit(&permission.client, rate)
     });
 
-    // Cluster calls must work before a cluster exists. But a node without state may also have lost
-    // it, so its own configuration permits nothing else: the cluster's policy might forbid it.
-    let manages_cluster = needs.operation() == Some(Operation::Admin(AdminVerb::Cluster));
-    let is_empty = cluster.read(|state| state.identity().is_none());
-    if needs_no_quorum || (is_empty && (manages_cluster || decision.is_err())) {
+    // Cluster management must work before a cluster exists, so on a node without state the local
+    // configuration authorizes it. It authorizes nothing else there: the node may have lost its
+    // state, and the cluster's policy might forbid the request.
+    let manages_cluster = requirement.operation() == Some(Operation::Admin(AdminVerb::Cluster));
+    let has_no_state = cluster.read(|state| state.identity().is_none());
+    if needs_no_quorum || (has_no_state && (manages_cluster || decision.is_err())) {
         return decision;
     }
 
@@ -120,11 +123,11 @@ pub(super) async fn authorize(
         // A node that is waiting to rejoin has no quorum for a barrier, and may need to be told its
         // peers' addresses.
         Ok(())
-            if needs.wants_barrier()
+            if requirement.wants_barrier()
                 && !(manages_cluster && cluster.rejoin_waits_for().is_some()) =>
         {
             shared.app.barrier().await?;
-            authorize_locally(shared, caller, needs).map(drop)
+            authorize_locally(shared, caller, requirement).map(drop)
         }
         Err(error @ (ApiError::Forbidden(_) | ApiError::Unauthorized(_))) => {
             cluster.ready()?;
@@ -138,10 +141,10 @@ pub(super) async fn authorize(
 pub(super) fn authorize_locally(
     shared: &ListenerState,
     caller: &Caller,
-    needs: Requirement,
+    requirement: Requirement,
 ) -> Result<Permission, ApiError> {
     let authorizer = Authorizer { shared, caller };
-    let decision = shared.app.cluster.read(|state| match needs {
+    let decision = shared.app.cluster.read(|state| match requirement {
         Requirement::Operation(operation) | Requirement::WithoutQuorum(operation) => {
             authorizer.may(state, operation, None)
         }
@@ -149,6 +152,7 @@ pub(super) fn authorize_locally(
             let decisions = operations
                 .iter()
                 .map(|operation| authorizer.may(state, *operation, None));
+            // Take the first permission, or else the first denial.
             let best =
                 decisions.reduce(|first, next| first.or_else(|reason| next.map_err(|_| reason)));
             best.unwrap_or_else(|| Err("the endpoint names no operation".to_owned()))
@@ -167,7 +171,7 @@ pub(super) fn authorize_locally(
     })
 }
 
-/// Records that a caller was refused. A failure to decide is not recorded.
+/// Audits the refusal of a caller. Errors that are not refusals, such as a 503, are not recorded.
 pub(super) fn record_refusal(
     parts: &Parts,
     shared: &ListenerState,

@@ -34,8 +34,8 @@ impl BodyLimits {
     };
 }
 
-/// Reads the whole body, charging it to the named caller in `budget`. After an error, `drain`
-/// discards the rest.
+/// Reads the whole body. If `budget` is given, the body counts against the named caller's share of
+/// it. After an error, the `drain` module discards the rest of the body.
 pub(crate) async fn read(
     request: Request,
     BodyLimits {

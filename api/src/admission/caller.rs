@@ -8,12 +8,11 @@ use consigner_rules::policy::{self, CertificateNames, Claims, TokenRecord};
 use http::request::Parts;
 use std::sync::Arc;
 
-/// A caller and what it has proved.
 #[derive(Debug, Clone)]
 pub(crate) struct Caller {
-    /// Its address and certificate.
+    /// The caller's address and certificate.
     pub(crate) peer: Peer,
-    /// The hosts that its request named.
+    /// The host names in the request's URI and `Host` headers.
     pub(crate) hosts: Arc<[String]>,
     listener: ListenerKind,
     pub(super) token: Option<Arc<TokenRecord>>,
@@ -23,7 +22,7 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// The caller as the connection and `Host` show it, whatever its `Authorization` header says.
+    /// Identifies the caller by its connection and `Host` header alone, ignoring `Authorization`.
     pub(super) fn without_credentials(listener: ListenerKind, peer: Peer, parts: &Parts) -> Self {
         Self {
             peer,
@@ -39,17 +38,19 @@ impl Caller {
         self.peer.certificate.as_deref()
     }
 
-    /// Whether it has proved anything at all.
+    /// Whether the caller presented any valid credential.
     pub(super) const fn is_authenticated(&self) -> bool {
         self.is_named() || self.has_node_token
     }
 
-    /// Whether it has a name of its own; the token of this node's token file gives none.
+    /// Whether a credential identifies the caller by name. The token from this node's token file
+    /// does not.
     pub(super) const fn is_named(&self) -> bool {
         self.peer.certificate.is_some() || self.token.is_some() || self.claims.is_some()
     }
 
-    /// The name in its certificate, else in its token, else in its access token.
+    /// The caller's name, taken from its certificate, else its cluster token, else its access
+    /// token.
     pub(crate) fn name(&self) -> String {
         self.actor().identity
     }
@@ -93,8 +94,8 @@ impl Caller {
         }
     }
 
-    /// Fails if its token was revoked since it was admitted. A token that has expired since still
-    /// counts.
+    /// Fails if the caller's token was revoked after admission. A token that merely expired after
+    /// admission is still accepted.
     pub(super) fn check_not_revoked(&self, state: &State) -> Result<(), String> {
         if let Some(token) = &self.token
             && state.token(&token.id) != Some(token)

@@ -37,8 +37,8 @@ impl Client {
         }
     }
 
-    /// Checks that the policy of `state` lets the caller have this signed. Called on arrival,
-    /// whenever its intent is sent again, and before the signature is released.
+    /// Checks that the policy in `state` allows the caller this signature. Called when the request
+    /// arrives, each time its intent is proposed again, and before the signature is released.
     pub(crate) fn may_sign(&self, state: &State, request: &SignRequest) -> Result<(), String> {
         self.authorizer()
             .may_sign(state, request, self.slot)
@@ -48,8 +48,8 @@ impl Client {
     /// Charges `calls` further calls to the caller's rate limits, in addition to the one charged on
     /// admission. Returns an error for each call over the limit.
     pub(crate) fn count_calls(&self, calls: usize) -> Result<Vec<ApiError>, ApiError> {
-        // Answer 503 and leave the denial to the next admission, which only denies while in contact
-        // with a quorum.
+        // If the permission is gone, answer 503 instead of 403. The retry goes through admission
+        // again, which denies only while the node is in contact with a quorum.
         let policy_changed =
             |_| ApiError::Unavailable("the access policy changed during the request".to_owned());
         let permission = authorize_locally(&self.shared, &self.caller, Requirement::Signing)

@@ -14,8 +14,8 @@ pub(crate) const HEADER_BYTES_MAX: usize = 16 << 10;
 /// The prefix of cluster tokens, so that scanners for leaked secrets find them.
 pub(crate) const TOKEN_PREFIX: &str = "cst_";
 
-/// Bytes of a token's id and of its secret part. The text has both in lower-case hexadecimal,
-/// joined by `_`.
+/// The lengths in bytes of a token's id and secret. A token contains both in lower-case
+/// hexadecimal, joined by `_`.
 pub(crate) const TOKEN_ID_BYTES: usize = 8;
 pub(crate) const TOKEN_SECRET_BYTES: usize = 32;
 
@@ -32,7 +32,7 @@ pub(crate) enum Credential {
 /// Why the header does not parse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CredentialError {
-    /// Refused because one header could hide behind the other.
+    /// Refused, because it is ambiguous which of the headers counts.
     #[error("the request has more than one Authorization header")]
     Several,
     #[error("the Authorization header has more than {HEADER_BYTES_MAX} bytes")]

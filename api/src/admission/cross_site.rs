@@ -9,13 +9,13 @@ use http::{HeaderValue, Method};
 pub(super) const CROSS_SITE: &str = "another site made a browser send this request (see Sec-Fetch-Site or Origin); \
                                      other sites may only link to /admin/status";
 
-/// Whether the request comes from a page of another origin, and is more than a link to the status
-/// page. Other clients send neither header.
+/// Whether a page of another origin triggered the request, other than by linking to the status
+/// page. Clients that are not browsers send neither `Sec-Fetch-Site` nor `Origin`.
 pub(super) fn is_cross_site(parts: &Parts) -> bool {
     let header = |name| parts.headers.get(name).map(HeaderValue::as_bytes);
 
-    // No site can make a browser send a bearer token here, so such a request comes through the
-    // proxy of a key manager UI.
+    // Another site cannot make a browser send a bearer token here, so a request with a bearer token
+    // must have come through the proxy of a key manager UI.
     if header("authorization")
         .and_then(|value| value.get(..7))
         .is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"bearer "))
@@ -31,7 +31,8 @@ pub(super) fn is_cross_site(parts: &Parts) -> bool {
                 || path::TO_STATUS_PAGE.contains(&parts.uri.path());
             !(only_reads && is_page && header("sec-fetch-dest") == Some(b"document"))
         }
-        // Older browsers name the origin of every request that can change something.
+        // Older browsers send no `Sec-Fetch-Site`, but do send `Origin` with every request that can
+        // change something.
         None => {
             !only_reads
                 && parts

@@ -1,7 +1,7 @@
 //! Reads an unwanted request body to its end, within bounds, while the answer is sent.
 //!
-//! Otherwise a client that is still sending finds its connection or stream reset, and many never
-//! look at the answer.
+//! Otherwise a client that is still sending has its connection or stream reset, and many clients
+//! then never read the response.
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -21,7 +21,7 @@ use tokio::time::timeout;
 /// How much of an unwanted body is read.
 const DRAIN_BYTES_MAX: usize = 64 << 20;
 
-/// How long that may take.
+/// The longest time spent draining one body.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The most unwanted bodies read at one time. Beyond that, the connection is closed or the stream
@@ -31,10 +31,10 @@ pub(crate) const DRAINS_MAX: usize = 32;
 /// A body whose unread rest is drained when it is dropped.
 struct Drained {
     body: Body,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// The client is sending: it did not wait for `100 Continue`, or a read has triggered one.
-    is_coming: bool,
-    is_over: bool,
+    is_client_sending: bool,
+    is_finished: bool,
 }
 
 /// Wraps a body so that its rest is drained; `permits` bounds how many are drained at one time.
@@ -48,9 +48,9 @@ pub(super) fn drained(parts: &Parts, body: Body, permits: &Arc<Semaphore>) -> Bo
     let awaits_continue = parts.version < Version::HTTP_2 && expects_continue(&parts.headers);
     Body::new(Drained {
         body,
-        places: permits.clone(),
-        is_coming: !awaits_continue,
-        is_over: false,
+        permits: permits.clone(),
+        is_client_sending: !awaits_continue,
+        is_finished: false,
     })
 }
 
@@ -68,9 +68,9 @@ impl http_body::Body for Drained {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        self.is_coming = true;
+        self.is_client_sending = true;
         let polled = Pin::new(&mut self.body).poll_frame(cx);
-        self.is_over |= matches!(polled, Poll::Ready(None | Some(Err(_))));
+        self.is_finished |= matches!(polled, Poll::Ready(None | Some(Err(_))));
         polled
     }
 
@@ -86,12 +86,12 @@ impl http_body::Body for Drained {
 impl Drop for Drained {
     fn drop(&mut self) {
         use http_body::Body as _;
-        if self.is_over || !self.is_coming || self.body.is_end_stream() {
+        if self.is_finished || !self.is_client_sending || self.body.is_end_stream() {
             return;
         }
 
-        let permit = self.places.clone().try_acquire_owned();
-        // Outside of a runtime the connection is gone, too.
+        let permit = self.permits.clone().try_acquire_owned();
+        // Without a runtime the connection is closed already, so there is nothing to drain.
         if let (Ok(permit), Ok(runtime)) = (permit, Handle::try_current()) {
             runtime.spawn(drain(std::mem::take(&mut self.body), permit));
         }
@@ -112,7 +112,8 @@ async fn drain(mut body: Body, permit: OwnedSemaphorePermit) {
         }
     };
 
-    // Timeout or not, the answer is on its way and the body is dropped.
+    // A timeout needs no handling: the response is already being sent, and the body is dropped
+    // either way.
     let _timed_out = timeout(DRAIN_TIME_MAX, discard).await;
     drop(permit);
 }

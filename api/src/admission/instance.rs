@@ -1,8 +1,8 @@
-//! Names the cluster in every answer, and refuses requests and health checks that are meant for
-//! another one.
+//! Identifies the cluster in every response, and refuses requests and health checks that are meant
+//! for another cluster.
 //!
-//! Running `cluster init` on each machine makes several clusters with one `cluster.id`; their
-//! instance ids differ.
+//! Running `cluster init` on each machine by mistake creates several clusters with the same
+//! `cluster.id`. Only their instance ids differ.
 
 use crate::app::App;
 use crate::error::ApiError;
@@ -36,7 +36,7 @@ pub(super) fn name(app: &App, headers: &mut HeaderMap) {
     }
 }
 
-/// Marks the answer of a node that may not know the present state of the cluster.
+/// Adds [`STALE_HEADER`] to a response if this node's state may be out of date.
 pub(super) fn mark_stale(app: &App, headers: &mut HeaderMap) {
     if app.cluster.read(|state| state.identity().is_none()) {
         headers.insert(STALE_HEADER, 0.into());
@@ -45,8 +45,8 @@ pub(super) fn mark_stale(app: &App, headers: &mut HeaderMap) {
     }
 }
 
-/// Refuses a request for another instance. A cluster without an instance id matches no requested
-/// one.
+/// Refuses a request that names another instance. If this cluster has no instance id, every request
+/// that names one is refused.
 pub(super) fn check(app: &App, headers: &HeaderMap) -> Result<(), ApiError> {
     let own = app.cluster.read(State::instance);
     let is_own = |requested: &HeaderValue| {
@@ -64,7 +64,7 @@ pub(super) fn check(app: &App, headers: &HeaderMap) -> Result<(), ApiError> {
     }
 }
 
-/// Whether a health check asks for this cluster, by its id or its instance, or for any.
+/// Checks that a health check names no cluster, or names this one by its cluster id or instance id.
 pub(crate) fn check_cluster_query(app: &App, query: Option<&str>) -> Result<(), String> {
     let instance = app.cluster.read(State::instance);
     let is_own = |requested: &str| {

@@ -31,7 +31,7 @@ impl<'a> KeyAccess<'a> {
         }
     }
 
-    /// Those of `keys` that the caller may use, in order.
+    /// Filters `keys` to those that the caller may use, keeping their order.
     pub(crate) fn among(&self, keys: Vec<PublicKey>) -> Vec<PublicKey> {
         match &self.policy {
             Some(policy) => self.authorizer.allowed_keys(policy, self.operation, keys),
@@ -69,8 +69,11 @@ impl<'a> KeyAccess<'a> {
     }
 
     /// Checks [`Self::all_of`] if the call names keys, and [`Self::every_key`] otherwise.
-    pub(crate) fn only(&self, named: Option<&BTreeSet<PublicKey>>) -> Result<(), ApiError> {
-        match named {
+    pub(crate) fn only(
+        &self,
+        requested_keys: Option<&BTreeSet<PublicKey>>,
+    ) -> Result<(), ApiError> {
+        match requested_keys {
             Some(keys) => self.all_of(&keys.iter().copied().collect::<Vec<_>>()),
             None => self.every_key_or("name yours"),
         }

@@ -1,13 +1,13 @@
-//! The listeners of the HTTP surface, and which credentials count on each.
+//! The kinds of HTTP listener, and which credentials each accepts.
 
 /// The listener that a router serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ListenerKind {
-    /// `api.listen`: the handshake requires a certificate; tokens count on top.
+    /// `api.listen`: the handshake requires a certificate; a token may be presented in addition.
     Api,
     /// `keymanager.listen`; `certificate` is whether the handshake requires one.
     KeyManager { certificate: bool },
-    /// `admin.listen`; likewise.
+    /// `admin.listen`; `certificate` is whether the handshake requires one.
     Admin { certificate: bool },
     /// `token-door.listen`: signing with a token of the cluster, which may come as a Basic
     /// password. No access tokens.

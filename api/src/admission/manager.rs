@@ -6,9 +6,10 @@
 //! | own listener, certificates optional, with a token file | its token | who has the verb |
 //! | own listener, certificates optional, without one | an administrator's certificate | who has the verb |
 //!
-//! Where certificates are required and there is a token file, its token is required on top.
+//! If the listener requires certificates and a token file is configured, the caller needs both the
+//! certificate and that token.
 
-use super::admin::{Admin, by_token_file};
+use super::admin::{Admin, authorize_by_token_file};
 use super::authenticate::authenticate;
 use super::authorize::{Requirement, authorize, record_refusal};
 use super::caller::{Caller, unauthenticated};
@@ -47,17 +48,17 @@ impl FromRequestParts<Arc<ListenerState>> for Manager {
             .get::<Peer>()
             .map(|peer| peer.addr.ip().to_string())
             .unwrap_or_default();
-        let needs = Requirement::of(parts)?;
+        let requirement = Requirement::of(parts)?;
 
-        let admitted = admit(parts, shared, &auth.proof, needs).await;
-        let within_rate = match &admitted {
+        let admitted = admit(parts, shared, &auth.proof, requirement).await;
+        let rate_check = match &admitted {
             Ok(caller) if caller.is_named() => auth.admitted.take(&caller.name(), Instant::now()),
             Ok(_) => auth.admitted.take(&address, Instant::now()),
             Err(_) => auth.refused.take(&address, Instant::now()),
         };
 
-        let (actor, error) = match (within_rate, admitted) {
-            (Ok(()), Ok(caller)) => return Ok(Self(Admin::new(shared, caller, needs))),
+        let (actor, error) = match (rate_check, admitted) {
+            (Ok(()), Ok(caller)) => return Ok(Self(Admin::new(shared, caller, requirement))),
             (Ok(()), Err(refused)) => refused,
             (Err(seconds), Ok(caller)) => {
                 (caller.actor(), too_many(Exhausted::KeyManager, seconds))
@@ -76,7 +77,8 @@ impl FromRequestParts<Arc<ListenerState>> for Manager {
     }
 }
 
-/// Returns the caller if it is permitted, and otherwise its apparent identity with the error.
+/// Returns the caller if it is permitted. Otherwise returns the error, with the identity to record
+/// in the audit log.
 async fn admit(
     parts: &Parts,
     shared: &ListenerState,
@@ -96,16 +98,17 @@ async fn check(
     shared: &ListenerState,
     proof: &KeyManagerProof,
     caller: &Caller,
-    needs: Requirement,
+    requirement: Requirement,
 ) -> Result<(), ApiError> {
     let cluster = &shared.app.cluster;
     let no_token = || Err(ApiError::Unauthorized(NO_TOKEN.to_owned()));
 
     if let KeyManagerProof::Token(_) = proof {
         if caller.has_node_token {
-            // This node may not yet have applied a policy, which would end the token file's access.
+            // Once a policy exists, the token file grants nothing by itself. The barrier ensures
+            // that this node has not missed a new policy.
             shared.app.barrier().await?;
-            if let Some(decision) = by_token_file(shared, caller) {
+            if let Some(decision) = authorize_by_token_file(shared, caller) {
                 return decision;
             }
         } else if cluster.read(|state| state.policy().is_none()) {
@@ -114,9 +117,9 @@ async fn check(
         }
     }
 
-    authorize(shared, caller, needs).await?;
-    let wants_token_on_top = matches!(proof, KeyManagerProof::AdminCertificate { token: Some(_) });
-    if wants_token_on_top && !caller.has_node_token {
+    authorize(shared, caller, requirement).await?;
+    let also_requires_token = matches!(proof, KeyManagerProof::AdminCertificate { token: Some(_) });
+    if also_requires_token && !caller.has_node_token {
         no_token()
     } else {
         Ok(())

@@ -33,7 +33,8 @@ use tokio::sync::Semaphore;
 /// The state of the checks that run before routing.
 pub(crate) struct Admission {
     listener: ListenerKind,
-    /// This node's own list; the policy's narrows it.
+    /// The hosts allowed by this node's configuration. The policy's host list can only restrict
+    /// them further.
     hosts: HostAllowlist,
     /// One permit per unwanted body that is read to its end so that the client sees the answer.
     drains: Arc<Semaphore>,
@@ -66,10 +67,10 @@ impl Admission {
             result => result?,
         }
 
-        let bounds = self.shared.as_ref().map(|shared| shared.bounds.now());
-        bounds
+        let source_rules = self.shared.as_ref().map(|shared| shared.bounds.now());
+        source_rules
             .as_ref()
-            .and_then(|bounds| bounds.hosts())
+            .and_then(|source_rules| source_rules.hosts())
             .map_or(Ok(()), |hosts| hosts.check(parts))
     }
 
@@ -164,8 +165,8 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
     let peer = parts.extensions.get::<Peer>().map(|peer| peer.addr);
     parts.extensions.insert(target.clone());
 
-    // After a panic nothing of the request is used again, and shared state survives one: locks are
-    // held over reads and single assignments only.
+    // Catching a panic is safe: no part of the request is used again, and shared state stays
+    // consistent because locks are held only for reads and single assignments.
     let result = match admission.shared.as_ref().map_or(Ok(()), |shared| {
         instance::check(&shared.app, &parts.headers)
     }) {
@@ -182,7 +183,7 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
     });
 
     if version >= Version::HTTP_2 {
-        // RFC 9113, 8.2.2: connections are not managed by headers there.
+        // HTTP/2 forbids the `Connection` header (RFC 9113, 8.2.2).
         response.headers_mut().remove(CONNECTION);
     }
 
@@ -247,8 +248,8 @@ pub(crate) async fn enter(
     }
 }
 
-/// Remembers who checks this node's health. The token listener requires no certificate, so there
-/// the caller must authenticate.
+/// Records who checks this node's health. The token listener requires no certificate, so a health
+/// check on that listener must authenticate.
 pub(crate) async fn health_check(
     State(shared): State<Arc<ListenerState>>,
     request: Request,

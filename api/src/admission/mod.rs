@@ -2,7 +2,7 @@
 //!
 //! [`middleware`] checks host and path. Handlers then demand proof of authorization as an
 //! extractor: [`Client`] or [`Admin`]. [`body`] reads bodies within their limits, and [`drain`]
-//! discards what nobody read.
+//! discards bodies that no handler read.
 
 mod admin;
 pub(crate) mod authenticate;

@@ -6,7 +6,7 @@
 use http::Uri;
 use http::uri::PathAndQuery;
 
-/// Path and query as the client sent them, for a redirect to repeat.
+/// The path and query exactly as the client sent them, for use in a redirect.
 #[derive(Debug, Clone)]
 pub(crate) struct OriginalTarget(pub(crate) PathAndQuery);
 

@@ -1,9 +1,10 @@
 //! Decides whether a caller may perform an operation, by the policy of a given state.
 //!
-//! Without a policy the configured names decide: `api.admins` may do everything, `api.clients` may
-//! sign and list, and nobody gets commitments. With one, only the policy grants; this node's
-//! `api.clients` and administrators' CA can only restrict. The policy's addresses and hosts are
-//! part of every decision, so they come from the same state as its roles.
+//! Without a policy, the names in the configuration decide: `api.admins` may do everything,
+//! `api.clients` may sign and list keys, and nobody may sign commitments. With a policy, only the
+//! policy grants permissions; this node's `api.clients` and administrators' CA can only restrict
+//! them. Every decision also checks the policy's addresses and hosts, so that these come from the
+//! same state as the roles.
 
 use super::caller::Caller;
 use super::listener::ListenerKind;
@@ -32,7 +33,7 @@ pub(crate) struct Authorizer<'a> {
 }
 
 impl Authorizer<'_> {
-    /// Whether the caller may do this, with `key` if one is named.
+    /// Decides whether the caller may perform `operation`, on `key` if one is given.
     pub(crate) fn may(
         &self,
         state: &State,
@@ -47,8 +48,8 @@ impl Authorizer<'_> {
         self.may_under(policy, state, operation, key)
     }
 
-    /// [`Self::may`] under another policy than the state's, from any address and host. Tokens are
-    /// those of the state.
+    /// Like [`Self::may`], but under `policy` instead of the state's policy, and without checking
+    /// the address and host. Tokens are still looked up in `state`.
     pub(crate) fn may_under(
         &self,
         policy: &Policy,
@@ -89,8 +90,8 @@ impl Authorizer<'_> {
         })
     }
 
-    /// Whether this may be signed for the caller. `now` is the slot of the clock when the request
-    /// was admitted.
+    /// Decides whether `request` may be signed for the caller. `now` is the wall-clock slot at
+    /// which the request was admitted.
     pub(super) fn may_sign(
         &self,
         state: &State,
@@ -186,10 +187,10 @@ impl Authorizer<'_> {
 
     /// Checks the policy's addresses and hosts.
     fn check_bounds(&self, policy: &Arc<Policy>, operation: Operation) -> Result<(), String> {
-        let bounds = self.shared.bounds.of(policy);
-        bounds.check_address(operation, self.caller.peer.addr.ip())?;
+        let source_rules = self.shared.bounds.of(policy);
+        source_rules.check_address(operation, self.caller.peer.addr.ip())?;
 
-        if bounds
+        if source_rules
             .hosts()
             .is_some_and(|hosts| !self.caller.hosts.iter().all(|host| hosts.allows(host)))
         {
@@ -199,8 +200,9 @@ impl Authorizer<'_> {
         Ok(())
     }
 
-    /// The caller's credentials, less a certificate that this node's configuration rules out for
-    /// `operation`. Where the listener requires a certificate, such a caller is refused.
+    /// The caller's credentials, without its certificate if this node's configuration does not
+    /// accept that certificate for `operation`. If the listener requires a certificate, such a
+    /// caller is refused.
     fn credentials(&self, operation: Operation) -> Result<policy::Caller<'_>, String> {
         let (is_accepted, reason) = match operation {
             Operation::Sign(_) | Operation::ListKeys => (

@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A caller is recent for this long: more than two epochs, in each of which every validator has a
-/// duty.
+/// How long a caller counts as recent. This is more than two epochs, and every validator has a duty
+/// in each epoch, so no active validator client is missed.
 pub(crate) const WINDOW: Duration = Duration::from_secs(15 * 60);
 
 /// Beyond this many, the caller that was seen longest ago is forgotten.
@@ -85,7 +85,7 @@ impl RecentCallers {
         );
     }
 
-    /// Those seen within [`WINDOW`], the busiest first.
+    /// The callers seen within [`WINDOW`], the busiest first.
     pub(crate) fn list(&self) -> Vec<RecentCaller> {
         let callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let recent = callers

@@ -1,7 +1,7 @@
 //! The policy's lists of hosts and addresses, parsed once per policy.
 //!
-//! A list that does not parse allows nobody. `policy apply` refuses such a list, so only a newer
-//! version can have stored it.
+//! A list that does not parse allows nobody. `policy apply` refuses such a list, so it can only
+//! have been stored by a newer release.
 
 use consigner_base::error::one_line;
 use consigner_net::{HostAllowlist, IpAllowlist};
@@ -14,16 +14,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// The groups of endpoints that a policy has address lists for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AddressGroup {
-    /// Signing, and listing what can be signed with.
+    /// Signing, and listing the public keys.
     Sign,
     KeyManager,
     Admin,
     Metrics,
 }
 
-/// The addresses that the policy admits to a listener that serves these groups: the union of their
-/// lists, or everybody if one group has none. For the check before a handshake; each request is
-/// then checked against its own group's list.
+/// The addresses that may connect to a listener that serves these groups: the union of the groups'
+/// lists, or every address if one group has no list. This is checked before the TLS handshake; each
+/// request is then checked against the list of its own group.
 #[must_use]
 pub fn policy_addresses(state: &State, groups: &[AddressGroup]) -> IpAllowlist {
     let Some(policy) = state.policy() else {
@@ -83,7 +83,7 @@ impl SourceRules {
         })
     }
 
-    /// The hosts that requests may name; `None`: any that the node's own list has.
+    /// The hosts that requests may name; `None` if only the node's own allowlist applies.
     pub(crate) const fn hosts(&self) -> Option<&HostAllowlist> {
         self.hosts.as_ref()
     }
@@ -137,7 +137,7 @@ fn entries_of(policy: &Policy, group: AddressGroup) -> Option<&[String]> {
 /// The parsed rules of the most recently used policy.
 pub(crate) struct SourceRulesCache {
     cluster: Cluster,
-    known: Mutex<CachedRules>,
+    cached: Mutex<CachedRules>,
 }
 
 #[derive(Default)]
@@ -150,7 +150,7 @@ impl SourceRulesCache {
     pub(crate) fn new(cluster: Cluster) -> Self {
         Self {
             cluster,
-            known: Mutex::default(),
+            cached: Mutex::default(),
         }
     }
 
@@ -165,13 +165,13 @@ impl SourceRulesCache {
     }
 
     fn bounds_of(&self, current: Option<Arc<Policy>>) -> Arc<SourceRules> {
-        let mut cached = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         if cached.policy.as_ref().map(Arc::as_ptr) != current.as_ref().map(Arc::as_ptr) {
-            let bounds = current.as_ref().map_or_else(
+            let rules = current.as_ref().map_or_else(
                 || Ok(SourceRules::default()),
                 |policy| SourceRules::of(policy),
             );
-            let bounds = bounds.unwrap_or_else(|error| {
+            let rules = rules.unwrap_or_else(|error| {
                 tracing::error!(
                     why = error,
                     "cannot parse the policy's hosts or addresses; refusing all requests"
@@ -180,7 +180,7 @@ impl SourceRulesCache {
             });
             *cached = CachedRules {
                 policy: current,
-                bounds: Arc::new(bounds),
+                bounds: Arc::new(rules),
             };
         }
 

@@ -86,7 +86,8 @@ impl Auditor {
         }
     }
 
-    /// [`Self::record_rate_limited`] without a line in the log, for events that have one already.
+    /// Like [`Self::record_rate_limited`], but writes nothing to the process log, for events that
+    /// the caller has already logged.
     pub(crate) fn record_unlogged_rate_limited(&self, limit: AuditRateLimit, event: &Event<'_>) {
         count(event);
         if self.may_write(limit, event.actor) {
@@ -94,7 +95,7 @@ impl Auditor {
         }
     }
 
-    /// Records something that has been the case since `time_ms`, without a line in the log.
+    /// Records a state that began at `time_ms`, without writing to the process log.
     pub(crate) fn record_unlogged_since(&self, time_ms: u64, event: &Event<'_>) {
         self.0.sink.note(AuditEntry {
             time_ms,

@@ -11,7 +11,8 @@ pub struct Actor {
     /// policy matched, `token` for a caller with only the key manager API's token, `node` for the
     /// node itself.
     pub identity: String,
-    /// How the identity was proved: a certificate may be named `node` or `token`, too.
+    /// How the identity was proved. The name alone is ambiguous, because a certificate may also be
+    /// named `node` or `token`.
     pub proof: Proof,
     /// Where the call came from; `None` for the node itself.
     pub address: Option<SocketAddr>,
@@ -24,7 +25,8 @@ pub struct Actor {
 pub enum Proof {
     /// A client certificate of the configured CA.
     Certificate,
-    /// A token, without a certificate; in a refused attempt, the lack of the right one.
+    /// A token, without a certificate. Also used for a refused attempt with a wrong or missing
+    /// token.
     Token,
     /// An access token of the configured issuer, without a certificate.
     Jwt,

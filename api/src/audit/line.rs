@@ -29,7 +29,8 @@ pub trait AuditSink: Send + Sync {
     /// next record.
     fn note(&self, line: AuditEntry);
 
-    /// Writes a record and resolves once it is on disk. After an error it may or may not be.
+    /// Writes a record and resolves once it is on disk. After an error, the record may or may not
+    /// have been written.
     fn keep(&self, line: AuditEntry) -> BoxFuture<'_, Result<(), String>>;
 
     /// Passes the stored lines to `take` until it breaks, oldest first, starting at `since_ms` or

@@ -9,8 +9,8 @@
 //!
 //! No change goes unrecorded: its `begun` record is on disk before anything is proposed, or else
 //! the change is refused with status 503. If the outcome cannot be written, or the process dies
-//! first, `begun` stands alone and the outcome must be looked up in the cluster. The caller then
-//! gets a 503 as well, and may repeat the call.
+//! first, the log has only the `begun` record, and the outcome must be looked up in the cluster. If
+//! the write failed, the caller also gets a 503 and may repeat the call.
 
 mod auditor;
 mod event;

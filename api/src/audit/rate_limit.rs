@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-/// Enough to record every caller of a misconfigured site. A sustained flood writes about 50 MB a
-/// day.
+/// The limit for unauthenticated callers: enough to record every caller of a misconfigured site. A
+/// sustained flood writes about 50 MB a day.
 const STRANGERS: RateLimit = RateLimit {
     burst: 100,
     per_second: 1,
@@ -39,13 +39,13 @@ const CALLERS_AT_FULL_RATE: u32 = 4;
 pub enum AuditRateLimit {
     /// Connections refused by their address.
     Connections,
-    /// Requests that name a foreign host.
+    /// Requests whose `Host` is not allowed.
     Hosts,
     /// Refused credentials, and callers without any.
     Credentials,
     /// Callers that are known, but may not do what they ask for.
     Denied,
-    /// Calls beyond a rate, or during a back-off.
+    /// Calls over a rate limit, or during a back-off.
     TooMany,
     /// Denied calls of administrators and key managers. Kept apart so that a flood of denied sign
     /// requests cannot hide them.
@@ -62,7 +62,7 @@ pub enum AuditRateLimit {
     Registered,
     /// Commitments of Commit-Boost modules that were signed.
     Committed,
-    /// Refusals of and by the keyholder.
+    /// The keyholder refused a request, or the node refused the keyholder.
     Keyholder,
 }
 
@@ -113,8 +113,9 @@ struct Budget {
 }
 
 impl Budgets {
-    /// Returns whether a record may be written, and counts it if not. Unless a report is due
-    /// already, it then calls `schedule_report`, which returns whether it succeeded.
+    /// Returns whether a record may be written. If not, the record is counted as dropped and,
+    /// unless a report is already scheduled, `schedule_report` is called; it returns whether it
+    /// scheduled one.
     pub(super) fn take(
         &self,
         kind: AuditRateLimit,

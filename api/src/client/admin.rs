@@ -27,7 +27,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Its ids as text, if it names any.
+    /// The endpoint's cluster and instance ids as text, if it reported any.
     #[must_use]
     pub fn ids(&self) -> Option<String> {
         let cluster = self.cluster.as_ref()?;
@@ -39,7 +39,8 @@ impl Endpoint {
     }
 }
 
-/// Whether all can be nodes of one cluster. A node that names no id fits any cluster.
+/// Whether all endpoints could be nodes of one cluster. A node that reports no id matches any
+/// cluster.
 #[must_use]
 pub fn are_one_cluster(endpoints: &[Endpoint]) -> bool {
     let at_most_one = |ids: BTreeSet<&String>| ids.len() < 2;

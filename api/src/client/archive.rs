@@ -11,7 +11,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct NodeReply {
     pub endpoint: String,
-    /// Its view, or why there is none.
+    /// The node's view of the archive, or the error.
     pub view: Result<ArchiveView, CallError>,
 }
 

@@ -10,14 +10,14 @@ use std::sync::PoisonError;
 pub(super) const NO_CLUSTER: &str =
     " (this node is not in a cluster: it is new, wiped or not initialised)";
 
-/// How current a node is, by its last answer. Greater is better.
+/// How up to date a node is, according to its last response. Greater is better.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Contact {
-    /// It is in no cluster.
+    /// The node is in no cluster.
     Empty,
-    /// It is cut off or was removed, and has applied this log index.
+    /// The node is cut off or was removed; the value is its applied log index.
     Stale(u64),
-    /// It is in contact with a quorum, or its version is too old to report this.
+    /// The node is in contact with a quorum, or runs a release too old to report otherwise.
     #[default]
     Current,
 }
@@ -34,12 +34,12 @@ impl Contact {
         }
     }
 
-    /// Whether this answer ends the search. A stale node's answer is final for a write, which may
-    /// have changed something.
+    /// Whether to return this response instead of trying the next endpoint. A stale node's response
+    /// to a write is final, because the write may have changed something.
     pub(super) fn is_final(self, status: StatusCode, is_read: bool) -> bool {
         match status {
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::MISDIRECTED_REQUEST => false,
-            // It does not know the cluster's policy.
+            // A node without a cluster does not have the policy, so its denial means nothing.
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if self == Self::Empty => false,
             _ => self == Self::Current || !is_read,
         }
@@ -86,7 +86,7 @@ impl CallError {
 }
 
 impl ClusterClient {
-    /// Whether another endpoint is worth a try after this error of the last call.
+    /// Whether another endpoint is worth trying, given that the last call failed with `error`.
     pub fn gives_way(&self, error: &CallError) -> bool {
         let contact = *self.contact.lock().unwrap_or_else(PoisonError::into_inner);
         error.may_pass()

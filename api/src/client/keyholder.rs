@@ -17,9 +17,9 @@ pub const BALANCER_TRIES: usize = 8;
 /// A node's report on its keyholder.
 #[derive(Debug, Clone)]
 pub struct KeyholderEvidence {
-    /// What an attestation document must contain.
+    /// The nonce that the attestation document must contain.
     pub nonce: Root,
-    /// `None` from a release that knows no keyholder.
+    /// `None` if the node runs a release without keyholder support.
     pub report: Option<KeyholderReport>,
 }
 
@@ -45,7 +45,7 @@ pub async fn show(node: &ClusterClient) -> Result<KeyholderEvidence, CallError> 
     }
 }
 
-/// Gives a keyholder a master key, and returns its status once the keys have opened.
+/// Gives a keyholder a master key, and returns its status once the keys are unsealed.
 pub async fn unlock(node: &ClusterClient, request: &Unlock) -> Result<KeyholderStatus, CallError> {
     post_parcels(
         node,
@@ -56,8 +56,9 @@ pub async fn unlock(node: &ClusterClient, request: &Unlock) -> Result<KeyholderS
     .json()
 }
 
-/// Posts a request that only one keyholder can open. If a load balancer leads it to another node,
-/// it is sent again on a new connection. The last such refusal is a 421.
+/// Posts a request that only one keyholder can decrypt. If a load balancer routes it to another
+/// node, it is sent again on a new connection. If every try reaches the wrong node, the result is a
+/// 421.
 pub(super) async fn post_parcels(
     node: &ClusterClient,
     path: &str,
@@ -89,7 +90,7 @@ pub(super) async fn post_parcels(
 pub struct Visit<T> {
     /// The node's id, if it is known.
     pub node: Option<u64>,
-    /// Where it was asked; `None` for a member without a known address.
+    /// The URL that was tried; `None` for a member without a known address.
     pub url: Option<String>,
     /// The result of the visit, or why the node was not reached.
     pub outcome: Result<T, String>,

@@ -41,13 +41,13 @@ pub async fn idle(client: &ClusterClient, idle_for: IdleFor) -> Result<IdleRepor
     client.get_json(&path, QUICK_TIMEOUT).await?.json()
 }
 
-/// Imports secrets with their `history` (EIP-3076, as text); one answer per secret, in order. A key
-/// that was deleted in the cluster needs its history since then, and one that ran on two signers is
-/// refused, unless `accept` names it.
+/// Imports secrets with their `history` (EIP-3076, as text), and returns one result per secret, in
+/// order. Unless it is listed in `accept`, a key is refused if it ran on two signers, or if it was
+/// deleted from the cluster and comes without its history since then.
 ///
-/// With a `recipient`, only that keyholder can read the secrets. Without, they travel unencrypted
-/// inside mutual TLS: a password sent along with them would hide nothing. This works whether or not
-/// the key manager API is served.
+/// With a `recipient`, only that keyholder can read the secrets. Otherwise they are protected by
+/// mutual TLS alone, since a password sent along with them would add nothing. This works whether or
+/// not the key manager API is served.
 ///
 /// After an error it is unknown which keys were imported; the call may be repeated.
 pub async fn import(

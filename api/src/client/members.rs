@@ -23,8 +23,8 @@ pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
         }
     }
 
-    // A node that was wiped or removed has an outdated member list, so the most advanced one
-    // counts.
+    // A node that was wiped or removed has an outdated member list, so use the list of the node
+    // with the highest applied index.
     let applied = |status: &ClusterStatus| {
         status
             .nodes

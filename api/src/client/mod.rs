@@ -50,7 +50,7 @@ pub struct ClusterClient {
     /// The instance id in the first answer. It is pinned because the endpoints may, by mistake,
     /// belong to several clusters.
     instance: Arc<OnceLock<HeaderValue>>,
-    /// How current the node was that answered last.
+    /// How up to date the node that responded last was.
     contact: Arc<Mutex<Contact>>,
 }
 
@@ -60,7 +60,7 @@ pub enum CallError {
     /// Certificates cannot be used.
     #[error("cannot use the client certificate")]
     Tls(#[from] TlsError),
-    /// This machine cannot make a nonce, or encrypt a secret.
+    /// This machine could not generate a nonce or encrypt a secret.
     #[error("{0}")]
     Crypto(String),
     #[error("no endpoint given")]
@@ -82,8 +82,9 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// Whether the node does not know the path, like a node of an earlier release. A node that
-    /// serves the path on another port also answers 404, but names that port's setting.
+    /// Whether the node does not know the path, for example because it runs an older release. A
+    /// node that serves the path on another port also answers 404, but its message names that
+    /// port's setting.
     pub fn is_unknown_path(&self) -> bool {
         matches!(self, Self::Status { status: StatusCode::NOT_FOUND, message, .. } if !message.contains("admin.listen"))
     }
@@ -171,9 +172,9 @@ impl ClusterClient {
         self.instance.get()?.to_str().ok()
     }
 
-    /// Sends a request to the first endpoint that answers. Skips a node that answers 503, belongs
-    /// to another cluster than the first that answered, is not in the cluster, or is out of
-    /// contact. If all are skipped, returns the most informative answer.
+    /// Sends a request to the first endpoint that responds. A node is skipped if it answers 503,
+    /// belongs to a different cluster than the first node that responded, is not in a cluster, or
+    /// is out of contact with a quorum. If all are skipped, returns the most informative response.
     pub async fn call(
         &self,
         method: Method,

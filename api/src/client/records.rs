@@ -8,8 +8,8 @@ use crate::wire::{
 use consigner_rules::PublicKey;
 use std::time::Duration;
 
-/// The most keys named in a URL, which has room for about 600. For more, the client fetches all and
-/// filters them.
+/// The most keys to list in a URL, which has room for about 600. With more keys, the client fetches
+/// the data for all keys and filters it locally.
 const QUERY_KEYS_MAX: usize = 200;
 
 /// How long a request is retried while the node is busy with another history, or during an

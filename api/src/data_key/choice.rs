@@ -1,13 +1,15 @@
 //! Chooses the data key for new keys from the members' reports.
 //!
-//! Every member must have it open. A member that cannot be reached must not end up worse off: it
-//! needs a data key that already holds keys in any case, and in a cluster without keys it has
-//! nothing to lose.
+//! Every member must have unsealed the chosen data key. An unreachable member cannot confirm that,
+//! so the choice must not make it worse off. A data key that already seals keys is acceptable,
+//! because the member needs it anyway; so is any data key in a cluster without keys, where the
+//! member has nothing to lose.
 
 use consigner_raft::{DataKeyHealth, Description, Sealing};
 use std::collections::BTreeMap;
 
-/// The [`consigner_raft::SealerHealth::error`] of a member whose first attempt is still running.
+/// The [`consigner_raft::SealerHealth::error`] of a member that is still making its first attempt
+/// to unseal a data key.
 pub(super) const BEING_OPENED: &str = "being opened";
 
 /// The prefix of [`consigner_keys::Keyholder::trouble`].
@@ -18,7 +20,7 @@ const NO_KEYHOLDER: &str = "no keyholder";
 pub(super) struct DataKeyUsage {
     pub(super) id: [u8; 16],
     pub(super) sealer: String,
-    /// Keys sealed under it.
+    /// How many keys are sealed under this data key.
     pub(super) keys: usize,
 }
 
@@ -33,7 +35,7 @@ pub(super) struct MemberViews {
 enum Obstacle {
     Opening,
     Closed(String),
-    /// It is open, but would not be after a restart.
+    /// The data key is unsealed now, but could not be unsealed again after a restart.
     Lapsed(String),
     Unknown(String),
 }
@@ -60,13 +62,14 @@ impl MemberViews {
         self.blockers(data_key).next().is_none()
     }
 
-    /// Whether it is wrapped under the master key in use, according to all members that report
-    /// this.
+    /// Whether the data key is wrapped under the current master key, according to every member that
+    /// reports on it.
     pub(super) fn is_current(&self, data_key: &DataKeyUsage) -> bool {
         self.healths(data_key).all(|health| health.current)
     }
 
-    /// Whether a better data key than [`Self::best`] only waits for members that are opening it.
+    /// Whether a better data key than [`Self::best`] will be usable once the members finish
+    /// unsealing it.
     pub(super) fn is_pending(&self) -> bool {
         let best = self.best();
         let is_better =
@@ -83,13 +86,14 @@ impl MemberViews {
 
     /// Whether a new data key is wanted, and every member can be expected to open it.
     pub(super) fn wants_new(&self) -> bool {
-        let serves = |data_key| {
+        let is_healthy_on_a_member = |data_key| {
             self.healths(data_key)
                 .any(|health| health.open && health.error.is_none())
         };
 
-        let exists = self.held.iter().any(|data_key| {
-            self.is_current(data_key) && (self.is_usable(data_key) || serves(data_key))
+        let has_current = self.held.iter().any(|data_key| {
+            self.is_current(data_key)
+                && (self.is_usable(data_key) || is_healthy_on_a_member(data_key))
         });
 
         let may_open = |member: &Result<Description, String>| match member {
@@ -97,15 +101,17 @@ impl MemberViews {
                 sealing: Some(sealing),
                 ..
             }) => sealing.error.is_none(),
-            // An earlier version does not name its master key; trying is the last resort.
+            // A member on an older release does not report its master key, so try a new data key
+            // only if no existing one is usable.
             Ok(_) => self.best().is_none(),
             Err(_) => !self.has_keys(),
         };
 
-        !exists && self.disagreement().is_none() && self.members.values().all(may_open)
+        !has_current && self.disagreement().is_none() && self.members.values().all(may_open)
     }
 
-    /// Why there is no [`Self::best`], and what to do; `failure` is why no data key could be made.
+    /// Explains why there is no [`Self::best`], and what to do. `failure` is the error from
+    /// creating a data key, if that was tried.
     pub(super) fn refusal(&self, failure: Option<String>) -> String {
         let mut reasons: Vec<String> = self.disagreement().into_iter().chain(failure).collect();
 
@@ -199,8 +205,8 @@ fn obstacle(member: &Result<Description, String>, data_key: &DataKeyUsage) -> Op
         ))
     };
     let Some(sealing) = &description.sealing else {
-        // An earlier version reports only whether all data keys of a sealer are open, and how many
-        // keys are not.
+        // An older release reports only whether all data keys of a sealer are unsealed, and how
+        // many validator keys are still sealed.
         let Some(sealer) = description
             .sealers
             .iter()
@@ -235,7 +241,7 @@ fn obstacle(member: &Result<Description, String>, data_key: &DataKeyUsage) -> Op
         .as_ref()
         .filter(|reason| reason.starts_with(NO_KEYHOLDER))
     {
-        // It signs nothing, like a member that is down.
+        // A member without its keyholder signs nothing, so treat it like a member that is down.
         Some(Obstacle::Unknown(reason.clone()))
     } else {
         Some(error.clone().map_or(Obstacle::Opening, Obstacle::Closed))

@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 /// How long members may take to open a data key; a healthy sealer answers in milliseconds.
 const OPENING_DEADLINE: Duration = Duration::from_secs(10);
 
-/// How long members may take to receive one.
+/// How long members may take to receive a new data key.
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(3);
 
-/// The polling interval while members are opening one.
+/// The polling interval while members are unsealing a data key.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A node's report to its peers about its sealers and keys.
@@ -69,7 +69,8 @@ pub fn describe_keys(key_loader: &KeyLoader) -> Description {
     }
 }
 
-/// [`current_data_key`] behind a barrier, so that the removal of the last one is seen.
+/// Like [`current_data_key`], but after a barrier, so that a data key that was just removed is not
+/// chosen again.
 pub(crate) async fn renewed_data_key(
     cluster: &Cluster,
     key_loader: &Arc<KeyLoader>,
@@ -81,8 +82,9 @@ pub(crate) async fn renewed_data_key(
     current_data_key(cluster, key_loader).await
 }
 
-/// The data key to seal new keys under: the old one while members are moving to another master key.
-/// The error says which members cannot open what, and what to do.
+/// The data key to seal new keys under. While the members are moving to another master key, that is
+/// still the old data key. The error says which members cannot unseal which data key, and what to
+/// do.
 pub(crate) async fn current_data_key(
     cluster: &Cluster,
     key_loader: &Arc<KeyLoader>,
@@ -93,7 +95,7 @@ pub(crate) async fn current_data_key(
     if views.wants_new() {
         match add_data_key(cluster, key_loader, None).await {
             Ok(id) => {
-                // This node, too, must have applied it.
+                // Wait until this node has applied the new data key.
                 cluster
                     .barrier(BARRIER_DEADLINE)
                     .await
@@ -104,6 +106,8 @@ pub(crate) async fn current_data_key(
                     .iter()
                     .any(|data_key| data_key.id == id && !views.is_usable(data_key))
                 {
+                    // Some member cannot use the new data key, so remove it. If that fails, a later
+                    // rewrap does.
                     let _left_to_rewrap = cluster
                         .commit(proposal::remove_data_key(id), COMMIT_DEADLINE)
                         .await;
@@ -147,7 +151,8 @@ pub(crate) async fn objection(cluster: &Cluster, key_loader: &KeyLoader) -> Opti
     }
 }
 
-/// Asks all members, and again while one of them is opening a better data key.
+/// Collects the reports of all members, and polls while one of them is still unsealing a better
+/// data key.
 async fn survey(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
     let deadline = Instant::now() + OPENING_DEADLINE;
     loop {
@@ -228,7 +233,8 @@ pub(crate) async fn add_data_key(
         Err(error) => Err(one_line(&error)),
     };
 
-    // If it was committed after all, it is opened again from the state.
+    // Discarding is safe even if the commit did succeed: the data key is then unsealed again from
+    // the state.
     added
         .map(|_| id)
         .inspect_err(|_| key_loader.discard_data_key(&id))

@@ -1,5 +1,5 @@
-//! What the archive says about a duty: this node's own rows, and the database for those that have
-//! left the node.
+//! Searches the archive for a duty: first this node's own rows, then the database for rows that the
+//! node no longer has.
 
 use super::question::{Period, Question};
 use crate::app::App;
@@ -33,8 +33,8 @@ pub(super) struct ArchiveEvidence {
     pub records: Vec<Record>,
     /// Changes of the key and its floors.
     pub events: Vec<DutyEvent>,
-    /// The seconds in which the cluster signed for any validator, each with a node that was asked
-    /// then.
+    /// The seconds in which the cluster signed for any validator, each with the node that received
+    /// the request.
     pub activity: BTreeSet<(u64, Option<u64>)>,
     /// Blocks and attestations of other validators while the duty was due.
     pub signed_for_others: u64,
@@ -59,16 +59,16 @@ pub(super) struct Record {
     pub conflicts_with: Option<String>,
 }
 
-/// Searches this node's archive, then the database. `turn` is held until the disk has been read,
+/// Searches this node's archive, then the database. `permit` is held until the disk has been read,
 /// even if the request is dropped.
 pub(super) async fn search(
     app: &Arc<App>,
     question: Question,
-    turn: SemaphorePermit<'static>,
+    permit: SemaphorePermit<'static>,
 ) -> Result<ArchiveEvidence, ApiError> {
     let cluster = app.cluster.clone();
-    let (mut evidence, _turn) =
-        compute(move || (search_this_node(&cluster, &question), turn)).await?;
+    let (mut evidence, _permit) =
+        compute(move || (search_this_node(&cluster, &question), permit)).await?;
 
     if let Some(database) = app.archive.as_deref().filter(|_| evidence.gap.is_some()) {
         let search = tokio::time::timeout(
@@ -269,8 +269,8 @@ impl ArchiveEvidence {
         }
     }
 
-    /// The last second that lies wholly within the period and in which the cluster signed, through
-    /// this node if one is named. Returns its end.
+    /// The end of the last whole second within `period` in which the cluster signed. If `through`
+    /// is given, only requests to that node count.
     pub fn last_active_ms(&self, period: Period, through: Option<u64>) -> Option<u64> {
         let seconds = self
             .activity

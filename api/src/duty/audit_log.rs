@@ -18,23 +18,24 @@ const ITEMS_MAX: usize = 64;
 /// Refused callers with different names or reasons.
 const CALLERS_MAX: usize = 8;
 
-/// How the reason of a refused batch begins. Its keys are in the body, which was not read.
+/// The prefix of the audit reason for a refused batch request. Such a line names no key, because
+/// the keys are in the body, which was not read.
 const REFUSED_BATCH: &str = "POST /api/v1/eth2/sign:";
 
-/// A request is answered, and lines that were left out are counted, within this time.
+/// The longest delay before the audit log shows a request's outcome, or the count of dropped lines.
 const DELAY_MAX_MS: u64 = 15_000;
 
 /// Each member's evidence, or why there is none.
 pub(super) type Members = BTreeMap<u64, Result<NodeEvidence, String>>;
 
-/// Sent to the node that asked as JSON.
+/// One member's findings, sent as JSON to the node that is explaining the duty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct NodeEvidence {
     /// The time of the first line that was read.
     pub begins_ms: u64,
     pub requests: Vec<Request>,
-    /// Those that overlap the time at which the duty was due.
+    /// The outages that overlap the time at which the duty was due.
     pub outages: Vec<Outage>,
     pub elections: Vec<DutyEvent>,
     /// Connections and requests that were refused before they named a key.
@@ -66,7 +67,7 @@ impl Request {
         self.outcome == outcome.name()
     }
 
-    /// Whether it was answered before its type was known.
+    /// Whether the request was answered before its body was parsed, so that its type is unknown.
     pub fn is_unread(&self) -> bool {
         SigningType::by_name(&self.operation).is_none()
     }
@@ -93,7 +94,7 @@ pub(super) struct Outage {
     pub is_crash: bool,
 }
 
-/// Blocks on the disk.
+/// Searches this node's audit log. Blocks on disk I/O.
 pub(super) fn search(audit: &Auditor, question: &Question) -> Result<NodeEvidence, String> {
     let started = Instant::now();
     let mut reader = Reader::new(question);
@@ -222,8 +223,8 @@ impl<'a> Reader<'a> {
     }
 
     fn is_request_for_the_duty(&self, line: &StoredLine) -> bool {
-        // A caller that is not admitted has the key only in the path, which the reason quotes as it
-        // was sent.
+        // For a caller that was not admitted, the key appears only in the request path, which the
+        // reason quotes verbatim.
         if line.operation == Operation::Access.name() {
             return self.question.is_in_epoch(line.time_ms)
                 && line.reason.to_ascii_lowercase().contains(&self.pubkey[2..]);

@@ -15,7 +15,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A longer pause between two checks means that the process did not run.
 const FROZEN_AFTER_MS: u64 = 5_000;
 
-/// Some reasons change with every check, because they count something.
+/// The least time between two records that differ only in their reason. Some reasons contain a
+/// counter, and so change with every check.
 const NEW_REASON_AFTER_MS: u64 = 30_000;
 
 /// An unchanged state is recorded again this often, so that a reader need not go further back to
@@ -31,8 +32,8 @@ pub async fn record_availability(app: Arc<App>, node_ready: NodeReadiness) {
     let mut tick = Ticker::new(CHECK_INTERVAL);
 
     loop {
-        // Readiness also ends with time alone, as when a certificate expires, and a late tick shows
-        // a frozen process.
+        // Poll instead of waiting for events: readiness can end merely because time passes, as when
+        // a certificate expires, and a late tick reveals a frozen process.
         tick.tick().await;
 
         let leader = match app.cluster.leadership() {
@@ -76,7 +77,8 @@ impl Recorder {
         }
         self.checked_ms = now_ms;
 
-        // The first leader that a node hears of after its start may have led for days.
+        // Do not record the first leader seen after boot as an election, unless it is this node:
+        // that leader may have been elected days ago.
         self.leader = self.leader.or(leader.filter(|id| *id != self.node_id));
         if let Some(id) = leader.filter(|id| Some(*id) != self.leader) {
             self.leader = leader;
@@ -88,7 +90,7 @@ impl Recorder {
             );
         }
 
-        // The first start of a node has log lines of its own.
+        // Becoming ready for the first time after boot is logged elsewhere.
         let is_starting = self
             .readiness
             .as_ref()

@@ -1,4 +1,4 @@
-//! Weighs the evidence of the archive and the audit logs.
+//! Combines the evidence from the archive and the audit logs into a report on each duty.
 
 use super::archive::{ArchiveEvidence, Record};
 use super::audit_log::{Members, NodeEvidence, NodeRequest, Request};
@@ -15,7 +15,7 @@ use consigner_base::time::format_ms;
 use consigner_rules::{AgreedDuty, SigningType, Slot, Violation};
 use std::collections::BTreeSet;
 
-/// A request ends within this time of the record that it has caused.
+/// A request is answered within this time after the archive record that it caused.
 const ANSWER_TIME_MAX_MS: u64 = 10_000;
 
 /// Members learn of one election within this time of each other.
@@ -43,7 +43,7 @@ struct Evidence<'a> {
     question: &'a Question,
     archive: &'a ArchiveEvidence,
     members: &'a Members,
-    /// Those that have answered.
+    /// The members that responded.
     nodes: Vec<(u64, &'a NodeEvidence)>,
     /// Oldest first.
     requests: Vec<NodeRequest<'a>>,
@@ -175,7 +175,8 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    /// The slots with a record of a block. Without any, the one that was asked for, or none.
+    /// The slots in which a block was recorded or requested. If there are none, the result has one
+    /// entry: the slot in the question, or `None` for a whole epoch.
     fn block_slots(&self) -> BTreeSet<Option<Slot>> {
         let recorded = self.archive.records.iter().filter_map(|record| {
             let AgreedDuty::Block { slot } = record.duty else {
@@ -242,7 +243,7 @@ impl<'a> Evidence<'a> {
             })
     }
 
-    /// The node that was asked, if it may have died before it answered.
+    /// The node that received the request, if it may have crashed before it responded.
     fn maybe_dead_node(&self, record: &Record) -> Option<u64> {
         let node = record.node?;
         let back_ms = match self.members.get(&node)? {
@@ -275,7 +276,8 @@ impl<'a> Evidence<'a> {
         }
 
         if let Some(record) = self.records(duty).next() {
-            // A floor is the cluster's own precaution, and no fault of the request.
+            // Report a refusal by a floor as a failure: a floor is the cluster's own precaution,
+            // and the request was not at fault.
             let is_floor = matches!(
                 record.violation,
                 Some(Violation::BelowFloor(_) | Violation::SourceBelowFloor { .. })
@@ -352,8 +354,8 @@ impl<'a> Evidence<'a> {
         duty.verdict_by_record(DutyOutcome::Signed, record, summary)
     }
 
-    /// Judges a duty that is not on record itself, by a request that it depends on or one of
-    /// unknown type.
+    /// Explains a duty that has no record of its own, from a request that the duty depends on or a
+    /// request of unknown type.
     fn judge_other_requests(&self, duty: Duty) -> Option<DutyVerdict> {
         let mut unsigned = self
             .requests
@@ -405,7 +407,7 @@ impl<'a> Evidence<'a> {
         Some(duty.verdict_by_request(DutyOutcome::Unknown, entry, summary))
     }
 
-    /// No request is on record.
+    /// Explains a duty for which no request is on record.
     fn judge_silence(&self, duty: Duty) -> DutyVerdict {
         let due = self.question.due;
         if let Some(ahead_ms) = due.and_then(|due| due.from_ms.checked_sub(self.question.now_ms)) {
@@ -455,7 +457,8 @@ impl<'a> Evidence<'a> {
             return duty.verdict(DutyOutcome::Unknown, summary.to_owned());
         }
 
-        // A moment's outage must not hide a client that is down.
+        // Blame the outage only if it covered at least a third of the due time, so that a brief
+        // outage does not hide a client that is down.
         let summary = format!("No request arrived. {}", outage.sentence());
         if outage.period.length_ms() * 3 >= due.length_ms() && !outage.is_start_unknown {
             return duty.verdict(DutyOutcome::Failed, summary);
@@ -517,7 +520,8 @@ impl<'a> Evidence<'a> {
             text: describe_record(record),
         }));
 
-        // The archive has the refusals of slashing protection, and the blocks.
+        // Skip requests that the archive already lists: blocks, and refusals by slashing
+        // protection.
         let is_archived = |request: &Request| {
             let is_decision =
                 |record: &Record| record.violation.is_some() == request.ended(Outcome::Refused);

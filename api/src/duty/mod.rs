@@ -54,14 +54,14 @@ pub(crate) async fn explain(
     )
     .map_err(ApiError::BadRequest)?;
 
-    let Ok(Ok(turn)) = tokio::time::timeout(TURN_WAIT, EXPLAINING.acquire()).await else {
+    let Ok(Ok(permit)) = tokio::time::timeout(TURN_WAIT, EXPLAINING.acquire()).await else {
         metrics::shed("explanations");
         return Err(ApiError::Unavailable(BUSY.to_owned()));
     };
 
     let message = serde_json::to_vec(&question).map_err(|_| ApiError::Internal)?;
     let (archive, answers) = tokio::join!(
-        archive::search(app, question, turn),
+        archive::search(app, question, permit),
         app.cluster
             .search_audit_logs(&message, TURN_WAIT + SEARCH_TIME_MAX * 2),
     );
@@ -80,20 +80,21 @@ pub(crate) async fn explain(
 /// Lets the other members, and this node, search this node's audit log.
 pub fn answer_audit_searches(app: &App) {
     let audit = app.audit.clone();
-    let turns = Arc::new(Semaphore::new(SEARCHES_MAX));
+    let permits = Arc::new(Semaphore::new(SEARCHES_MAX));
 
     app.cluster.answer_audit_searches(Box::new(move |message| {
         let audit = audit.clone();
-        let turns = Arc::clone(&turns);
+        let permits = Arc::clone(&permits);
         Box::pin(async move {
             let question: Question =
                 serde_json::from_slice(&message).map_err(|error| error.to_string())?;
-            let Ok(Ok(turn)) = tokio::time::timeout(TURN_WAIT, turns.acquire_owned()).await else {
+            let Ok(Ok(permit)) = tokio::time::timeout(TURN_WAIT, permits.acquire_owned()).await
+            else {
                 return Err(BUSY.to_owned());
             };
 
             let search = tokio::task::spawn_blocking(move || {
-                let _turn = turn;
+                let _permit = permit;
                 audit_log::search(&audit, &question)
             });
             let evidence = search.await.map_err(|error| error.to_string())??;

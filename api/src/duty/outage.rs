@@ -15,7 +15,7 @@ pub(super) struct ClusterOutage {
 }
 
 impl ClusterOutage {
-    /// The longest one within `due`.
+    /// Finds the longest cluster-wide outage within `due`.
     pub fn find(due: Period, archive: &ArchiveEvidence, members: &Members) -> Option<Self> {
         let answered = members
             .iter()
@@ -24,7 +24,8 @@ impl ClusterOutage {
             .filter(|(_, evidence)| evidence.begins_ms < due.to_ms)
             .collect();
 
-        // The others may have been a quorum of their own.
+        // Without evidence from a majority, the remaining members may have had a quorum and kept
+        // signing.
         if witnesses.len() * 2 <= members.len() {
             return None;
         }
@@ -39,7 +40,8 @@ impl ClusterOutage {
                     .collect()
             })?;
 
-        // A signature proves that the outage had not begun.
+        // A signature proves that the outage had not begun yet, so start the period after the last
+        // one.
         let after_last_signature = |period: Period| Period {
             from_ms: archive
                 .last_active_ms(period, None)

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 /// The longest that one source is searched.
 pub(super) const SEARCH_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// How long a search goes on past the time at which a request could still have been useful. Tests
-/// and development clusters ask for any epoch at any time.
+/// How long the search continues once it is past the time at which a request could still have been
+/// useful. It continues at all because tests and development clusters sign any epoch at any time.
 const LATE_SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// How far back the search goes for a duty whose time is unknown or yet to come.
@@ -61,13 +61,13 @@ pub(super) struct Question {
     pub due: Option<Period>,
     /// The time of its whole epoch, in any slot of which the validator may have to attest.
     pub epoch_time: Option<Period>,
-    /// When a request for it could have come.
+    /// The period in which a request for the duty could have arrived.
     pub searched: Period,
     pub now_ms: u64,
 }
 
 impl Question {
-    /// `clock` is the network, if its genesis time holds for this cluster.
+    /// `clock` is the network if its genesis time applies to this cluster, and otherwise `None`.
     pub fn new(
         network: &Network,
         clock: Option<&Network>,

@@ -1,9 +1,9 @@
-//! Metrics, log lines, audit records and span of one sign request. None holds a body, a refused
-//! root or a signature.
+//! The metrics, log lines, audit records and span of one sign request. None of them contains the
+//! request body, a refused signing root or a signature.
 //!
-//! The audit records every block, exit, deposit, registration and commitment, one in N other
-//! signatures, and every request that gets no signature. A client can cause all of these at will,
-//! so records and log lines are rate-limited. Nothing here waits for a disk.
+//! The audit log records every block, exit, deposit, registration and commitment, one in N other
+//! signatures, and every request that gets no signature. A client can trigger these records at
+//! will, so records and log lines are rate-limited. Nothing in this module waits for a disk.
 
 use super::trace;
 use crate::admission::Client;
@@ -17,7 +17,7 @@ use consigner_rules::message::SignedObject;
 use consigner_rules::{Moment, PublicKey, Root, SignPermit, SignRequest, SigningType};
 use std::time::Instant;
 
-/// A parser's error may quote the body, which the audit must not hold.
+/// The audit reason for a bad request. It replaces the parser's error, which may quote the body.
 const MALFORMED: &str =
     "the request is malformed, or for an unknown fork; the client was told the details";
 
@@ -31,10 +31,11 @@ pub(super) struct SignAttempt<'a> {
     started: Instant,
     signing_type: Option<SigningType>,
     moment: Option<Moment>,
-    /// The root of a commitment. Nothing else says what the validator is bound to.
+    /// The object root of a Commit-Boost commitment. It is audited because nothing else records
+    /// what the validator committed to.
     commitment: Option<Root>,
     /// When the request began to wait for the cluster's verdict.
-    asked: Option<Instant>,
+    verdict_requested_at: Option<Instant>,
     /// The log index of the verdict.
     log_index: Option<u64>,
     is_answered: bool,
@@ -57,7 +58,7 @@ impl<'a> SignAttempt<'a> {
             signing_type: None,
             moment: None,
             commitment: None,
-            asked: None,
+            verdict_requested_at: None,
             log_index: None,
             is_answered: false,
         }
@@ -92,17 +93,20 @@ impl<'a> SignAttempt<'a> {
             })
             .collect();
 
+        // The per-key attempts report from here on, so dropping `self` must not count as an
+        // abandoned request.
         self.is_answered = true;
         attempts
     }
 
     /// Starts timing the wait for the cluster's verdict.
     pub(super) const fn start_agreement(&mut self, now: Instant) {
-        self.asked = Some(now);
+        self.verdict_requested_at = Some(now);
     }
 
     fn time_agreement(&mut self) {
-        if let Some((signing_type, since)) = self.signing_type.zip(self.asked.take()) {
+        if let Some((signing_type, since)) = self.signing_type.zip(self.verdict_requested_at.take())
+        {
             metrics::agreement(signing_type, since.elapsed());
         }
     }
@@ -203,7 +207,7 @@ impl<'a> SignAttempt<'a> {
         };
 
         match limit {
-            // The log has a line of its own for these.
+            // `Self::log` already logs these cases, so the auditor must not log them again.
             Some(limit @ (AuditRateLimit::Slashable | AuditRateLimit::Missed)) => {
                 audit.record_unlogged_rate_limited(limit, &event);
             }
@@ -263,8 +267,8 @@ pub(super) fn not_admitted(shared: &ListenerState, error: &ApiError) {
     }
 }
 
-/// The audit rate limit for signatures that are always recorded: those that propose, exit or move
-/// value. Other duties come by the thousand, so they are only sampled.
+/// The audit rate limit for a type of signature that is always recorded, because it proposes, exits
+/// or moves value. `None` for other duties, which are too frequent and are only sampled.
 const fn limit_if_always_recorded(signing_type: SigningType) -> Option<AuditRateLimit> {
     if matches!(
         signing_type,
@@ -283,7 +287,8 @@ const fn limit_if_always_recorded(signing_type: SigningType) -> Option<AuditRate
 impl Drop for SignAttempt<'_> {
     fn drop(&mut self) {
         if !self.is_answered {
-            // The slowest requests are those whose client gave up.
+            // Requests whose client gave up are the slowest, so the latency metric must include
+            // them.
             self.time_agreement();
             metrics::sign_abandoned(self.signing_type, self.started.elapsed());
             record::abandoned(&self.client.shared.app.cluster, self.request());

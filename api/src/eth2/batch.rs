@@ -1,8 +1,8 @@
 //! `POST /api/v1/eth2/sign`: one message for many keys, as pull request 29 of the remote-signing
 //! API proposes.
 //!
-//! Each key is answered, limited, counted and audited like a request of its own. The answer is
-//! JSON, whatever `Accept` says: there is no other form.
+//! Each key is answered, rate-limited, counted and audited like a separate request. The response is
+//! always JSON, whatever `Accept` says, because the proposal defines no other format.
 
 use super::attempt::{SignAttempt, not_admitted};
 use super::steps::{self, SignResult};
@@ -36,7 +36,7 @@ enum KeyResult {
 
 #[derive(Serialize)]
 struct KeyError {
-    /// The status that a request for this key alone gets.
+    /// The HTTP status that a request for this key alone would get.
     code: u16,
     message: String,
 }
@@ -57,32 +57,35 @@ pub(crate) async fn post(
 
     let mut attempt = SignAttempt::begin(&client, None);
     let batch = steps::read(&client, request, SignBatch::parse).await;
-    let counted = batch.and_then(|batch| {
+    // Admission charged the rate limit for one call. Each further key costs one more call, and
+    // yields an error if that exceeds the limit.
+    let charged = batch.and_then(|batch| {
         Ok((
             client.count_calls(batch.requests.len().saturating_sub(1))?,
             batch,
         ))
     });
     let (
-        too_many,
+        rate_limit_errors,
         SignBatch {
             identifiers,
             requests,
         },
-    ) = counted.inspect_err(|error| attempt.answered(Some(error)))?;
+    ) = charged.inspect_err(|error| attempt.answered(Some(error)))?;
 
     let mut attempts = attempt.split_per_key(&requests);
-    let (within_rate, _) = requests.split_at(requests.len() - too_many.len());
-    let mut results = steps::sign(within_rate, &client, routing, &mut attempts).await;
-    results.extend(too_many.into_iter().map(Err));
+    // Sign for as many keys as the rate limit allows; the keys at the end get the errors.
+    let (within_limit, _) = requests.split_at(requests.len() - rate_limit_errors.len());
+    let mut results = steps::sign(within_limit, &client, routing, &mut attempts).await;
+    results.extend(rate_limit_errors.into_iter().map(Err));
 
-    if let Some(redirect) = results
+    if let Some(position) = results
         .iter()
         .position(|result| matches!(result, Err(ApiError::NotLeader { .. })))
     {
-        // The leader answers and counts every key.
+        // Redirect the whole batch: the leader will answer and count every key.
         let redirect = results
-            .swap_remove(redirect)
+            .swap_remove(position)
             .err()
             .unwrap_or(ApiError::Internal);
         attempts

@@ -23,7 +23,7 @@ struct KeyList {
     keys: Vec<KeyWithProxies>,
 }
 
-/// Modules require the lists of proxy keys, which are always empty here.
+/// Commit-Boost modules require the lists of proxy keys, which are always empty here.
 #[derive(Serialize)]
 struct KeyWithProxies {
     consensus: PublicKey,
@@ -82,7 +82,8 @@ pub(crate) async fn request_signature(
     .map(Json)
 }
 
-/// A proxy key would sign for a validator outside of this cluster's policy and audit log.
+/// Always refused: a proxy key would sign for a validator outside this cluster's policy and audit
+/// log.
 pub(crate) async fn generate_proxy_key(_: Client) -> ApiError {
     ApiError::BadRequest(
         "proxy keys are not supported; use a module that signs with the consensus key".to_owned(),

@@ -7,8 +7,8 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use consigner_rules::PublicKey;
 
-/// How many characters of an invalid identifier an error quotes: a little more than a valid one
-/// has.
+/// How many characters of an invalid identifier an error quotes: slightly more than the length of a
+/// valid one.
 const QUOTED_MAX: usize = 100;
 
 pub(super) fn public_key(

@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 
 /// All keys of the cluster that the caller may sign something with.
 ///
-/// Lodestar and Nimbus remove the validators that are missing from a 200. So the list is the
-/// replicated state's after a barrier: it includes keys that this node has not unsealed yet, and a
-/// node that lags answers 503.
+/// Lodestar and Nimbus drop any validator that is missing from a 200 response. The list is
+/// therefore read from the replicated state after a barrier: it includes keys that this node has
+/// not unsealed yet, and a lagging node answers 503.
 pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Response, ApiError> {
     if !accept::takes_json(&headers) {
         return Err(ApiError::NotAcceptable);
@@ -32,7 +32,8 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Re
         client.may_list()?;
     }
 
-    // Looking up and writing 100,000 keys takes some ten milliseconds.
+    // Filtering and serializing 100,000 keys takes tens of milliseconds, too long for an async
+    // task.
     compute(move || match policy {
         Some(policy) => Json(
             client
@@ -45,7 +46,7 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Re
     .await
 }
 
-/// The operator's global limit; `{}` if there is none.
+/// The high watermark that an operator set for all validators; `{}` if there is none.
 pub(crate) async fn high_watermark(client: Client) -> Result<Json<Value>, ApiError> {
     let app = &client.shared.app;
     app.barrier().await?;

@@ -1,8 +1,8 @@
 //! `POST /api/v1/eth2/sign/{identifier}`: one signature.
 //!
-//! The order of answers is fixed: 400 for what does not parse, 404 for an unknown key, 412 for what
-//! must not be signed, and only then a signature. As in Web3Signer, the request's `Content-Type` is
-//! ignored.
+//! The checks run in a fixed order: 400 for a request that does not parse, 404 for an unknown key,
+//! 412 for a message that must not be signed, and only then a signature. As in Web3Signer, the
+//! request's `Content-Type` is ignored.
 
 use super::attempt::not_admitted;
 use super::{identifier, steps};
@@ -46,7 +46,7 @@ fn answer(signature: &Signature, format: Format) -> Response {
             format!("{{\"signature\":\"{signature}\"}}"),
         )
             .into_response(),
-        // Without a newline: Prysm takes strict hexadecimal only.
+        // No trailing newline: Prysm accepts only strict hexadecimal.
         Format::Text => ([(CONTENT_TYPE, TEXT)], signature.to_string()).into_response(),
     }
 }

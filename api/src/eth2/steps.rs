@@ -1,4 +1,4 @@
-//! The steps of signing, for one key as for a batch: read and parse, then authorize, sign and
+//! The steps of signing, shared by single and batch requests: read and parse, authorize, sign, and
 //! release.
 
 use super::attempt::SignAttempt;
@@ -33,10 +33,11 @@ const LARGE_BODY_BYTES: usize = 64 << 10;
 /// this stays below the 5 s after which Teku gives up.
 const RELEASE_DEADLINE: Duration = Duration::from_secs(2);
 
-/// The answer for one key.
+/// The signature or the error for one key.
 pub(super) type SignResult = Result<Signature, ApiError>;
 
-/// All steps for a request with one key. `key` is `None` if only the body names it.
+/// Runs all steps for a request with one key. `key` is `None` if the key is in the body instead of
+/// the path.
 pub(super) async fn sign_one(
     client: &Client,
     key: Option<PublicKey>,
@@ -91,9 +92,12 @@ pub(super) async fn read<T: Send + 'static>(
     Ok(parsed.await?.inspect_err(metrics::not_parsed)?)
 }
 
-/// Signs requests of one type, in order, each holding a slot of that type's priority. `attempts[i]`
-/// belongs to `requests[i]`; further attempts are left alone. The caller must not wait for anything
-/// before it sends the signatures.
+/// Signs requests of one type, and returns their results in order. Each request holds a concurrency
+/// slot of that type's priority. `attempts[i]` belongs to `requests[i]`; further attempts are left
+/// alone.
+///
+/// The caller must send the signatures without awaiting anything else, because the checks in
+/// [`release`] hold only for this moment.
 pub(super) async fn sign(
     requests: &[SignRequest],
     client: &Client,
@@ -107,15 +111,16 @@ pub(super) async fn sign(
     let app = &client.shared.app;
     let admit: Admit<'_> = &|state, request| client.may_sign(state, request);
 
-    let (share, slots) = take_slots(requests, client, priority);
-    let spare = match (share, &slots) {
+    let (granted_priority, slots) = take_slots(requests, client, priority);
+    let spare_slot = match (granted_priority, &slots) {
         (Priority::Blocks, None) => client.shared.sign_requests.spare_block(&client.name),
         _ => None,
     };
-    let (served, unserved) = requests.split_at(
+    // Serve as many requests as there are slots, or one on a spare slot, and shed the rest.
+    let (served, shed_requests) = requests.split_at(
         slots
             .as_ref()
-            .map_or(usize::from(spare.is_some()), Slot::count),
+            .map_or(usize::from(spare_slot.is_some()), Slot::count),
     );
 
     let now = Instant::now();
@@ -129,8 +134,8 @@ pub(super) async fn sign(
         let authorize = app.cluster.authorize(served, &client.name, routing, admit);
         let span = Span::child("authorize", Kind::Internal);
         let permits = span
-            .around(authorize, |record, answers| {
-                trace::authorized(record, answers)
+            .around(authorize, |record, verdicts| {
+                trace::authorized(record, verdicts)
             })
             .await;
 
@@ -147,12 +152,17 @@ pub(super) async fn sign(
         release(served, client, admit, &mut results).await;
     }
 
-    results.extend(unserved.iter().map(|_| Err(shed(label(share)))));
+    results.extend(
+        shed_requests
+            .iter()
+            .map(|_| Err(shed(label(granted_priority)))),
+    );
     results
 }
 
 /// Takes slots for all requests or for none, so that a busy node leaves the whole batch to another
-/// node. A batch that is larger than its priority's whole share gets that share.
+/// node. A batch that is larger than its priority's share of the slots gets the whole share. Also
+/// returns the priority that was applied.
 fn take_slots<'c>(
     requests: &[SignRequest],
     client: &'c Client,
@@ -163,29 +173,33 @@ fn take_slots<'c>(
         return (Priority::Others, Some(slots));
     }
 
-    // A caller that may not have this signed must not take the slots of those that may.
+    // Only a caller that is permitted to sign may use the slots reserved for higher priorities.
     let cluster = &client.shared.app.cluster;
     let is_permitted = cluster.read(|state| {
         requests
             .iter()
             .any(|request| client.may_sign(state, request).is_ok())
     });
-    let share = if is_permitted {
+    let granted_priority = if is_permitted {
         priority
     } else {
         Priority::Others
     };
 
     (
-        share,
-        limit.of(share, requests.len().min(limit.share(share))),
+        granted_priority,
+        limit.of(
+            granted_priority,
+            requests.len().min(limit.share(granted_priority)),
+        ),
     )
 }
 
 /// Checks the lease, the key and the permission again, after the last signature is made.
 ///
-/// The process may have been frozen meanwhile, and a deletion (S6) or a revocation (S9) may have
-/// been acknowledged because this node's lease had run out.
+/// The process may have been frozen since it was authorized. If this node's lease ran out in that
+/// time, the cluster may have acknowledged a deletion (invariant S6) or a revocation (S9) without
+/// it.
 async fn release(
     requests: &[SignRequest],
     client: &Client,

@@ -1,5 +1,5 @@
-//! The span of a sign request, from its head to its answer. HTTP attributes have OpenTelemetry's
-//! names.
+//! The span of a sign request, from the request headers to the response. HTTP attributes use
+//! OpenTelemetry's names.
 
 use crate::error::ApiError;
 use axum::extract::Request;
@@ -10,8 +10,8 @@ use consigner_raft::AuthorizeError;
 use consigner_rules::{Moment, SignPermit, SignRequest, Signature};
 use http::{HeaderMap, Method};
 
-/// The name of a sign request's span; `None` for other paths. For the steps that run before a route
-/// is chosen.
+/// The name of a sign request's span; `None` for other paths. It matches the path by hand, because
+/// it is called before the router has chosen a route.
 pub(crate) fn sign_route(path: &str) -> Option<&'static str> {
     if path == "/signer/v1/request_signature" {
         return Some("POST /signer/v1/request_signature");
@@ -60,7 +60,7 @@ pub(crate) fn begin(request: &Request) -> Span {
     span
 }
 
-/// Several `traceparent` headers are as invalid as a malformed one.
+/// The caller's trace context. Multiple `traceparent` headers are treated like a malformed one.
 fn caller(headers: &HeaderMap) -> Option<Context> {
     let mut values = headers.get_all("traceparent").iter();
     let only = values.next().filter(|_| values.next().is_none())?;
@@ -85,7 +85,7 @@ pub(super) fn authorized(record: &mut Record, results: &[Result<SignPermit, Auth
     }
 }
 
-/// Every key got its signature.
+/// Records that every key got its signature.
 pub(super) fn signed(record: &mut Record) {
     record.text("consigner.outcome", "signed");
 }

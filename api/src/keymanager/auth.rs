@@ -27,7 +27,7 @@ pub struct KeyManagerListener {
 /// The credentials that the key manager API requires.
 #[derive(Debug, Clone)]
 pub enum KeyManagerProof {
-    /// An administrator's certificate, and the token on top if there is one.
+    /// An administrator's certificate and, if `token` is set, that token as well.
     AdminCertificate { token: Option<TokenHash> },
     /// For a listener whose client certificate is optional. Without a policy this token is
     /// required, and a certificate only names the caller; with a policy, the policy decides.
@@ -55,10 +55,10 @@ impl KeyManagerProof {
 /// The required credentials and the rate limits of one listener.
 pub(crate) struct KeyManagerAuth {
     pub(crate) proof: KeyManagerProof,
-    /// By caller.
+    /// The rate limits of admitted calls, per caller.
     pub(crate) admitted: Buckets,
-    /// By address. Counted separately, so that guesses from the operator's address do not use up
-    /// the operator's calls.
+    /// The rate limits of refused calls, per address. They are separate, so that guesses from the
+    /// operator's address do not use up the operator's calls.
     pub(crate) refused: Buckets,
 }
 

@@ -1,8 +1,8 @@
 //! `/eth/v1/keystores`: lists, imports and deletes keys.
 //!
-//! A history that is malformed or for another chain refuses a whole import; a keystore that does
-//! not decrypt fails alone. An import that broke off can be repeated, and skips what is held
-//! already.
+//! A history that is malformed or for another chain fails the whole import; a keystore that does
+//! not decrypt fails only that key. An interrupted import can be repeated, and skips the keys that
+//! the cluster already has.
 
 use crate::admission::{BodyLimits, Manager, read_secret_body};
 use crate::app::App;
@@ -28,8 +28,8 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Keystores that are decrypted and imported together, even if the client hangs up. With scrypt
-/// they take a dozen seconds on one core.
+/// How many keystores are decrypted and imported together. A chunk is completed even if the client
+/// disconnects. With scrypt it takes about twelve seconds on one core.
 const CHUNK: usize = 16;
 
 /// Real passwords have a few dozen bytes, and normalising one takes eleven times its size in
@@ -58,8 +58,8 @@ struct KeystoreEntry {
     validating_pubkey: PublicKey,
 }
 
-/// The list is the replicated state's after a barrier, so it is complete even while this node still
-/// unseals keys.
+/// Lists the keys from the replicated state after a barrier, so the list is complete even while
+/// this node is still unsealing keys.
 pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> {
     admin.app.barrier().await?;
     let keys = admin
@@ -68,7 +68,7 @@ pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> 
         .read(|state| state.keys().map(|sealed| sealed.public_key).collect());
     admin.recheck_locally()?;
 
-    // 100,000 keys are 15 MB of text.
+    // Off the async threads, because 100,000 keys are 15 MB of JSON.
     compute(move || {
         // Every key can be deleted. A sealed key does not keep its derivation path.
         let entry = |validating_pubkey| KeystoreEntry {
@@ -117,7 +117,7 @@ pub(crate) async fn import(
                     .map(|locked| decrypt(&request.admin.app, locked)),
             )
             .await;
-            // Decryption took seconds, or minutes.
+            // Check again, because decryption may have taken minutes.
             request.admin.recheck_authorization().await?;
             request.import(items).await
         });
@@ -125,7 +125,7 @@ pub(crate) async fn import(
     }
 
     request.acknowledge(&mut results).await?;
-    // The specification's items name no key.
+    // The specification's results have no `pubkey` field.
     results.iter_mut().for_each(|result| result.pubkey = None);
     Ok(Json(json!({ "data": results })))
 }

@@ -1,6 +1,6 @@
-//! `/eth/v1/remotekeys`: this signer holds its keys itself and has none at another signer.
+//! `/eth/v1/remotekeys`: Consigner holds its keys itself, so it never has remote keys.
 //!
-//! The specification asks for one answer per item even of a signer that never has any.
+//! The specification still requires one status per item in each response.
 
 use super::pubkeys;
 use crate::admission::{BodyLimits, Manager, read_body};

@@ -111,8 +111,9 @@ impl FailedCredentialTracker {
         now.saturating_duration_since(failed.until) > self.rules.longest
     }
 
-    /// Makes room by dropping expired entries, else the half whose wait ends first. So nobody can
-    /// shut out newcomers by filling the memory, and the cost is spread over many failures.
+    /// Makes room by dropping expired entries or, if there are none, the half whose wait ends
+    /// first. An attacker thus cannot keep new addresses out by filling the table, and the cost of
+    /// eviction is spread over many failures.
     fn forget(&self, addresses: &mut HashMap<IpAddr, Failed>, now: Instant) {
         addresses.retain(|_, failed| !self.is_forgiven(failed, now));
         if addresses.len() < ADDRESSES_MAX {

@@ -122,7 +122,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// Not capped at the burst.
+    /// The calls available at `now`, not capped at the burst size.
     fn calls_at(&self, now: Instant) -> f64 {
         let since = now.saturating_duration_since(self.filled).as_secs_f64();
         f64::from(self.limit.per_second).mul_add(since, self.calls)

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// How many requests of one client may be reading their body, per serving slot.
 const READERS_PER_SLOT: usize = 2;
 
-/// Blocks served beyond the limit, so that a client that fills it with its own blocks cannot keep
-/// others from proposing.
+/// How many blocks may be served beyond the limit, so that a client that fills all slots with its
+/// own blocks cannot keep other clients from proposing.
 const SPARE_BLOCKS: usize = 16;
 
 /// The percentage of slots in use from which a priority is refused.
@@ -66,7 +66,7 @@ impl ConcurrencyLimit {
     /// `served_max` sign requests are served at one time; at least one.
     pub(crate) fn new(served_max: usize) -> Self {
         let served_max = served_max.max(1);
-        // One client gets half of a budget.
+        // Doubled, because one client may use only half of a `Budget`.
         let readers = Budget::new(served_max.saturating_mul(2 * READERS_PER_SLOT));
         Self {
             readers,
@@ -97,7 +97,8 @@ impl ConcurrencyLimit {
     }
 }
 
-/// Rounded up, so that no priority is shut out of a small node altogether.
+/// The number of slots that a priority may use. It is rounded up, so that every priority gets a
+/// slot even on a small node, and computed in two parts to avoid overflow.
 fn bound(slots: usize, priority: Priority) -> usize {
     let hundreds = slots / 100;
     let rest = slots % 100;

@@ -11,21 +11,22 @@ use std::time::{Duration, Instant};
 /// How much of the node the HTTP surface may use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// The most sign requests between parsing and answer; beyond, 503. Other duties may fill 60 %
-    /// of them, attestations 85 %, RANDAO reveals and payload envelopes 95 %, blocks all.
+    /// The most sign requests in flight between parsing and response; further ones get 503. Other
+    /// duties may use 60 % of these slots, attestations 85 %, RANDAO reveals and payload envelopes
+    /// 95 %, and blocks all of them.
     pub sign_requests_max: usize,
-    /// Bytes of request bodies held in memory, all sign requests together; beyond, 503.
+    /// The most bytes of sign request bodies in memory at once; further requests get 503.
     pub body_bytes_in_flight_max: usize,
     /// Calls of one identity through one listener. The identity is a client of the policy without a
     /// `rate` of its own or, without a policy, a certificate's name. `None`: no limit.
     pub per_identity: Option<RateLimit>,
-    /// Calls of everybody together, by listener.
+    /// The rate limit of each listener, for all callers together.
     pub per_listener: ListenerRates,
     /// Failed credentials of callers without a certificate, by address. `None`: no back-off.
     pub failed_credentials: Option<CredentialBackoff>,
 }
 
-/// Calls of everybody together through each listener; `None`: no limit.
+/// The rate limit of each listener, for all callers together; `None` means no limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListenerRates {
     /// `api.listen`.
@@ -53,7 +54,7 @@ impl Default for Limits {
     }
 }
 
-/// The one bucket of a listener.
+/// The name of the bucket that all callers of a listener share.
 const EVERYBODY: &str = "everybody";
 
 /// The rate of overviews per identity, each of which queries every member. The page fetches one
@@ -118,16 +119,16 @@ impl Limiter {
         }
     }
 
-    /// Counts a call for an overview, apart from all other calls: watching must not keep anybody
-    /// from acting.
+    /// Charges an overview request to a separate limit, so that watching the cluster cannot use up
+    /// the calls needed to operate it.
     pub(crate) fn admit_poll(&self, identity: &str) -> Result<(), ApiError> {
         self.polls
             .take(identity, Instant::now())
             .map_err(|seconds| too_many(Exhausted::Identity, seconds))
     }
 
-    /// Counts a call of a known caller; `own` is its rate in the policy. Its own bucket comes
-    /// first, so that a caller over its limit takes nothing from the others.
+    /// Charges a call of a known caller; `own` is the caller's rate in the policy. The caller's own
+    /// bucket is charged first, so that a caller over its limit does not use up the shared one.
     pub(crate) fn admit(&self, identity: &str, own: Option<RateLimit>) -> Result<(), ApiError> {
         let now = Instant::now();
         if let Some(limit) = own.or(self.per_identity) {
@@ -144,7 +145,7 @@ impl Limiter {
     }
 }
 
-/// Counts a call beyond a limit, and answers it.
+/// Counts a call over a limit in the metrics, and returns the 429 error.
 pub(crate) fn too_many(exhausted: Exhausted, seconds: u64) -> ApiError {
     metrics::limited(exhausted);
     ApiError::TooMany { seconds, exhausted }

@@ -6,8 +6,8 @@
 //! | [`bucket`]: calls of one identity, and through one listener | 429, `Retry-After` | yes |
 //! | [`back_off`]: failed credentials from one address without a certificate | 429, `Retry-After` | yes |
 //!
-//! Each listener of each node counts for itself. Health endpoints are never limited: a balancer
-//! that gets 429 takes the node out of service.
+//! The limits apply separately to each listener of each node. Health endpoints are never limited,
+//! because a load balancer that gets a 429 takes the node out of service.
 
 mod back_off;
 pub(crate) mod bucket;

@@ -11,8 +11,8 @@ const ELECTIONS_MAX: usize = 5;
 /// The most refusals kept of each kind: slashable requests, and all others.
 const REFUSALS_MAX: usize = 5;
 
-/// Shifts a member's times by whole minutes to match the clock that says `now_ms`, so that a wrong
-/// clock does not hide its counts.
+/// Shifts a member's timestamps by whole minutes to match this node's clock (`now_ms`), so that
+/// clock skew does not hide the member's counts.
 pub(super) fn align(activity: &mut Activity, now_ms: u64) {
     let skew_ms = now_ms
         .cast_signed()
@@ -51,8 +51,8 @@ fn activities(status: &ClusterStatus) -> impl Iterator<Item = &Activity> {
     answered(status).filter_map(|node| node.activity.as_deref())
 }
 
-/// The time from which a member's counts are complete; `None` if it sent none. Before its first
-/// start there was nothing to count.
+/// The time from which a member's counts are complete; `None` if it sent no counts. For a member on
+/// its first boot this is 0, since there was nothing to count earlier.
 fn counted_since(member: &MemberStatus) -> Option<u64> {
     let status = member.status.as_ref()?;
     let since_ms = status.activity.as_ref()?.since_ms;
@@ -65,7 +65,7 @@ fn counted_since(member: &MemberStatus) -> Option<u64> {
 
 /// The last hour.
 pub(super) fn minutes(status: &ClusterStatus, now_ms: u64) -> Vec<Minute> {
-    let running = now_ms / MINUTE_MS;
+    let current_minute = now_ms / MINUTE_MS;
     let merged = |minute: u64| {
         let time_ms = minute * MINUTE_MS;
         Minute {
@@ -80,7 +80,7 @@ pub(super) fn minutes(status: &ClusterStatus, now_ms: u64) -> Vec<Minute> {
         }
     };
 
-    (running.saturating_sub(MINUTES - 1)..=running)
+    (current_minute.saturating_sub(MINUTES - 1)..=current_minute)
         .map(merged)
         .collect()
 }
@@ -121,7 +121,8 @@ pub(super) fn elections(status: &ClusterStatus) -> Vec<Elected> {
     all
 }
 
-/// The last refusals; those of an outage do not push out the slashable ones.
+/// The most recent refusals. Slashable ones have their own quota, so that the failures during an
+/// outage do not push them out.
 pub(super) fn refusals(status: &ClusterStatus) -> Vec<Refusal> {
     let mut all: Vec<Refusal> = activities(status)
         .flat_map(|activity| activity.refusals.clone())

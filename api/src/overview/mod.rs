@@ -37,13 +37,13 @@ pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
     let cluster = &admin.app.cluster;
     let mut status = ClusterStatus::new(cluster.node_id(), cluster.cluster_activity().await);
 
-    let turn = GATHERING
+    let permit = GATHERING
         .acquire()
         .await
         .map_err(|_closed| ApiError::Internal)?;
 
     compute(move || {
-        let _turn = turn;
+        let _permit = permit;
         let now_ms = now_ms();
         let nodes = status
             .nodes
@@ -108,8 +108,8 @@ fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
     overview
 }
 
-/// The caller's own certificate and those that this node has seen lately, as owner, purpose and
-/// expiry.
+/// The owner, purpose and expiry of the caller's own certificate, and of the client certificates
+/// that this node has seen recently.
 fn client_certificates(
     admin: &Admin,
     visibility: &Visibility<'_>,

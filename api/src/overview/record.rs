@@ -1,4 +1,4 @@
-//! Notes the answers to sign requests in this node's activity.
+//! Records the outcomes of sign requests in this node's activity, for the status page.
 
 use crate::error::ApiError;
 use consigner_base::time::now_ms;

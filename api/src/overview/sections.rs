@@ -17,7 +17,7 @@ const ARCHIVE_LAG_MAX_MS: u64 = 5 * 60_000;
 /// Room for seven nodes and a few clients.
 const CERTIFICATES_MAX: usize = 10;
 
-/// `known` has the names of those that do not answer.
+/// One row per member. `known` supplies the names of members that did not respond.
 pub(super) fn members(status: &ClusterStatus, known: &BTreeMap<u64, Member>) -> Vec<MemberRow> {
     let newest = answered(status).filter_map(|node| node.commit_index).max();
     let voters = answered(status)
@@ -79,14 +79,14 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
     };
 
     let details: Vec<String> = answered(status).filter_map(trouble).collect();
-    let most = answered(status).map(waiting).max().unwrap_or(0);
+    let most_waiting = answered(status).map(waiting).max().unwrap_or(0);
 
-    if most > 0 {
+    if most_waiting > 0 {
         let is_everywhere = answered(status).all(|node| waiting(node) > 0);
         let summary = format!(
             "{} {} for a sealer",
-            count(most, "key"),
-            agreeing(most, "waits", "wait")
+            count(most_waiting, "key"),
+            agreeing(most_waiting, "waits", "wait")
         );
         return Section {
             level: if is_everywhere {
@@ -131,8 +131,8 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
     }
 }
 
-/// The cursor is replicated, so this node's outbox tells the lag; only the leader knows why it
-/// cannot export.
+/// The archive section. The cursor is replicated, so this node's outbox shows the lag. Export
+/// errors come from the members' reports, because only the leader knows why it cannot export.
 pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section {
     let outbox = app.cluster.outbox_status();
     let trouble = |node: &NodeStatus| {

@@ -13,10 +13,11 @@ const NOT_GRANTED: &str = "Some names are left out: keys need admin.keys-list, c
 const NOT_CURRENT: &str =
     "Keys and clients are not named: without a quorum this node may not know the newest policy.";
 
-/// What one caller may see, which is what it could read on other routes.
+/// What one caller may see in an overview: only what it could also read from other endpoints.
 pub(super) struct Visibility<'a> {
     admin: &'a Admin,
-    /// Those routes pass a barrier first; an overview cannot wait for one.
+    /// Whether this node is in contact with a quorum, and so has a current policy. The other
+    /// endpoints ensure that with a barrier, which an overview cannot wait for.
     is_current: bool,
     sees_every_key: OnceLock<bool>,
 }
@@ -39,7 +40,7 @@ impl<'a> Visibility<'a> {
         }
     }
 
-    /// Those of `keys` that it may list.
+    /// Filters `keys` to those that the caller may list.
     pub(super) fn keys(&self, keys: Vec<PublicKey>) -> Vec<PublicKey> {
         let access = KeyAccess::new(
             self.admin.authorizer(),
@@ -57,7 +58,7 @@ impl<'a> Visibility<'a> {
     }
 
     /// Removes from a refusal what the caller may not see. The reason may quote the key, the client
-    /// and the slashing record; that of a malformed batch may quote any key.
+    /// and the slashing record; the reason for a malformed batch may quote any key.
     pub(super) fn redacted(&self, refusal: &Refusal) -> Refusal {
         let reaches = |verb| self.may(verb, refusal.pubkey.as_ref());
         let sees_key = reaches(AdminVerb::KeysList);

@@ -7,8 +7,9 @@ use crate::wire::{ClusterStatus, Finding, Level, MemberRow, Minute, Overview, Ve
 use consigner_raft::{NodeStatus, Sealing};
 use std::cmp::Reverse;
 
-/// Minutes without a signature that cannot be chance. A validator attests once per epoch, so two
-/// attestations may be nearly two epochs apart, but those of many validators spread over all slots.
+/// How many minutes without a signature indicate a problem. One validator attests once per epoch,
+/// so its attestations may be nearly two epochs apart. The attestations of many validators spread
+/// over all slots, so the limit for them is shorter.
 const QUIET_MINUTES: usize = 14;
 const QUIET_MINUTES_OF_MANY: usize = 4;
 const MANY: u64 = 32;
@@ -40,7 +41,7 @@ fn finding(level: Level, what: impl Into<String>, cause: impl Into<String>, cure
 pub(super) fn judge(status: &ClusterStatus, overview: &Overview) -> (Verdict, Vec<Finding>) {
     let facts = Facts { status, overview };
     let outage = facts.outage();
-    let is_out = outage.is_some();
+    let is_outage = outage.is_some();
 
     let mut findings = match outage {
         Some(outage) => vec![outage],
@@ -54,7 +55,7 @@ pub(super) fn judge(status: &ClusterStatus, overview: &Overview) -> (Verdict, Ve
     let is_signing = is_signing && facts.quiet_minutes().is_none();
 
     let (level, headline) = match findings.first() {
-        Some(worst) if is_out => (worst.level, format!("Not signing: {}", worst.what)),
+        Some(worst) if is_outage => (worst.level, format!("Not signing: {}", worst.what)),
         Some(worst) if validators.total == 0 && worst.level == Level::Notice => (
             Level::Notice,
             "Nothing to sign: the cluster holds no keys".to_owned(),
@@ -69,7 +70,8 @@ pub(super) fn judge(status: &ClusterStatus, overview: &Overview) -> (Verdict, Ve
         Some(worst) if validators.attesting == 0 => {
             (Level::Notice, format!("Signing, but {}", worst.what))
         }
-        // Nodes that are too old to count, or have just started, may have signed or not.
+        // Without counts from nodes that run an older release or have just started, it is unknown
+        // whether anything was signed.
         _ if facts.minutes_without_signature(|_| true).is_some() => (
             Level::Notice,
             "Ready to sign, but no signature was counted lately".to_owned(),
@@ -140,8 +142,8 @@ impl Facts<'_> {
         answered(self.status).any(|node| node.ready)
     }
 
-    /// For how long validators that attested lately are known to have asked for nothing, if that is
-    /// too long.
+    /// How many minutes have passed without a signature although validators attested recently;
+    /// `None` if that is still normal. Only minutes with complete counts are considered.
     fn quiet_minutes(&self) -> Option<usize> {
         self.minutes_without_signature(|minute| minute.complete)
     }
@@ -153,7 +155,7 @@ impl Facts<'_> {
             .take_while(|minute| counts(minute) && minute.counts.signed == 0)
             .count();
 
-        // The running minute may just have begun.
+        // Leave out the current minute, which may have only just begun.
         let whole = quiet.saturating_sub(1);
         let limit = if attesting >= MANY {
             QUIET_MINUTES_OF_MANY
@@ -519,7 +521,8 @@ impl Facts<'_> {
                 ));
             }
 
-            // The links to a member that is down are all lossy.
+            // While a member is down, every node warns about its link to that member, so show
+            // warnings only if all members respond.
             if all_answer && !node.description.warnings.is_empty() {
                 let cause = node.description.warnings.join("; ");
                 findings.push(finding(

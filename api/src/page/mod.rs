@@ -1,5 +1,5 @@
-//! `GET /admin/status`: the overview as one page that needs nothing else. Its script only keeps it
-//! current.
+//! `GET /admin/status`: the overview as a self-contained HTML page. Its only script refreshes the
+//! content.
 
 mod cards;
 mod duty;
@@ -130,8 +130,8 @@ fn verdict(document: &Document) -> Markup {
     }
 }
 
-/// A shape as well as a colour for the browser's tab. With it, a browser does not ask for
-/// `/favicon.ico`.
+/// The icon for the browser's tab, which shows the level by both shape and colour. Inlining it also
+/// stops browsers from requesting `/favicon.ico`.
 fn favicon(level: Level) -> String {
     let colour = match level {
         Level::Ok => "#1a7f4b",

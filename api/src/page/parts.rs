@@ -53,7 +53,7 @@ pub(super) fn icon(level: Level) -> Markup {
     }
 }
 
-/// A state in words, behind its icon.
+/// A level's icon, followed by a description.
 pub(super) fn state(level: Level, words: &str) -> Markup {
     html! { p.state { (icon(level)) span { (words) } } }
 }
@@ -74,7 +74,7 @@ pub(super) fn when(time_ms: u64, now_ms: u64) -> Markup {
     html! { time datetime=(exact) title=(exact) { (relative(time_ms, now_ms)) } }
 }
 
-/// The whole key, to be found and copied; the style sheet cuts it off.
+/// Renders the whole key, so that it can be searched for and copied; the style sheet truncates it.
 pub(super) fn key(key: &PublicKey) -> Markup {
     html! { code.key title=(key) { (key) } }
 }
@@ -87,7 +87,7 @@ pub(super) fn explanation(key: &PublicKey, epoch: Option<u64>, label: &Markup) -
     html! { a href={ (path::EXPLAIN_PAGE) "?pubkey=" (key) (epoch) } title="Explain" { (label) } }
 }
 
-/// A clause as a sentence. A member's name keeps its spelling.
+/// Turns a clause into a sentence. A leading member name is not capitalized.
 pub(super) fn sentence(clause: &str, document: &Document) -> String {
     let begins_with_name = document
         .overview

@@ -12,7 +12,7 @@ const TICK_MINUTES: u64 = 15;
 /// Minutes in a row of the table.
 const ROW_MINUTES: usize = 5;
 
-/// The least height of a bar, in percent: one refusal must show beside a thousand.
+/// The minimum height of a bar, in percent, so that a count of one stays visible beside a thousand.
 const BAR_MIN: f64 = 3.0;
 
 pub(super) fn hour(overview: &Overview) -> Markup {

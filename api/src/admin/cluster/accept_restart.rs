@@ -1,8 +1,8 @@
-//! `POST /admin/v1/cluster/accept-restart`: lets a restarted node take part without waiting for its
-//! peers to vouch for it.
+//! `POST /admin/v1/cluster/accept-restart`: lets a restarted node rejoin without waiting for its
+//! peers to confirm that its disk was not rolled back.
 //!
-//! The request goes to that node itself, which may know of no leader. A disk that is known to be
-//! outdated is still refused.
+//! The request must go to the restarted node itself, which may know of no leader. A node whose disk
+//! is known to be outdated is still refused.
 
 use crate::admin::request::read_json;
 use crate::admission::{Admin, Audited};
@@ -27,7 +27,7 @@ pub(crate) async fn post(
         )));
     }
 
-    // No barrier: this endpoint is for a node that is out of contact.
+    // No barrier: the node that serves this endpoint is not in contact with a quorum.
     admin.recheck_locally()?;
 
     let accepted = admin.audited(

@@ -11,8 +11,8 @@ use consigner_raft::Member;
 use http::Uri;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An even number of voters tolerates no more failures than one fewer, and above seven every
-/// signature waits for five disks.
+/// The allowed numbers of members. An even number of voters tolerates no more failures than the odd
+/// number below it, and with more than seven voters every signature waits for at least five disks.
 const SIZES: [usize; 4] = [1, 3, 5, 7];
 
 pub(crate) async fn post(

@@ -1,5 +1,5 @@
-//! `/admin/v1/cluster/join-tokens`: tokens with which one node may join once. The text is shown
-//! once; its SHA-256 is kept.
+//! `/admin/v1/cluster/join-tokens`: single-use tokens that let one node join. A token is shown only
+//! when it is created; the cluster stores only its SHA-256 hash.
 
 use crate::admin::request::read_json;
 use crate::admission::{Admin, Audited};
@@ -79,16 +79,16 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
     })?;
     admin.recheck_authorization().await?;
 
-    let was_held = admin.audited(
+    let existed = admin.audited(
         Operation::JoinTokenRevoke,
         hex::encode(id),
         move |admin| async move {
-            let was_held = admin.app.cluster.join_token_revoke(id).await?;
-            Ok(Audited::done(was_held).unchanged_if(!was_held))
+            let existed = admin.app.cluster.join_token_revoke(id).await?;
+            Ok(Audited::done(existed).unchanged_if(!existed))
         },
     );
 
-    let status = if was_held.await? {
+    let status = if existed.await? {
         "revoked"
     } else {
         "not_found"

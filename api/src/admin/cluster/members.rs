@@ -17,7 +17,7 @@ use std::time::Duration;
 /// The longest allowed catch-up: the whole call must end within the endpoint's deadline of 300 s.
 const CATCH_UP_S_MAX: u64 = 200;
 
-/// A change, and how the audit records it.
+/// A membership change, with the operation and intent to record in the audit log.
 #[derive(Debug)]
 pub(crate) struct ChangeRequest {
     pub change: Change,
@@ -25,22 +25,23 @@ pub(crate) struct ChangeRequest {
     pub intent: String,
 }
 
-/// Parses the body of one of these endpoints.
+/// Parses the request body of one membership endpoint.
 pub(crate) type Reader = fn(&[u8]) -> Result<ChangeRequest, ApiError>;
 
-/// The handler of all these endpoints.
+/// The shared handler of the membership endpoints, which differ only in how the body is parsed.
 pub(crate) async fn change(
     admin: Admin,
     request: Request,
-    read: Reader,
+    parse_body: Reader,
 ) -> Result<Json<MembershipChange>, ApiError> {
     let ChangeRequest {
         change,
         operation,
         intent,
-    } = read(&read_body(request, BodyLimits::SMALL, None).await?)?;
+    } = parse_body(&read_body(request, BodyLimits::SMALL, None).await?)?;
 
-    // Members that have all moved have no quorum until they learn each other's addresses.
+    // If every member's address has changed, there is no quorum, and so no barrier, until the
+    // members learn each other's new addresses.
     if matches!(change, Change::Move { .. }) && admin.app.cluster.rejoin_waits_for().is_some() {
         admin.recheck_locally()?;
     } else {

@@ -1,8 +1,8 @@
-//! `POST /admin/v1/policy/apply`: replaces the policy, and answers once no node acts under the
-//! older one.
+//! `POST /admin/v1/policy/apply`: replaces the policy, and responds once no node still uses the old
+//! policy.
 //!
-//! 409 if another change came first, or if the caller, or soon everybody, could not change the
-//! policy again.
+//! Responds with 409 if another change was committed first, or if the new policy would lock out the
+//! caller, or everybody once the tokens expire.
 
 use super::change::{WriteAccess, enforce, record_refusal, write_access};
 use super::warnings::warnings;
@@ -73,7 +73,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyAp
     applied.await.map(Json)
 }
 
-/// Reads the body and the document in it.
+/// Parses the request body and the policy document that it contains.
 pub(crate) fn read(body: &[u8]) -> Result<(ApplyPolicy, Policy), ApiError> {
     let params: ApplyPolicy = parse(body, SHAPE)?;
     let policy = Policy::parse(&params.policy)
@@ -90,9 +90,9 @@ fn plan(
     replaces: Option<u64>,
 ) -> Result<PolicyApplied, ApiError> {
     admin.app.cluster.read(|state| {
-        // The caller may have lost the right while the body arrived, and must not grant it back to
-        // itself. The proposal names the version that is read here, so check and change are one
-        // step (S9).
+        // The caller may have lost the permission while the body arrived, and must not be able to
+        // grant it back to itself. The proposal names the policy version that is read here, so the
+        // check and the change are atomic (invariant S9).
         admin.authorizer().may(state, Operation::Admin(AdminVerb::PolicyWrite), None).map_err(ApiError::Forbidden)?;
 
         let version = state.cluster().policy_version;
@@ -129,39 +129,39 @@ fn check_not_locked_out(
         .authorizer()
         .may_under(policy, state, operation, None)?;
 
-    let bounds = SourceRules::of(policy)?;
+    let source_rules = SourceRules::of(policy)?;
     let address = admin.caller.peer.addr.ip();
-    if !bounds.addresses(operation).allows(address) {
+    if !source_rules.addresses(operation).allows(address) {
         return Err(format!(
             "addresses.admin does not include your address, {address}"
         ));
     }
 
-    bounds.hosts().map_or(Ok(()), |hosts| {
+    source_rules.hosts().map_or(Ok(()), |hosts| {
         hosts
             .check(parts)
             .map_err(|error| format!("hosts: {error}"))
     })
 }
 
-/// Commits the policy, and returns the version from which it holds and its log index. A policy that
-/// changes nothing is not proposed.
+/// Commits the policy. Returns the version since which this policy has been in effect, and the log
+/// index of the change. A policy that changes nothing is not proposed and has no log index.
 async fn commit(
     app: &App,
     policy: Policy,
     plan: &PolicyApplied,
 ) -> Result<(u64, Option<u64>), ApiError> {
-    let existing = || {
+    let unchanged_since = || {
         app.cluster.read(|state| {
             state
                 .policy()
-                .filter(|existing| ***existing == policy)
+                .filter(|unchanged_since| ***unchanged_since == policy)
                 .and(state.policy_since())
         })
     };
 
     if plan.changes.is_empty()
-        && let Some(since) = existing()
+        && let Some(since) = unchanged_since()
     {
         return Ok((since, None));
     }
@@ -183,7 +183,7 @@ async fn commit(
     Ok((logged.answer, Some(logged.index)))
 }
 
-/// The most changes that one audit record lists; for the rest, compare the documents.
+/// The most changes that one audit record lists. To see the rest, compare the two policy documents.
 const CHANGES_RECORDED_MAX: usize = 20;
 
 fn summary(changes: &[String]) -> String {

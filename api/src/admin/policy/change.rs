@@ -1,5 +1,5 @@
-//! Rules for changes of the policy and of tokens: none may lock everybody out, and each is enforced
-//! before it is answered.
+//! Rules for changes to the policy and to tokens: no change may lock everybody out, and every node
+//! must enforce a change before the caller gets a response.
 
 use crate::admission::Admin;
 use crate::audit::{self, AuditRateLimit};
@@ -7,7 +7,7 @@ use crate::cluster::wait_until_enforced;
 use crate::error::ApiError;
 use consigner_rules::policy::{AdminVerb, Operation, Policy, TokenRecord};
 
-/// How `admin.policy-write` is held, from worst to best.
+/// Who holds `admin.policy-write`, ordered from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum WriteAccess {
     /// By nobody.
@@ -25,14 +25,14 @@ pub(super) fn write_access<'a>(
     tokens: impl Iterator<Item = &'a TokenRecord>,
     now_ms: u64,
 ) -> WriteAccess {
-    let writes = |roles| policy.grants(roles, Operation::Admin(AdminVerb::PolicyWrite));
+    let grants_write = |roles| policy.grants(roles, Operation::Admin(AdminVerb::PolicyWrite));
     let clients = policy
         .clients
         .iter()
-        .filter(|client| writes(&client.roles))
+        .filter(|client| grants_write(&client.roles))
         .map(|_| WriteAccess::Lasting);
 
-    let tokens = tokens.filter(|token| !token.is_expired(now_ms) && writes(&token.roles));
+    let tokens = tokens.filter(|token| !token.is_expired(now_ms) && grants_write(&token.roles));
     let tokens = tokens.map(|token| {
         if token.expires_ms.is_none() {
             WriteAccess::Lasting
@@ -44,7 +44,7 @@ pub(super) fn write_access<'a>(
     clients.chain(tokens).max().unwrap_or(WriteAccess::None)
 }
 
-/// Records a change that would have granted too much, or locked somebody out.
+/// Audits the refusal of a change that would have granted too much or locked somebody out.
 pub(super) fn record_refusal(admin: &Admin, operation: audit::Operation, error: &ApiError) {
     let (ApiError::Forbidden(reason) | ApiError::Conflict(reason)) = error else {
         return;
@@ -56,7 +56,7 @@ pub(super) fn record_refusal(admin: &Admin, operation: audit::Operation, error: 
         .record_refusal(AuditRateLimit::Denied, &admin.actor, operation, reason);
 }
 
-/// Waits until no node acts under an older policy.
+/// Waits until no node still uses an older policy.
 pub(super) async fn enforce(admin: &Admin, what: &str) -> Result<(), ApiError> {
     wait_until_enforced(&admin.app.cluster, what).await.map_err(|reason| {
         ApiError::Unavailable(format!(

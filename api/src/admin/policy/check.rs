@@ -29,7 +29,7 @@ pub(crate) struct Query {
     operation: Operation,
 }
 
-/// The credentials of the caller in question.
+/// The credentials of the caller that the query asks about.
 #[derive(Default)]
 struct Credentials {
     common_name: Option<String>,
@@ -98,13 +98,17 @@ fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError
         .decide(&caller, *operation, key.as_ref())
         .map_err(|denial| denial.to_string());
 
-    let is_for_all = key.is_some()
+    // A query without a key asks about every validator of the cluster.
+    let covers_requested_keys = key.is_some()
         || policy.rights(&caller).is_ok_and(|rights| {
             state
                 .validators()
                 .all(|(key, _)| rights.reaches(*operation, key))
         });
-    if *operation == Operation::Admin(AdminVerb::KeysRewrap) && !is_for_all && decision.is_ok() {
+    if *operation == Operation::Admin(AdminVerb::KeysRewrap)
+        && !covers_requested_keys
+        && decision.is_ok()
+    {
         return Ok(Err(
             "the policy grants it for some keys only, but a rewrap affects all keys".to_owned(),
         ));
@@ -118,7 +122,7 @@ fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError
             let Permission { client, role, .. } = permission;
             Err(format!("the policy grants it to {client} as {role}, but api.clients of this node does not name it"))
         }
-        _ => Ok((permission, (!is_for_all).then_some("for some keys only: a call that affects all keys is refused"))),
+        _ => Ok((permission, (!covers_requested_keys).then_some("for some keys only: a call that affects all keys is refused"))),
     }))
 }
 

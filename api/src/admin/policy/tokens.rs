@@ -1,7 +1,7 @@
-//! `/admin/v1/policy/tokens`: bearer tokens of the cluster. The text is shown once; its SHA-256 is
-//! kept.
+//! `/admin/v1/policy/tokens`: bearer tokens of the cluster. A token is shown only when it is
+//! created; the cluster stores only its SHA-256 hash.
 //!
-//! A caller that may not write the policy can give a token no operation and no key that it lacks
+//! Unless the caller may write the policy, it can give a token only operations and keys that it has
 //! itself.
 
 use super::change::{enforce, record_refusal, write_access};
@@ -79,7 +79,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
         let advice = "the token may or may not have been created; if it is listed, revoke it, then create another";
         let logged = committed.map_err(|why| commit_failed(advice, why))?;
 
-        // The token already exists, so a lagging node must not cost the caller its text.
+        // The token already exists and is shown only once, so return it even if a node is lagging.
         if let Err(why) = wait_until_applied(&admin.app.cluster, "token").await {
             tracing::warn!(%why, "not every node knows a new token yet");
         }
@@ -114,7 +114,7 @@ pub(crate) fn read_create(body: &[u8]) -> Result<CreateToken, ApiError> {
     Ok(params)
 }
 
-/// Checks that the caller may grant these roles, and returns the policy version that says so. A
+/// Checks that the caller may grant these roles, and returns the policy version that was checked. A
 /// caller with `admin.policy-write` may grant any role, since it could give itself that role.
 fn check_may_grant(
     authorizer: &Authorizer<'_>,
@@ -179,8 +179,8 @@ fn check_holds_role(
     Ok(())
 }
 
-/// The keys to check for a role. "All keys" is represented by a key that no validator has: a caller
-/// that may use it may use any.
+/// The keys to check for a role. "All keys" is represented by a key that no validator has, because
+/// only a caller with access to all keys may use that key.
 fn keys_of(policy: &Policy, role: &Role) -> Vec<PublicKey> {
     match &role.keys {
         None | Some(KeyScope::All) => vec![PublicKey([0; 48])],
@@ -258,21 +258,22 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
                     why,
                 )
             })?;
-            let (was_held, version) = logged.answer;
+            let (existed, version) = logged.answer;
 
-            // A proposal is repeated if its answer is lost, and then finds nothing to revoke. A
-            // second call waits, too.
+            // A proposal is retried if its response is lost, and the retry finds nothing to revoke.
+            // Wait for enforcement even if the token was not found, so that repeating the call
+            // confirms an earlier revocation.
             let enforced = enforce(&admin, "token")
                 .await
-                .map(|()| (was_held || existing.is_some(), version));
+                .map(|()| (existed || existing.is_some(), version));
             Ok(Audited::of(enforced)
                 .unchanged_if(existing.is_none())
                 .log_index(Some(logged.index)))
         },
     );
 
-    let (was_held, version) = revoked.await?;
-    let status = if was_held { "revoked" } else { "not_found" };
+    let (existed, version) = revoked.await?;
+    let status = if existed { "revoked" } else { "not_found" };
     Ok(Json(TokenRevoked {
         id: hex::encode(id),
         status: status.to_owned(),

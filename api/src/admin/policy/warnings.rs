@@ -69,28 +69,28 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
     warnings
 }
 
-/// Recent callers of this node that the policy would turn away.
+/// Warns about recent callers of this node that the policy would reject.
 fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
-    let Ok(bounds) = SourceRules::of(policy) else {
+    let Ok(source_rules) = SourceRules::of(policy) else {
         return Vec::new();
     };
 
-    let turned_away = app.recent_callers.list().into_iter().filter_map(|recent| {
-        let reason = why_turned_away(app, policy, &bounds, &recent)?;
+    let rejected = app.recent_callers.list().into_iter().filter_map(|recent| {
+        let reason = why_turned_away(app, policy, &source_rules, &recent)?;
         let RecentCaller { purpose, caller, requests } = recent;
-        let what = match purpose {
+        let request_kind = match purpose {
             Purpose::Duties => "validator client requests",
             Purpose::Health => "health checks",
         };
         Some(format!(
-            "this policy shuts out {} at {}, which sent this node {requests} {what}, the last within {} minutes: {reason}",
+            "this policy shuts out {} at {}, which sent this node {requests} {request_kind}, the last within {} minutes: {reason}",
             caller.name(),
             caller.peer.addr.ip(),
             WINDOW.as_secs() / 60
         ))
     });
 
-    let mut warnings: Vec<String> = turned_away.collect();
+    let mut warnings: Vec<String> = rejected.collect();
     if warnings.len() > CALLERS_NAMED_MAX {
         let more = warnings.split_off(CALLERS_NAMED_MAX).len();
         warnings.push(format!(
@@ -104,18 +104,18 @@ fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
 fn why_turned_away(
     app: &App,
     policy: &Policy,
-    bounds: &SourceRules,
+    source_rules: &SourceRules,
     recent: &RecentCaller,
 ) -> Option<String> {
     let RecentCaller {
         purpose, caller, ..
     } = recent;
 
-    if let Some(host) = caller
-        .hosts
-        .iter()
-        .find(|host| bounds.hosts().is_some_and(|hosts| !hosts.allows(host)))
-    {
+    if let Some(host) = caller.hosts.iter().find(|host| {
+        source_rules
+            .hosts()
+            .is_some_and(|hosts| !hosts.allows(host))
+    }) {
         return Some(format!(
             "hosts does not include {host:?}, the name that it calls; add it"
         ));
@@ -126,7 +126,7 @@ fn why_turned_away(
         .balancers
         .as_ref()
         .is_some_and(|balancers| balancers.contains(address));
-    let may_sign_from = bounds.addresses(Operation::ListKeys).allows(address);
+    let may_sign_from = source_rules.addresses(Operation::ListKeys).allows(address);
 
     match purpose {
         Purpose::Health if is_balancer || may_sign_from => None,
@@ -146,9 +146,9 @@ fn why_turned_away(
 
 /// Checks `addresses.sign` against this node's balancers, whether or not they have called yet.
 fn balancers(app: &App, policy: &Policy) -> Option<String> {
-    let bounds = SourceRules::of(policy).ok()?;
+    let source_rules = SourceRules::of(policy).ok()?;
     app.balancers.as_ref()?.allowlist_warning(
-        bounds.addresses(Operation::ListKeys),
+        source_rules.addresses(Operation::ListKeys),
         "addresses.sign",
         "api.balancers",
     )
@@ -175,17 +175,17 @@ fn future_slots(network: &Network, policy: &Policy) -> Option<String> {
     })
 }
 
-/// Keys of the cluster for which neither a client nor a token may have an attestation signed.
+/// Warns about keys of the cluster for which no client or token may request an attestation.
 fn unreached_keys(state: &Agreed, policy: &Policy) -> Option<String> {
-    let of_clients = policy.clients.iter().flat_map(|client| &client.roles);
-    let roles = of_clients.chain(state.tokens().flat_map(|token| &token.roles));
+    let client_roles = policy.clients.iter().flat_map(|client| &client.roles);
+    let roles = client_roles.chain(state.tokens().flat_map(|token| &token.roles));
     let attested = attesting_keys(policy, roles)?;
 
-    let held = || state.keys().map(|key| &key.public_key);
-    let mut unreached = held().filter(|key| !attested.contains(key));
+    let cluster_keys = || state.keys().map(|key| &key.public_key);
+    let mut unreached = cluster_keys().filter(|key| !attested.contains(key));
     let first = unreached.next()?;
     let count = 1 + unreached.count();
-    let total = held().count();
+    let total = cluster_keys().count();
 
     Some(format!(
         "no client or token may attest for {count} of the cluster's {total} keys, the first is {first}: give one a role \
@@ -201,11 +201,11 @@ fn low_rates(network: &Network, state: &Agreed, policy: &Policy) -> Vec<String> 
         let per_second = u64::from(rate.as_ref()?.per_second);
         let keys = attesting_keys(policy, roles).map_or(key_count, |keys| keys.len()) as u64;
         // One attestation and one selection proof for each key and epoch.
-        let needed = (2 * keys).div_ceil(epoch_seconds);
-        (per_second < needed).then(|| {
+        let required_rate = (2 * keys).div_ceil(epoch_seconds);
+        (per_second < required_rate).then(|| {
             format!(
                 "client {name} is limited to {per_second} requests a second, but the {keys} keys that it may attest for need \
-                 {needed}: raise its rate, unless it runs only some of them"
+                 {required_rate}: raise its rate, unless it runs only some of them"
             )
         })
     });

@@ -48,25 +48,25 @@ async fn change(
     admin.app.barrier().await?;
     admin.key_access()?.every_key()?;
 
-    let (before, refused) = admin.app.cluster.read(|state| {
-        let below = |limit: &HighWatermark| {
-            let reaches = |marks: Marks| {
+    let (before, conflicting_key) = admin.app.cluster.read(|state| {
+        let first_key_at_or_above = |limit: &HighWatermark| {
+            let reaches_limit = |marks: Marks| {
                 marks.slot >= Some(limit.slot)
                     || marks.source.max(marks.target) >= Some(limit.epoch)
             };
             state
                 .validators()
-                .find(|(_, validator)| reaches(Marks::of(&validator.history)))
+                .find(|(_, validator)| reaches_limit(Marks::of(&validator.history)))
                 .map(|(key, _)| *key)
         };
         (
             state.cluster().high_watermark,
-            limit.as_ref().and_then(below),
+            limit.as_ref().and_then(first_key_at_or_above),
         )
     });
 
     // The state machine refuses this too; it is checked here so that a dry run reports it.
-    if let Some(key) = refused {
+    if let Some(key) = conflicting_key {
         return Err(Rejection::HighWatermarkBelowHistory(key).into());
     }
 

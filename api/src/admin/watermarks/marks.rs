@@ -30,7 +30,7 @@ impl Marks {
         }
     }
 
-    /// The greater of each.
+    /// The field-wise maximum of both sets of watermarks.
     pub(super) fn raised(self, other: Self) -> Self {
         Self {
             slot: self.slot.max(other.slot),

@@ -1,7 +1,7 @@
 //! `/admin/v1/history/watermarks`: the low watermarks of each validator, and the cluster's high
 //! watermark.
 //!
-//! No endpoint lowers a record. Only `cluster/resume` lowers a floor.
+//! No endpoint lowers a recorded watermark. Only `cluster/resume` lowers a floor.
 
 pub(crate) mod high;
 mod marks;
@@ -25,17 +25,18 @@ pub(crate) async fn show(
     mut admin: Admin,
     RawQuery(query): RawQuery,
 ) -> Result<Response, ApiError> {
-    let only = history_query::only_keys(query.as_deref().unwrap_or_default())
+    let key_filter = history_query::only_keys(query.as_deref().unwrap_or_default())
         .map_err(ApiError::BadRequest)?;
 
     admin.take_history_permit()?;
     let cluster = &admin.app.cluster;
     admin.app.barrier().await?;
-    admin.key_access()?.only(only.as_ref())?;
+    admin.key_access()?.only(key_filter.as_ref())?;
 
-    let (high, found) = cluster.read(|state| {
-        let wanted = |key: &PublicKey| only.as_ref().is_none_or(|keys| keys.contains(key));
-        let marks = state.validators().filter(|(key, _)| wanted(key));
+    let (high, validators) = cluster.read(|state| {
+        let is_requested =
+            |key: &PublicKey| key_filter.as_ref().is_none_or(|keys| keys.contains(key));
+        let marks = state.validators().filter(|(key, _)| is_requested(key));
         let marks = marks.map(|(key, validator)| {
             (
                 *key,
@@ -51,7 +52,7 @@ pub(crate) async fn show(
     compute(move || {
         Json(Watermarks {
             high_watermark: high.map(high_mark),
-            data: found.into_iter().map(line).collect(),
+            data: validators.into_iter().map(line).collect(),
         })
         .into_response()
     })

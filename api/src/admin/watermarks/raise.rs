@@ -1,5 +1,5 @@
-//! `POST /admin/v1/history/watermarks/raise`: raises low watermarks, each by itself, and never
-//! lowers one.
+//! `POST /admin/v1/history/watermarks/raise`: raises low watermarks. Slot, source and target are
+//! each raised independently, and never lowered.
 
 use super::marks::Marks;
 use crate::admin::request::parse;
@@ -87,8 +87,8 @@ struct RaisePlan {
 }
 
 impl RaisePlan {
-    /// The history to merge. It holds only watermarks that rise: importing an equal one would make
-    /// its message unrepeatable.
+    /// The history to merge. It holds only the watermarks that rise, because importing an unchanged
+    /// watermark would prevent the last message from being signed again.
     fn import(&self) -> Option<HistoryImport> {
         let slot = self
             .after
