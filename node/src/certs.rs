@@ -1,5 +1,5 @@
-//! Issues certificates: for `consigner init`, for a development cluster, and for a first node after
-//! Web3Signer.
+//! Issues certificates: for `consigner init`, for a development cluster, and for the first node of
+//! a migration from Web3Signer.
 
 use crate::files;
 use consigner_base::error::{Context as _, Result};
@@ -64,7 +64,7 @@ pub enum Usage {
     Server,
     /// A caller.
     Client,
-    /// A node among the others, which is both.
+    /// A node's peer certificate, which serves as both server and client certificate.
     Peer,
 }
 
@@ -166,7 +166,7 @@ fn holds_key(certificate: &CertificateInfo, key: &KeyPair) -> bool {
         .any(|bytes| bytes == public)
 }
 
-/// A CA that signs certificates, but no other CA.
+/// A CA that issues leaf certificates only, never intermediate CAs.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     key_id: KeyIdMethod,
@@ -193,8 +193,8 @@ impl Authority {
         ))
     }
 
-    /// An existing CA, whoever made it. The file may hold other certificates too, such as those of
-    /// its own issuers.
+    /// Opens an existing CA, which need not have been created by Consigner. The certificate file
+    /// may hold other certificates too, such as those of the CA's own issuers.
     pub fn open(cert_file: &Path, key_file: &Path) -> Result<Self> {
         let key = Key::read(key_file)?;
         let mut certificates = pem::certificates(cert_file)?
@@ -225,7 +225,7 @@ impl Authority {
         Ok(authority)
     }
 
-    /// Checks that others will accept what this CA signs as coming from its certificate.
+    /// Checks that the certificates issued by this CA will verify against `ca_certificate`.
     fn check_issues_for(&self, ca_certificate: &CertificateInfo) -> Result<()> {
         if !ca_certificate.may_issue {
             bail!(
@@ -233,7 +233,8 @@ impl Authority {
             );
         }
 
-        // The library cannot write every name that it reads, and names are compared byte by byte.
+        // rcgen cannot reproduce every distinguished name that it can parse, and verifiers compare
+        // issuer names byte by byte. So issue a sample certificate and compare its issuer.
         let sample = Subject::client("sample")
             .parameters()?
             .signed_by(&Key::generate()?.0, &self.issuer)?;
@@ -280,8 +281,8 @@ impl Authority {
             .pem())
     }
 
-    /// A revocation list as PEM. It lasts as long as the CA, since nobody is there to sign a new
-    /// one every week.
+    /// A revocation list as PEM. It is valid until the CA expires, because no service exists that
+    /// would reissue it periodically.
     pub fn revocation_list(&self, revoked: &[CertificateInfo]) -> Result<String> {
         let date = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
         let issued = date(time::now_secs().saturating_sub(BACKDATING));
@@ -328,8 +329,8 @@ fn dated(mut params: CertificateParams, validity: Validity) -> Result<Certificat
     params.not_before = date(validity.from);
     params.not_after = date(validity.until);
 
-    // The default serial number follows from the key, which a renewal keeps; Firefox refuses a
-    // repeated one.
+    // Use a random serial number. The default is derived from the key, which a renewal keeps, and
+    // Firefox rejects a serial number that it has seen before.
     let mut serial = [0; 16];
     getrandom::fill(&mut serial)
         .ok()
@@ -351,8 +352,8 @@ pub struct Names<'n> {
     pub hosts: &'n [String],
 }
 
-/// Certificates that need no renewal, all of one CA, as PEM files in one directory that is kept
-/// over restarts.
+/// A directory of PEM files that persists across restarts: one CA and the long-lived certificates
+/// that it issued.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateDir {
     dir: PathBuf,
@@ -425,7 +426,7 @@ impl CertificateDir {
         Ok(())
     }
 
-    /// The CA, created at the first start.
+    /// Opens the CA, or creates it on first use.
     fn authority(&self, name: &str) -> Result<Authority> {
         if self.has("ca") {
             return Authority::open(&self.cert("ca"), &self.key("ca"));

@@ -140,7 +140,8 @@ fn write_new(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
 
 fn write(options: &mut OpenOptions, path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     let mut file = options.mode(mode).open(path)?;
-    // A file left over from before keeps its mode otherwise.
+    // Set the mode explicitly, because `open` does not change the mode of a file that already
+    // exists.
     file.set_permissions(Permissions::from_mode(mode))?;
     file.write_all(content)?;
     file.sync_all()

@@ -1,5 +1,5 @@
-//! Reads every configured source, for a node and for `consigner keys import`. One that fails does
-//! not stop the others.
+//! Reads every configured key source, for a node and for `consigner keys import`. A source that
+//! fails does not stop the others.
 
 use crate::config::SourceConfig;
 use consigner_keys::source::{
@@ -14,7 +14,7 @@ pub struct Gathered {
     pub candidates: Vec<Candidate>,
     /// Every source that was opened, in the order of reading.
     pub reads: Vec<SourceRead>,
-    /// What looks like a key or a history in the sources' directories, but was not read.
+    /// Files in the sources' directories that look like keys or histories, but were not read.
     pub leftovers: Vec<Leftover>,
 }
 
@@ -23,9 +23,10 @@ pub struct Gathered {
 pub struct SourceRead {
     /// Its directory or address, for messages.
     pub source: String,
-    /// The id of Web3Signer's health check for such a source, if it loads one in bulk.
+    /// The id of the matching Web3Signer health check, if Web3Signer bulk-loads this kind of
+    /// source.
     pub check_id: Option<&'static str>,
-    /// Keys that it offers, readable or not.
+    /// The number of keys found in the source, readable or not.
     pub offered: usize,
     /// Describes the keys that were refused because other users can read their files.
     pub loose: Vec<String>,

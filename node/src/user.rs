@@ -1,5 +1,5 @@
-//! The user that a node runs as, and what that user may read and write: root checks a configuration
-//! on its behalf.
+//! The user that a node runs as, and which files that user may read and write. This lets root check
+//! a configuration on that user's behalf.
 
 use crate::config::settings::Settings;
 use consigner_keys::FileUser;
@@ -26,7 +26,7 @@ const ENTER: u32 = 0o1;
 pub struct User {
     /// Its id and groups.
     pub reader: FileUser,
-    /// How it was found; `None` for the user of this process.
+    /// How this user was determined, for messages; `None` for the user of this process.
     pub found_by: Option<String>,
 }
 
@@ -69,8 +69,9 @@ impl User {
         })
     }
 
-    /// For root: the user of the running node, else the owner of the data directory. Everybody else
-    /// checks for themselves.
+    /// The user for whom a configuration is checked. When run as root, that is the user of the
+    /// running node, or else the owner of the data directory. Otherwise it is the user of this
+    /// process.
     #[must_use]
     pub fn of_node(settings: &Settings) -> Self {
         let own = Self::this_process();
@@ -113,13 +114,15 @@ impl User {
         name_in(USERS, self.reader.uid)
     }
 
-    /// Why this user cannot access a file, as the end of "cannot be read ..". `None` for the user
-    /// of this process, which can simply try, and for a file that does not exist.
+    /// Explains why this user cannot access a file, in a form that continues "cannot be read ...".
+    /// Returns `None` if access is allowed, if the file does not exist, or for the user of this
+    /// process, which can simply try to open it.
     #[must_use]
-    pub fn obstacle(&self, path: &Path, needed: u32) -> Option<String> {
+    pub fn obstacle(&self, path: &Path, required_access: u32) -> Option<String> {
         let found_by = self.found_by.as_ref().filter(|_| self.reader.uid != 0)?;
 
-        // A link and its target are reached through different directories.
+        // If the path is a symbolic link, the parent directories of both the link and its target
+        // must be accessible.
         let absolute = std::path::absolute(path).ok()?;
         let real = fs::canonicalize(path).ok()?;
         let ancestors = absolute
@@ -128,20 +131,20 @@ impl User {
             .chain(real.ancestors().skip(1))
             .map(|dir| (dir, ENTER));
 
-        ancestors.chain([(real.as_path(), needed)]).find_map(|(path, needed)| {
+        ancestors.chain([(real.as_path(), required_access)]).find_map(|(path, required_access)| {
             let metadata = fs::metadata(path).ok()?;
             let mode = metadata.mode() & 0o777;
             let owner = metadata.uid();
             let group = metadata.gid();
-            (!self.reader.may(path, &metadata, needed)).then(|| {
+            (!self.reader.may(path, &metadata, required_access)).then(|| {
                 let name = self.name();
                 let owner = name_in(USERS, owner);
                 let group = name_in(GROUPS, group);
                 let path = path.display();
-                let cure =
-                    if needed == ENTER { format!("let {name} enter it") } else { format!("chown {name} {path}") };
+                let advice =
+                    if required_access == ENTER { format!("let {name} enter it") } else { format!("chown {name} {path}") };
                 format!(
-                    "by user {name} ({found_by}): {path} belongs to {owner}:{group} and has mode {mode:03o}; {cure}"
+                    "by user {name} ({found_by}): {path} belongs to {owner}:{group} and has mode {mode:03o}; {advice}"
                 )
             })
         })
@@ -203,7 +206,7 @@ fn running(pid: u32) -> Option<User> {
         .next()
         .filter(|name| name.starts_with("consigner"))?;
 
-    // The second of each line is the effective id.
+    // The second value on the `Uid:` and `Gid:` lines is the effective id.
     let groups = field("Gid:")?
         .nth(1)
         .into_iter()

@@ -29,10 +29,11 @@ const LAG_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before an exporter that panicked starts again.
 const PANIC_PAUSE: Duration = Duration::from_secs(60);
 
-/// Rows per query of an export: a few megabytes.
+/// Rows fetched per query by `history export`; this many take a few megabytes.
 const READ_ROWS: usize = 10_000;
 
-/// Rows about one duty: a client that keeps retrying adds a refusal each time.
+/// Maximum number of rows returned for one duty. A client that keeps retrying adds a refusal row
+/// each time.
 const DUTY_ROWS_MAX: usize = 10_000;
 
 /// The name of an export's connection in `pg_stat_activity`.
@@ -110,7 +111,7 @@ async fn supervise(exporter: Exporter) {
     }
 }
 
-/// Runs on every node, leader or not.
+/// Updates the archive lag in the status and the metrics. Runs on every node, leader or not.
 async fn measure_lag(status: Arc<SharedStatus>, cluster: Cluster) {
     let mut tick = Ticker::new(LAG_INTERVAL);
     loop {
@@ -121,11 +122,14 @@ async fn measure_lag(status: Arc<SharedStatus>, cluster: Cluster) {
             read_outbox(&cluster, move |cluster| cluster.recorded_after(cursor, 1)).await
         {
             let (entries, seconds) = oldest.first().map_or((0, 0), |oldest| {
-                // The outbox's count is up to a second old: it may include archived rows, or miss
-                // this one.
-                let behind = cluster.applied_index().saturating_sub(cursor);
+                // The outbox's row count is up to a second old, so it may include rows that are
+                // already archived or miss the entry just read. Clamp it to the possible range.
+                let entries_after_cursor = cluster.applied_index().saturating_sub(cursor);
                 (
-                    cluster.outbox_status().rows.clamp(1, behind.max(1)),
+                    cluster
+                        .outbox_status()
+                        .rows
+                        .clamp(1, entries_after_cursor.max(1)),
                     seconds_waited(now_ms(), oldest.proposed_at_ms),
                 )
             });
@@ -157,8 +161,8 @@ impl DatabaseArchive {
             ArchiveAccessError::Refused("the cluster is not initialised yet".to_owned())
         })?;
 
-        // Read before the head, or a cursor that moves meanwhile would make the database look
-        // behind.
+        // Read the cursor before the database's head. Otherwise a cursor that advances in between
+        // would make the database appear to have lost rows.
         let cursor = self.cluster.archive_cursor();
         let (mut archive, clusters) = self.connect().await.map_err(away)?;
         let archived = clusters
@@ -177,27 +181,27 @@ impl DatabaseArchive {
     }
 }
 
-/// Whether a database with this head can hold everything up to the cursor.
+/// Checks that a database whose chain ends at `head` can contain everything up to the cursor.
 fn holds(cursor: &ArchiveCursor, head: Option<&ArchiveCursor>) -> Result<(), String> {
-    let index = head.map_or(0, |head| head.index);
-    if index < cursor.index {
+    let head_index = head.map_or(0, |head| head.index);
+    if head_index < cursor.index {
         return Err(format!(
-            "the database holds rows up to log index {index} only, and had confirmed them up to {}; see `consigner archive \
+            "the database holds rows up to log index {head_index} only, and had confirmed them up to {}; see `consigner archive \
              status`",
             cursor.index
         ));
     }
 
-    let is_other =
+    let chains_differ =
         head.is_some_and(|head| head.index == cursor.index && head.chain != cursor.chain);
-    if is_other {
+    if chains_differ {
         Err("the database holds another content than was written to it".to_owned())
     } else {
         Ok(())
     }
 }
 
-/// Groups rows by entry.
+/// Appends `rows` to `entries`, grouping rows that have the same log index into one entry.
 fn add_entries(entries: &mut Vec<Recorded>, rows: Vec<ArchiveRow>) {
     for ArchiveRow {
         index,
@@ -222,20 +226,25 @@ impl ArchiveAccess for DatabaseArchive {
         self.status.lock().clone()
     }
 
-    fn recorded(&self, mut after: u64, upto: u64, rows: usize) -> ArchiveCall<'_, Vec<Recorded>> {
+    fn recorded(
+        &self,
+        mut after: u64,
+        upto: u64,
+        rows_max: usize,
+    ) -> ArchiveCall<'_, Vec<Recorded>> {
         Box::pin(async move {
             let (mut archive, archived) = self.connect_complete().await?;
 
             let mut entries = Vec::new();
-            let mut read = 0;
-            while read < rows && after < upto {
+            let mut rows_read = 0;
+            while rows_read < rows_max && after < upto {
                 let page = archive
                     .rows_after(&archived, after, upto, READ_ROWS)
                     .await
                     .map_err(away)?;
                 let Some(last) = page.last() else { break };
                 after = last.index;
-                read += page.len();
+                rows_read += page.len();
                 add_entries(&mut entries, page);
             }
 
@@ -281,11 +290,11 @@ impl ArchiveAccess for DatabaseArchive {
     fn signed_at_most<'a>(&'a self, keys: &'a [PublicKey]) -> ArchiveCall<'a, Vec<HistoryImport>> {
         Box::pin(async {
             let (mut archive, clusters) = self.connect().await.map_err(away)?;
-            if let Some(own) = self
+            if let Some(genesis_root) = self
                 .cluster
                 .read(|state| Some(state.identity()?.genesis_validators_root))
             {
-                check_network(&clusters, own).map_err(away)?;
+                check_network(&clusters, genesis_root).map_err(away)?;
             }
             archive.maxima_of(keys).await.map_err(away)
         })

@@ -1,9 +1,10 @@
 //! Reconciles the database with the cursor: after a failover, a restore, or a leader that died
 //! between writing a batch and moving the cursor.
 //!
-//! The database's newest rows are compared, missing rows are copied from any member that has them,
-//! and the rest becomes a gap. Without a gap the rows must lead to the chain that the cluster
-//! agreed on; after a gap the cursor follows the database's chain.
+//! The database's newest rows are compared with this node's, missing rows are copied from any
+//! member that has them, and rows that nobody has are recorded as a gap. Without a gap, the rows
+//! must hash to the chain in the cluster's committed cursor. After a gap, the cursor adopts the
+//! database's chain instead.
 
 use super::batch::read_outbox;
 use super::compare::Comparison;
@@ -20,8 +21,8 @@ const COMPARED_ENTRIES: u64 = 1_024;
 
 /// Returns the cursor at which database and cluster now agree, and what was done.
 ///
-/// `accept_gap` is set if an operator asked. Then the newest rows are compared even if head and
-/// cursor agree.
+/// `accept_gap` is `Some` if an operator requested the backfill. In that case the newest rows are
+/// compared even if the database's head equals the cursor.
 pub(super) async fn backfill(
     writer: &mut Writer<'_>,
     accept_gap: Option<bool>,
@@ -38,11 +39,11 @@ pub(super) async fn backfill(
     writer.status.lock().head.clone_from(&report.before);
     writer.status.lock().gaps = gaps.iter().map(|gap| (gap.after, gap.upto)).collect();
 
-    let begin = ArchiveCursor::begin(&writer.archived.cluster_id);
-    let cursor = cluster.archive_cursor().unwrap_or(begin);
-    let head = head.unwrap_or(begin);
+    let empty_cursor = ArchiveCursor::begin(&writer.archived.cluster_id);
+    let cursor = cluster.archive_cursor().unwrap_or(empty_cursor);
+    let head = head.unwrap_or(empty_cursor);
 
-    let mut at = head;
+    let mut position = head;
     if head != cursor || accept_gap.is_some() {
         check_not_ahead(&head, cluster.applied_index())?;
         let plan = plan_recovery(writer, &head, &cursor, &gaps, accept_gap == Some(true)).await?;
@@ -66,28 +67,29 @@ pub(super) async fn backfill(
                 cursor = cursor.index,
                 "the archive's database lost records that it had confirmed; they are written again"
             );
-            at = recover(writer, head, plan, &cursor, &mut report).await?;
+            position = recover(writer, head, plan, &cursor, &mut report).await?;
         }
     }
-    // Rows that are not archived yet become a gap only if every member answered, whatever an
-    // operator accepts.
-    if let Some(upto) = hole_end(cluster, at.index).await? {
-        let plan = RecoveryPlan::make(cluster, at, upto).await;
+    // This node's outbox may lack rows that are not archived yet. Those become a gap only if every
+    // member answered, even if the operator passed `--accept-gap`.
+    if let Some(upto) = hole_end(cluster, position.index).await? {
+        let plan = RecoveryPlan::make(cluster, position, upto).await;
         if !plan.is_uncertain() {
-            at = recover(writer, at, plan, &cursor, &mut report).await?;
+            position = recover(writer, position, plan, &cursor, &mut report).await?;
         }
     }
 
-    if at != cursor {
-        if at.index <= cursor.index {
-            // The cursor only moves forward. The entry that set it comes after it, so there is
-            // always one more to write.
-            let batch = writer.read(at, cluster.applied_index()).await?;
+    if position != cursor {
+        if position.index <= cursor.index {
+            // The cursor can only move forward, so write one more batch to get past it. That is
+            // always possible, because the log entry that set the cursor comes after the position
+            // that it names.
+            let batch = writer.read(position, cluster.applied_index()).await?;
             writer.write(&batch).await?;
             report.rows += batch.rows.len() as u64;
-            at = batch.after;
+            position = batch.after;
         }
-        writer.advance(&cursor, at).await?;
+        writer.advance(&cursor, position).await?;
     }
 
     if head.index < cursor.index {
@@ -96,8 +98,8 @@ pub(super) async fn backfill(
             .backfilled(head.index, cursor.index, report.rows);
     }
 
-    report.after = (at.index > 0).then(|| CursorView::from(&at));
-    Ok((at, report))
+    report.after = (position.index > 0).then(|| CursorView::from(&position));
+    Ok((position, report))
 }
 
 /// Asks the members for the rows between head and cursor, and fails unless the export may continue
@@ -140,7 +142,8 @@ fn check_plan(
 
     let is_ahead = head.index > cursor.index;
     let expected = if is_ahead { head } else { cursor };
-    // No chain can be compared across rows that nobody has.
+    // If rows are lost everywhere, the chain cannot be recomputed across them, so there is nothing
+    // to compare.
     if plan.reached == *expected || !plan.lost.is_empty() {
         return Ok(());
     }
@@ -153,7 +156,8 @@ fn check_plan(
         return Ok(());
     }
 
-    // A backup from before a gap has more rows than the cursor counts, but so may a forged one.
+    // A database restored from a backup that predates a gap has more rows than the cursor counts. A
+    // forged database may look the same, so the operator must accept this case explicitly.
     let has_more_rows = !is_ahead && plan.reached.rows > cursor.rows;
     if has_more_rows && accept_gap {
         Ok(())
@@ -162,77 +166,89 @@ fn check_plan(
     }
 }
 
-/// Whether this node's own outbox leads to `chain`.
+/// Whether hashing this node's own outbox yields `chain`.
 ///
-/// A gap changes the cluster's cursor, but not the chain that runs through a node's segments. That
-/// chain tells a backup from before the gap from a forged one.
+/// A gap changes the cluster's cursor, but not the chain that runs through a node's outbox
+/// segments. That chain therefore distinguishes a genuine backup from before the gap from a forged
+/// one.
 async fn is_own_chain(writer: &Writer<'_>, chain: &ArchiveCursor) -> bool {
-    let Ok(mut own) = read_outbox(writer.cluster, Cluster::recorded_base).await else {
+    let Ok(mut local_cursor) = read_outbox(writer.cluster, Cluster::recorded_base).await else {
         return false;
     };
 
-    while own.index < chain.index {
-        let Ok(batch) = writer.read(own, chain.index).await else {
+    while local_cursor.index < chain.index {
+        let Ok(batch) = writer.read(local_cursor, chain.index).await else {
             return false;
         };
-        own = batch.after;
+        local_cursor = batch.after;
     }
 
-    own == *chain
+    local_cursor == *chain
 }
 
-/// Carries out a plan that begins at `at`, and returns the new head.
+/// Carries out a plan that begins at `position`, and returns the database's new head.
 async fn recover(
     writer: &mut Writer<'_>,
-    mut at: ArchiveCursor,
+    mut position: ArchiveCursor,
     mut plan: RecoveryPlan,
     cursor: &ArchiveCursor,
     report: &mut BackfillReport,
 ) -> Result<ArchiveCursor, ArchiveError> {
     for &(after, upto) in &plan.lost {
-        let before = copy_rows(writer, at, after, &mut plan.answers, report).await?;
-        at = before;
-        at.skip(upto);
+        let before = copy_rows(writer, position, after, &mut plan.answers, report).await?;
+        position = before;
+        position.skip(upto);
         let reason = format!(
             "neither the database nor a member that answered had it {}",
             agreed_on(cursor)
         );
-        report.baseline = writer.write_gap(&before, &at, &reason).await?;
+        report.baseline = writer.write_gap(&before, &position, &reason).await?;
         report.gaps.push((after, upto));
     }
 
-    at = copy_rows(writer, at, plan.reached.index, &mut plan.answers, report).await?;
+    position = copy_rows(
+        writer,
+        position,
+        plan.reached.index,
+        &mut plan.answers,
+        report,
+    )
+    .await?;
     report.unheard.extend(plan.answers.unheard());
-    // The rows were fetched a second time, and the cursor must only follow those that were checked.
-    if at == plan.reached {
-        Ok(at)
+    // The rows were checked for the plan and fetched again for writing. The cursor may advance only
+    // if both passes produced the same chain.
+    if position == plan.reached {
+        Ok(position)
     } else {
-        Err(forked(&at, &plan, false))
+        Err(forked(&position, &plan, false))
     }
 }
 
-/// Copies the rows after `at`, up to log index `upto`, from the members to the database.
+/// Copies the rows after `position`, up to log index `upto`, from the members to the database.
 async fn copy_rows(
     writer: &mut Writer<'_>,
-    mut at: ArchiveCursor,
+    mut position: ArchiveCursor,
     upto: u64,
     answers: &mut PeerAnswers,
     report: &mut BackfillReport,
 ) -> Result<ArchiveCursor, ArchiveError> {
-    while at.index < upto {
-        let page = writer.cluster.fetch_rows(at.index, upto, answers).await;
-        let Some(page) = page.filter(|page| page.after == at.index) else {
+    while position.index < upto {
+        let page = writer
+            .cluster
+            .fetch_rows(position.index, upto, answers)
+            .await;
+        let Some(page) = page.filter(|page| page.after == position.index) else {
             let message = format!(
                 "rows after log index {} disappeared while they were being copied",
-                at.index
+                position.index
             );
             return Err(ErrorKind::Hole.error(message));
         };
 
-        let rows_before = at.rows;
-        for batch in batches(at, &page, writer.batch_size.rows()) {
+        let rows_before = position.rows;
+        for batch in batches(position, &page, writer.batch_size.rows()) {
             writer.write(&batch).await?;
-            at = batch.after;
+            position = batch.after;
         }
 
         add_recovered(
@@ -241,15 +257,16 @@ async fn copy_rows(
                 nodes: page.nodes,
                 after: page.after,
                 upto: page.upto,
-                rows: at.rows - rows_before,
+                rows: position.rows - rows_before,
             },
         );
     }
 
-    Ok(at)
+    Ok(position)
 }
 
-/// Adjacent pages from the same members are reported as one.
+/// Adds a recovered range to the report, merging it into the previous range if that is adjacent and
+/// came from the same members.
 fn add_recovered(report: &mut BackfillReport, range: RecoveredRange) {
     report.rows += range.rows;
     match report.given.last_mut() {
@@ -270,8 +287,8 @@ async fn hole_end(cluster: &Cluster, after: u64) -> Result<Option<u64>, ArchiveE
         .filter(|end| *end > after))
 }
 
-/// The suffix of every gap's reason; it distinguishes an interrupted backfill from foreign content.
-/// Stored in the database.
+/// The suffix of every gap's reason. It is stored in the database, where it lets a later run
+/// distinguish a gap left by an interrupted backfill from foreign content.
 fn agreed_on(cursor: &ArchiveCursor) -> String {
     format!(
         "when the cluster had agreed on log index {} with chain {}",
@@ -295,12 +312,12 @@ fn waiting_for_members_error(
     cursor: &ArchiveCursor,
     plan: &RecoveryPlan,
 ) -> ArchiveError {
-    let lost: Vec<String> = plan
+    let lost_ranges: Vec<String> = plan
         .lost
         .iter()
         .map(|(after, upto)| format!("({after}, {upto}]"))
         .collect();
-    let unheard = plan
+    let unreachable_members = plan
         .unheard
         .iter()
         .map(|(node, reason)| format!("; node {node} may have some: {reason}"));
@@ -311,8 +328,8 @@ fn waiting_for_members_error(
          backfill --accept-gap`",
         head.index,
         cursor.index,
-        lost.join(", "),
-        unheard.collect::<String>()
+        lost_ranges.join(", "),
+        unreachable_members.collect::<String>()
     ))
 }
 

@@ -1,5 +1,5 @@
-//! The rows that go into one transaction. An entry is never split, because the cursor only counts
-//! entries.
+//! The rows that go into one database transaction. The rows of a log entry are never split across
+//! batches, because the cursor can only point between entries.
 
 use consigner_base::error::one_line;
 use consigner_raft::{Cluster, Recorded, RecordedError};
@@ -8,10 +8,11 @@ use consigner_rules::codec;
 use consigner_storage::archive::{ArchiveError, ErrorKind};
 use std::time::Duration;
 
-/// Entries read from the outbox at a time; one has at most 256 KiB.
+/// Entries read from the outbox at a time. Each entry has at most 256 KiB.
 const ENTRIES_AT_ONCE: usize = 32;
 
-/// Bounds memory even when single changes are large: a policy has up to 256 KiB.
+/// Maximum size of a batch. Bounds memory even when single changes are large: a policy has up to
+/// 256 KiB.
 const BYTES_MAX: usize = 8 << 20;
 
 /// Rows that go to the database together.
@@ -59,30 +60,31 @@ impl Batch {
         cluster: &Cluster,
         from: ArchiveCursor,
         upto: u64,
-        rows: usize,
+        rows_max: usize,
     ) -> Result<Option<Self>, RecordedError> {
         let Some(upto) = complete_upto(cluster, from.index)?.map(|end| end.min(upto)) else {
             return Ok(None);
         };
 
         let mut batch = Self::new(from);
-        let mut is_read = false;
-        while !is_read && !batch.is_full(rows) {
+        let mut reached_end = false;
+        while !reached_end && !batch.is_full(rows_max) {
             let entries = cluster.recorded_after(batch.after.index, ENTRIES_AT_ONCE)?;
-            is_read = entries.is_empty();
+            reached_end = entries.is_empty();
             for entry in entries {
-                is_read = entry.index > upto;
-                if is_read || batch.is_full(rows) {
+                reached_end = entry.index > upto;
+                if reached_end || batch.is_full(rows_max) {
                     break;
                 }
                 batch.push(entry);
             }
-            is_read |= batch.after.index >= upto;
+            reached_end |= batch.after.index >= upto;
         }
 
-        // Checked again: reading may have found damage, which must not be skipped.
+        // Check for holes again: reading may have discovered damaged rows, and the batch must not
+        // skip over them.
         Ok(batch
-            .close(complete_upto(cluster, from.index)?, upto, is_read)
+            .close(complete_upto(cluster, from.index)?, upto, reached_end)
             .then_some(batch))
     }
 
@@ -97,16 +99,16 @@ impl Batch {
     /// Returns `false` if the batch spans a hole. If everything up to `upto` was read, extends the
     /// batch over the trailing entries that have no rows.
     #[must_use]
-    fn close(&mut self, complete_upto: Option<u64>, upto: u64, is_read: bool) -> bool {
-        let Some(edge) = complete_upto.map(|end| end.min(upto)) else {
+    fn close(&mut self, complete_upto: Option<u64>, upto: u64, reached_end: bool) -> bool {
+        let Some(end_index) = complete_upto.map(|end| end.min(upto)) else {
             return false;
         };
 
-        // Without a bound, the batch ends with its last row.
-        if is_read && edge != u64::MAX && self.after.index <= edge {
-            self.after.pass(edge);
+        // `u64::MAX` means that there is no upper bound; the batch then ends with its last row.
+        if reached_end && end_index != u64::MAX && self.after.index <= end_index {
+            self.after.pass(end_index);
         }
-        self.after.index <= edge
+        self.after.index <= end_index
     }
 
     pub(super) const fn is_full(&self, rows: usize) -> bool {
@@ -114,8 +116,8 @@ impl Batch {
     }
 }
 
-/// Up to which log index no row after `after` is missing here; `None` if the very next entry lies
-/// in a hole.
+/// The log index up to which this node's outbox has every row after `after`. Returns `None` if the
+/// very next entry lies in a hole.
 fn complete_upto(cluster: &Cluster, after: u64) -> Result<Option<u64>, RecordedError> {
     Ok(cluster
         .recorded_range(after)?

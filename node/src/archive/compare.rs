@@ -1,6 +1,7 @@
 //! Compares the database with the rows that this node still has, and inserts the missing ones.
 //!
-//! The head of the chain does not show a row that was altered or deleted after it was written.
+//! This is needed because checking the head of the chain does not reveal a row that was altered or
+//! deleted after it was written.
 
 use super::batch::read_outbox;
 use super::writer::Writer;
@@ -20,14 +21,15 @@ impl Comparison {
     }
 
     /// Compares one batch with a database whose chain ends at `head`. After a conflict, the next
-    /// call takes the next batch; after any other error, the same one.
+    /// call moves on to the next batch; after any other error, it retries the same batch.
     pub(super) async fn step(
         &mut self,
         writer: &mut Writer<'_>,
         head: &ArchiveCursor,
     ) -> Result<(), ArchiveError> {
         let since = read_outbox(writer.cluster, Cluster::recorded_since).await?;
-        // The chain has no place for rows in a gap, even if this node has them.
+        // Start after the last gap: rows inside a gap cannot be added to the chain, even if this
+        // node has them.
         let gaps = writer.archive.gaps(&writer.archived).await?;
         self.after = gaps
             .iter()

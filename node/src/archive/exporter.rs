@@ -1,5 +1,5 @@
 //! The exporter's loop. While this node leads: connect, backfill, then repeatedly write a batch and
-//! move the cursor. Between batches, the older rows are compared.
+//! move the cursor. Between batches, rows that were archived earlier are compared with the outbox.
 //!
 //! Every failure is handled alike: drop the connection, pause, and start again from the database's
 //! head.
@@ -23,12 +23,12 @@ use tokio::time::Instant;
 /// How often a sleeping exporter checks whether this node leads.
 const LEADER_POLL: Duration = Duration::from_millis(250);
 
-/// A restarted database is back within seconds, and an operator who fixed something should see it
-/// within a minute.
+/// The pause after a failure. It starts short because a restarted database is back within seconds,
+/// and is capped so that an operator's fix takes effect within a minute.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
-/// How often the comparison starts again while nothing fails: within the default of
-/// `keep-confirmed`.
+/// How often a full comparison is started while nothing fails. This is within the default of
+/// `keep-confirmed`, so the outbox still has the rows to compare with.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// After each step the comparison rests this many times as long as the step took, to keep the load
@@ -54,7 +54,7 @@ impl Exporter {
     /// Runs until it is dropped.
     pub(super) async fn run(&mut self) {
         let mut failures = 0;
-        let mut older = Comparison { after: 0, upto: 0 };
+        let mut comparison = Comparison { after: 0, upto: 0 };
 
         loop {
             if let Ok(request) = self.requests.try_recv() {
@@ -67,7 +67,7 @@ impl Exporter {
                 failures = 0;
                 self.status.following();
                 sleep(&self.cluster, &self.requests, LEADER_POLL).await;
-            } else if let Err(error) = self.export(&mut failures, &mut older).await {
+            } else if let Err(error) = self.export(&mut failures, &mut comparison).await {
                 failures += 1;
                 // These are normal when leadership has just moved, and the next backfill usually
                 // resolves them.
@@ -91,12 +91,12 @@ impl Exporter {
     /// Exports until something fails, this node stops leading, or a backfill or a new comparison is
     /// due.
     ///
-    /// A comparison takes hours, so an interrupted one is finished before this connection's own
-    /// begins.
+    /// A comparison takes hours, so one that an earlier connection left unfinished is completed
+    /// before a new one begins.
     async fn export(
         &mut self,
         failures: &mut u32,
-        older: &mut Comparison,
+        current_comparison: &mut Comparison,
     ) -> Result<(), ArchiveError> {
         let mut writer = Writer::connect(
             &self.database,
@@ -107,20 +107,21 @@ impl Exporter {
         .await?;
         let (mut cursor, _) = backfill(&mut writer, None).await?;
 
-        let connected = Instant::now();
-        let mut next = Some(Comparison {
+        let connected_at = Instant::now();
+        let mut queued_comparison = Some(Comparison {
             after: 0,
             upto: cursor.index,
         });
-        let mut next_step = connected;
-        let mut is_first = true;
+        let mut next_step_at = connected_at;
+        let mut is_first_batch = true;
 
         while leads(&self.cluster) && self.requests.is_empty() {
             writer.check_successor().await?;
             let batch = writer.read(cursor, u64::MAX).await?;
             if batch.after == cursor {
-                // Behind a pooler the connection survives a failover, and without a write nothing
-                // would notice lost rows.
+                // There is nothing to write, so check the head instead. Behind a connection pooler
+                // the connection survives a database failover, and lost rows would otherwise go
+                // unnoticed.
                 writer.archive.check_head(&writer.archived, &cursor).await?;
             } else {
                 writer.write(&batch).await?;
@@ -128,7 +129,7 @@ impl Exporter {
                 cursor = batch.after;
             }
 
-            if std::mem::take(&mut is_first) {
+            if std::mem::take(&mut is_first_batch) {
                 self.status.exporting();
                 *failures = 0;
             }
@@ -137,22 +138,23 @@ impl Exporter {
                 continue;
             }
 
-            if let Some(comparison) = next.take_if(|_| older.is_done()) {
-                *older = comparison;
+            if let Some(comparison) = queued_comparison.take_if(|_| current_comparison.is_done()) {
+                *current_comparison = comparison;
             }
-            if older.is_done() && connected.elapsed() >= COMPARISON_INTERVAL {
+            if current_comparison.is_done() && connected_at.elapsed() >= COMPARISON_INTERVAL {
                 break;
             }
 
             let now = Instant::now();
-            if !older.is_done() && now >= next_step {
-                match older.step(&mut writer, &cursor).await {
+            if !current_comparison.is_done() && now >= next_step_at {
+                match current_comparison.step(&mut writer, &cursor).await {
                     Err(error) if error.kind == ErrorKind::Conflict => self.status.altered(error),
-                    // The rows were purged meanwhile.
+                    // The rows were purged from the outbox in the meantime, so there is nothing to
+                    // compare.
                     Err(error) if error.kind == ErrorKind::Hole => {}
                     compared => compared?,
                 }
-                next_step = Instant::now() + now.elapsed() * COMPARISON_REST;
+                next_step_at = Instant::now() + now.elapsed() * COMPARISON_REST;
             }
 
             sleep(&self.cluster, &self.requests, self.flush_interval).await;
@@ -181,7 +183,8 @@ impl Exporter {
     }
 }
 
-/// Ends early when this node gains or loses the leadership, or a request arrives.
+/// Sleeps for `duration`, but wakes early when this node gains or loses the leadership, or a
+/// backfill request arrives.
 async fn sleep(cluster: &Cluster, requests: &mpsc::Receiver<BackfillRequest>, duration: Duration) {
     let end = Instant::now() + duration;
     let was_leader = leads(cluster);

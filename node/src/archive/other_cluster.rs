@@ -6,8 +6,8 @@ use consigner_rules::primitives::ClusterId;
 use consigner_storage::archive::{ArchiveError, ErrorKind, OtherWriter};
 use std::time::Duration;
 
-/// A newer cluster that has not written for this long has stopped: every validator votes once per
-/// epoch.
+/// A newer cluster that has not written to the archive for this long is considered stopped: a
+/// running cluster records a vote of every validator in each epoch.
 pub const SUCCESSOR_SILENT: Duration = Duration::from_secs(15 * 60);
 
 pub(super) fn superseded(newer: &ClusterId) -> ArchiveError {

@@ -1,8 +1,8 @@
-//! A dry run over the rows that the members have of a log range.
+//! A dry run of a recovery: finds out which rows of a log range the members still have.
 //!
-//! It shows what is lost, and whether the rest leads to the agreed chain, before anything is
-//! written. The rows are not kept, but fetched again for writing, so that only one page is in
-//! memory at a time.
+//! Before anything is written, it shows which rows are lost and whether the rest hash to the
+//! committed chain. The rows are not kept, but fetched again for writing, so that only one page is
+//! in memory at a time.
 
 use super::batch::Batch;
 use consigner_raft::{Cluster, PeerAnswers, PeerRows};
@@ -69,19 +69,19 @@ impl RecoveryPlan {
 
 /// Splits a page into batches of about `rows` rows; the last one ends where the page ends.
 pub(super) fn batches(from: ArchiveCursor, page: &PeerRows, rows: usize) -> Vec<Batch> {
-    let mut full = Vec::new();
+    let mut finished = Vec::new();
     let mut batch = Batch::new(from);
     for entry in page.entries.iter().cloned() {
         if batch.is_full(rows) {
             let next = Batch::new(batch.after);
-            full.push(std::mem::replace(&mut batch, next));
+            finished.push(std::mem::replace(&mut batch, next));
         }
         batch.push(entry);
     }
 
     batch.after.pass(page.upto);
-    full.push(batch);
-    full
+    finished.push(batch);
+    finished
 }
 
 #[cfg(test)]

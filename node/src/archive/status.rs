@@ -37,8 +37,9 @@ fn describe() {
     describe_histogram!(WRITE_SECONDS, "Time to write a batch");
     describe_counter!(ERRORS, "Failures of the export, by class");
 
-    // An alert on an increase would miss the first failure of a class that did not start at 0.
-    let of_database = [
+    // Initialise every class to 0. An alert on an increase would otherwise miss the first failure
+    // of a class.
+    let database_classes = [
         "address",
         "tls",
         "auth",
@@ -50,7 +51,7 @@ fn describe() {
         "full",
     ];
     for class in
-        of_database
+        database_classes
             .into_iter()
             .chain(["deadline", "hole", "cluster", "superseded", "other"])
     {
@@ -124,7 +125,8 @@ impl SharedStatus {
 
         counter!(ERRORS, "class" => class).increment(1);
         if error.kind == ErrorKind::Superseded {
-            // Logged on every try: it must not go unnoticed.
+            // Logged on every attempt, because two clusters with the same keys must not go
+            // unnoticed.
             tracing::error!(
                 class,
                 reason,
@@ -142,9 +144,9 @@ impl SharedStatus {
             );
         }
 
-        let series = status.trouble.take_if(|trouble| trouble.class == class);
+        let same_class_failure = status.trouble.take_if(|trouble| trouble.class == class);
         let (since_ms, times) =
-            series.map_or((now_ms, 1), |trouble| (trouble.since_ms, trouble.times + 1));
+            same_class_failure.map_or((now_ms, 1), |trouble| (trouble.since_ms, trouble.times + 1));
         enter(&mut status, ExporterState::Paused, Some(reason.clone()));
         status.trouble = Some(ExportFailure {
             class: class.to_owned(),
@@ -180,8 +182,8 @@ impl SharedStatus {
         status.head = Some(CursorView::from(head));
     }
 
-    /// A database that had fallen back from `cursor` to `head` is up to date again. This stays
-    /// visible as a past failure.
+    /// Records that a database which had been rolled back from `cursor` to `head` is up to date
+    /// again. The incident stays visible as the last failure.
     pub(super) fn backfilled(&self, head: u64, cursor: u64, rows: u64) {
         counter!(BACKFILLED).increment(rows);
         let reason = format!(
@@ -204,8 +206,8 @@ impl SharedStatus {
         self.lock().last_trouble = Some(conflict(reason));
     }
 
-    /// An old row differs. The export goes on, and this stays the current failure until the next
-    /// connection.
+    /// Records that an archived row differs from this node's copy. The export continues, and this
+    /// remains the current failure until the exporter reconnects.
     pub(super) fn altered(&self, error: ArchiveError) {
         self.lock().trouble = Some(conflict(error.message));
     }

@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 /// How long to wait until this node has applied everything that was committed.
 const BARRIER_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Dropped after any error, so that the next try reads certificates and password again.
+/// A connection to the archive. It is dropped after any error, so that the next attempt reads the
+/// certificates and the password again.
 pub(super) struct Writer<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) status: &'a SharedStatus,
@@ -58,8 +59,8 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Fails if a newer cluster writes here. It can start at any time, so this runs before every
-    /// batch.
+    /// Fails if a newer cluster writes to this archive. Such a cluster can start at any time, so
+    /// this runs before every batch.
     pub(super) async fn check_successor(&mut self) -> Result<(), ArchiveError> {
         let newer = self
             .archive
@@ -120,8 +121,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Records that the rows between the two cursors are lost. Returns how many validators' maxima
-    /// stand in for them.
+    /// Records that the rows between the two cursors are lost, and stores every validator's current
+    /// watermarks in their place. Returns the number of those validators.
     pub(super) async fn write_gap(
         &mut self,
         before: &ArchiveCursor,
@@ -193,29 +194,30 @@ async fn enter(
     Err(error)
 }
 
-/// Moving the cursor needs newer rules than a cluster starts with.
+/// Checks that the cluster's rules version allows `AdvanceArchive`, which needs a newer version
+/// than a cluster starts with.
 async fn check_rules(cluster: &Cluster) -> Result<(), ArchiveError> {
     let cursor = ArchiveCursor::begin(&cluster.cluster_id());
-    let needed = Command::AdvanceArchive {
+    let required_version = Command::AdvanceArchive {
         after: 0,
         mark: cursor,
     }
     .rules_needed();
 
     let current = cluster.read(|state| state.rules_version());
-    if current >= needed {
+    if current >= required_version {
         return Ok(());
     }
 
-    let lacking = cluster.members_lacking_rules(needed).await;
-    let lacking: Vec<String> = lacking.iter().map(ToString::to_string).collect();
+    let lagging_nodes = cluster.members_lacking_rules(required_version).await;
+    let lagging_nodes: Vec<String> = lagging_nodes.iter().map(ToString::to_string).collect();
     let reason = format!(
-        "the cluster runs version {current} of its rules, the archive needs {needed}; nodes that do not know it or \
+        "the cluster runs version {current} of its rules, the archive needs {required_version}; nodes that do not know it or \
          do not answer: {}",
-        if lacking.is_empty() {
+        if lagging_nodes.is_empty() {
             "none, it is about to be raised".to_owned()
         } else {
-            lacking.join(", ")
+            lagging_nodes.join(", ")
         }
     );
     Err(ErrorKind::NotReady.error(reason))

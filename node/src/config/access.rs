@@ -12,8 +12,8 @@ use std::time::Duration;
 /// descriptors.
 const CONNECTIONS_MAX: u64 = 1_000_000;
 
-/// A stop ends within 10 s, and requests in flight and the leadership transfer need their share of
-/// that.
+/// A shutdown must finish within 10 s, and part of that time is needed for requests in flight and
+/// the leadership transfer.
 const DRAIN_DELAY_MAX: Duration = Duration::from_secs(4);
 
 /// Smaller audit files would hold only a few lines each.
@@ -43,7 +43,8 @@ pub struct ApiConfig {
 /// See `keymanager.*`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct KeyManagerConfig {
-    /// Its own listener; without one the API port serves it to administrators.
+    /// The key manager API's own listener. Without one, the API is served to administrators on the
+    /// API port.
     pub listener: Option<Listener>,
     /// File with a bearer token that calls must also carry.
     pub token_file: Option<PathBuf>,
@@ -218,7 +219,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// `None` is no limit.
+    /// Reads a rate limit. Returns `None`, meaning unlimited, if `per-second` is 0.
     fn rate(&mut self, section: &str) -> Option<RateLimit> {
         let per_second = self.number(&format!("{section}.per-second"));
         let burst = self.number(&format!("{section}.burst"));

@@ -34,14 +34,15 @@ pub struct PostgresConfig {
 /// A larger share would leave no room for the log and the snapshots.
 const SHARE_PERCENT_MAX: u64 = 80;
 
-/// A transaction of about a second, with some ten megabytes of parameters; `storage` may add one
-/// more entry.
+/// Keeps a transaction to about a second and some ten megabytes of parameters. `storage` may add
+/// one more entry.
 const BATCH_ROWS_MAX: u64 = 50_000;
 
-/// With less, a TLS connection with a slow password exchange never completes.
+/// With a shorter deadline, a TLS connection with a slow password exchange would never complete.
 const DEADLINE_MIN: Duration = Duration::from_millis(500);
 
-/// With more, a new leader would wait too long for the locks of one that hangs.
+/// With a longer deadline, a new leader would wait too long for the database locks of an old leader
+/// that hangs.
 const DEADLINE_MAX: Duration = Duration::from_secs(120);
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
@@ -53,7 +54,8 @@ const RETENTION: &str = "archive.retention";
 
 impl Resolver<'_> {
     pub(super) fn archive(&mut self) -> ArchiveConfig {
-        // Minutes that were meant as months must not delete the archive.
+        // Require at least a day: `6m` means minutes, and an operator who meant months would
+        // otherwise lose the archive.
         let retention = self.time_span(RETENTION, "days", DAY);
         self.require(
             retention.is_none_or(|age| age >= DAY),
@@ -84,8 +86,8 @@ impl Resolver<'_> {
         archive
     }
 
-    /// Reads a time span that an earlier release took as `PATH-UNITS` with a bare number. That form
-    /// is still accepted.
+    /// Reads a time span. Earlier releases took it as a bare number under the key `{path}-{units}`,
+    /// such as `archive.retention-days`; that form is still accepted.
     fn time_span(&mut self, path: &str, units: &str, unit: Duration) -> Option<Duration> {
         let legacy_key = format!("{path}-{units}");
         if !self.is_set(&legacy_key) {
@@ -99,7 +101,8 @@ impl Resolver<'_> {
         );
 
         let count = u32::try_from(self.number::<u64>(&legacy_key)).unwrap_or(u32::MAX);
-        // Zero days have been reported as wrong already.
+        // A retention of zero days was already reported as invalid, so do not report it twice. Zero
+        // is valid for `keep-confirmed`.
         Some(unit * count).filter(|span| path == KEEP || !span.is_zero())
     }
 
@@ -133,11 +136,15 @@ impl Resolver<'_> {
         let deadline = self.duration("archive.postgres.deadline");
         let url = self.text(URL)?;
 
-        let is_possible =
+        let is_binding_possible =
             channel_binding == ChannelBinding::Prefer || strictest == ChannelBinding::Require;
         let message = "require needs TLS and a password: there is nothing to bind, so every connection \
              would fail";
-        self.require(is_possible, "archive.postgres.channel-binding", message);
+        self.require(
+            is_binding_possible,
+            "archive.postgres.channel-binding",
+            message,
+        );
         let message = format!("must lie between {DEADLINE_MIN:?} and {DEADLINE_MAX:?}");
         self.require(
             (DEADLINE_MIN..=DEADLINE_MAX).contains(&deadline),

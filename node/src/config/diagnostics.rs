@@ -9,9 +9,9 @@ use std::error::Error;
 #[derive(Debug)]
 pub struct Diagnostics<'s> {
     settings: &'s Settings,
-    /// Why a node would not start.
+    /// Problems, which keep the node from starting.
     pub problems: Vec<Problem>,
-    /// Warnings, which do not prevent a start.
+    /// Warnings, which do not keep the node from starting.
     pub warnings: Vec<String>,
 }
 
@@ -37,13 +37,13 @@ impl<'s> Diagnostics<'s> {
         }
     }
 
-    /// The node does not start until somebody fixes this.
+    /// Adds a problem that keeps the node from starting until an operator fixes it.
     pub fn refuse(&mut self, key: &str, what: impl Into<String>) {
         self.problems
             .push(Problem::new(self.settings.origin(key), key, what.into()));
     }
 
-    /// The node does not start now, but may later.
+    /// Adds a problem that keeps the node from starting now, but may go away by itself.
     pub fn refuse_transient(&mut self, key: &str, what: impl Into<String>) {
         self.problems.push(Problem {
             is_transient: true,
@@ -51,18 +51,19 @@ impl<'s> Diagnostics<'s> {
         });
     }
 
-    /// The node does not start: for now if a file could not be read, else until it is fixed.
+    /// Adds `error` as a problem. It counts as transient if it was caused by a file that could not
+    /// be read.
     pub fn failed(&mut self, key: &str, error: &(dyn Error + 'static)) {
         let message = one_line(error);
-        let what = message
+        let description = message
             .strip_prefix(&format!("{key}: "))
             .unwrap_or(&message);
 
         let mut causes = std::iter::successors(Some(error), |error| (*error).source());
         if causes.any(|cause| cause.downcast_ref().is_some_and(is_transient)) {
-            self.refuse_transient(key, what);
+            self.refuse_transient(key, description);
         } else {
-            self.refuse(key, what);
+            self.refuse(key, description);
         }
     }
 

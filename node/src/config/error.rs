@@ -61,14 +61,15 @@ impl Problem {
 pub struct ConfigError(pub Vec<Problem>);
 
 impl ConfigError {
-    /// Whether a later start can succeed without anybody's intervention.
+    /// Whether a later attempt to start may succeed without an operator's intervention.
     #[must_use]
     pub fn is_transient(&self) -> bool {
         self.0.iter().all(|problem| problem.is_transient)
     }
 }
 
-/// Whether a file could not be reached, which may change, rather than having the wrong content.
+/// Whether the error may go away by itself: the file could not be accessed, as opposed to having
+/// invalid content.
 pub(super) fn is_transient(error: &io::Error) -> bool {
     !matches!(
         error.kind(),

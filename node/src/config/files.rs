@@ -22,7 +22,8 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Public,
-    /// Nobody else may read it; if somebody can, it is refused or used with a warning.
+    /// Other users must not be able to read the file. If they can, the value decides between an
+    /// error and a warning.
     Secret(LoosePermissions),
     /// A secret of the local sealer: refused if somebody else can read it.
     SealerSecret,
@@ -120,8 +121,8 @@ impl Config {
         }
     }
 
-    /// Whether a file of this key or section is empty: whatever delivers it may not have written it
-    /// yet.
+    /// Whether a required file under this key or section is empty. The tool that delivers the file
+    /// may not have written it yet.
     #[must_use]
     pub fn has_empty_file(&self, section: &str) -> bool {
         self.needed_files()
@@ -138,7 +139,7 @@ impl Config {
             .0
             .into_iter()
             .chain(self.other_files().0);
-        // A missing key has an empty path.
+        // A setting that is missing has an empty path; skip those.
         all.filter(|(_, path, kind)| {
             matches!(kind, Kind::Secret(_) | Kind::SealerSecret) && *path != Path::new("")
         })
@@ -153,23 +154,24 @@ impl Config {
     /// The files without which the node does not start.
     fn needed_files(&self) -> Files<'_> {
         let mut files = Files::default();
-        let api = self.api.listener.tls_files();
+        let api_files = self.api.listener.tls_files();
 
         for listener in self.listeners() {
-            let inherits = !matches!(listener.section, ListenerName::Api | ListenerName::Peer);
-            for (word, file) in listener
+            let may_inherit_from_api =
+                !matches!(listener.section, ListenerName::Api | ListenerName::Peer);
+            for (setting, file) in listener
                 .tls_files()
                 .into_iter()
-                .filter(|file| !(inherits && api.contains(file)))
+                .filter(|file| !(may_inherit_from_api && api_files.contains(file)))
             {
-                let kind = match word {
+                let kind = match setting {
                     "pkcs12-password-file" => SECRET,
                     "key" | "pkcs12" => PRIVATE_KEY,
                     _ => Kind::Public,
                 };
                 files
                     .0
-                    .push((format!("{}.tls.{word}", listener.section), file, kind));
+                    .push((format!("{}.tls.{setting}", listener.section), file, kind));
             }
         }
 
@@ -314,8 +316,9 @@ pub(super) fn is_empty(path: &Path) -> bool {
 
 /// Checks one file. Returns a warning if it is used despite a flaw.
 fn check(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, Fault> {
-    let unreadable = |why: String| Fault::Unreadable(format!("{} cannot be {why}", path.display()));
-    if let Some(why) = user.obstacle(
+    let unreadable =
+        |reason: String| Fault::Unreadable(format!("{} cannot be {reason}", path.display()));
+    if let Some(reason) = user.obstacle(
         path,
         if kind == Kind::Directory {
             user::LIST
@@ -323,7 +326,7 @@ fn check(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, Fault> 
             user::READ
         },
     ) {
-        return Err(unreadable(format!("read {why}")));
+        return Err(unreadable(format!("read {reason}")));
     }
 
     match kind {

@@ -1,4 +1,5 @@
-//! `keys.keyholder.*`: where the keys are if not in this process, and which enclave may have them.
+//! `keys.keyholder.*`: the keyholder that holds the keys instead of this process, and the enclave
+//! images that are trusted with them.
 
 use super::resolve::Resolver;
 use consigner_base::error::{Context as _, Result};
@@ -21,7 +22,8 @@ const SOCKET_PATH_BYTES_MAX: usize = 107;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyholderConfig {
     pub address: KeyholderAddress,
-    /// The enclave that it must be; `None` for a process.
+    /// The measurements that the keyholder's enclave must attest to; `None` if it is an ordinary
+    /// process.
     pub enclave: Option<Measurements>,
 }
 
@@ -48,8 +50,8 @@ pub struct Measurements {
 }
 
 impl Measurements {
-    /// Reads a PCR: 48 bytes of hexadecimal. Zeros, which debug enclaves and unsigned images have,
-    /// prove nothing.
+    /// Parses a PCR: 48 bytes of hexadecimal. All zeros is rejected, because debug enclaves and
+    /// unsigned images report that value.
     pub fn parse_pcr(text: &str) -> std::result::Result<Pcr, String> {
         let allowed = "expected 96 hexadecimal digits, as `consigner keyholder image` prints them";
         match decode_fixed(text.trim()) {
@@ -77,7 +79,7 @@ impl Measurements {
         }
     }
 
-    /// Reads the root's file.
+    /// Builds the expected attestation values, reading the root CA file if one is set.
     pub fn expected(&self) -> Result<Expected> {
         let read = |file: &Path| -> Result<Vec<u8>> {
             Ok(pem::certificates(file)?

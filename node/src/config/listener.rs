@@ -90,7 +90,8 @@ pub struct MetricsConfig {
 }
 
 impl Listener {
-    /// Every TLS file, with the last word of its key. The file with the certificate comes first.
+    /// Every TLS file, with the last part of the setting that names it, such as `cert`. The file
+    /// with the certificate comes first.
     #[must_use]
     pub fn tls_files(&self) -> Vec<(&'static str, &Path)> {
         let tls = &self.tls;
@@ -165,7 +166,8 @@ impl Resolver<'_> {
     ) -> Option<Listener> {
         let listen = format!("{section}.listen");
         let certificate = format!("{section}.tls.client-certificate");
-        // The token listener has no such key: it is for callers without a certificate.
+        // The token listener has no `client-certificate` setting, because it exists for callers
+        // without a certificate.
         let client_auth = match self.word(&certificate) {
             Some("optional") => {
                 let message = format!("may be optional only with {listen}, never on the API port");
@@ -189,8 +191,8 @@ impl Resolver<'_> {
             return Some(listener);
         }
 
-        // These keys have no effect without the listener, but an operator who set them relies on
-        // them.
+        // Report these settings if the listener is not configured. They would have no effect, and
+        // an operator who set them would wrongly rely on them.
         let prefixes = ["host-allowlist", "ip-allowlist", "balancers", "tls."]
             .map(|word| format!("{section}.{word}"));
         let applies = |path: &str| {
@@ -292,8 +294,8 @@ impl Resolver<'_> {
             .unwrap_or_default()
     }
 
-    /// Overrides `tls` with the section's settings. The identity is replaced as a whole, and so is
-    /// the trust.
+    /// Overrides `tls` with the section's settings. The server identity and the client trust are
+    /// each replaced as a whole, never mixed with inherited files.
     fn tls(&mut self, section: ListenerName, mut tls: ListenerTls) -> ListenerTls {
         let key = |word: &str| format!("{section}.tls.{word}");
         tls.identity = self.identity(section).unwrap_or(tls.identity);
@@ -403,7 +405,7 @@ impl Resolver<'_> {
         tls
     }
 
-    /// Reports listeners that share an address: the second one would not open.
+    /// Reports listeners that share an address, because the second one would fail to bind.
     pub(super) fn check_addresses(&mut self, open: &[(ListenerName, SocketAddr)]) {
         for (index, (section, listen)) in open.iter().enumerate() {
             if let Some((other, _)) = open[..index]

@@ -23,15 +23,16 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// One or two lost or late heartbeats must not look like the leader's death.
+/// The minimum number of heartbeats per lease, so that one or two lost or late heartbeats do not
+/// look like a failed leader.
 const HEARTBEATS_PER_LEASE: u32 = 5;
 
-/// The election timers are derived from it in whole milliseconds; below this they coincide, and
-/// Raft does not start.
+/// The election timers are derived from the heartbeat in whole milliseconds. Below this value they
+/// become equal, and Raft refuses to start.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(4);
 
-/// A shorter lease expires between pings. Deletions and policy changes wait for the lease, so it
-/// must not be long.
+/// The allowed range of the lease. A shorter lease would expire between pings. A longer one would
+/// delay key deletions and policy changes, which wait for the lease to expire.
 const LEASE: std::ops::RangeInclusive<Duration> =
     Duration::from_millis(250)..=Duration::from_secs(10);
 
@@ -79,12 +80,12 @@ pub struct Config {
     pub raft: Timing,
     /// Whether this node leads whenever it can.
     pub preferred_leader: bool,
-    /// The highest rules version that this node agrees to, if it holds the cluster back.
+    /// The highest rules version that this node agrees to; `None` if it sets no limit.
     pub rules_max: Option<NonZeroU32>,
     /// Whether the ceiling and the gap rule apply, unless this is a development cluster.
     pub clock_protection: bool,
-    /// Whether the cluster waits for its operator after a long gap; `None` leaves that to how it
-    /// was formed.
+    /// Whether the cluster waits for its operator after a long gap. If `None`, the default depends
+    /// on how the cluster was formed.
     pub pause_after_outage: Option<bool>,
     /// Log entries between snapshots.
     pub snapshot_every: u64,
@@ -105,9 +106,9 @@ pub struct NodeConfig {
     pub data_dir: PathBuf,
     /// Holds the process id while the node runs.
     pub pid_file: Option<PathBuf>,
-    /// How long a start may make no progress.
+    /// How long startup may make no progress before the node exits.
     pub start_timeout: Duration,
-    /// Holds the token that lets the node join a cluster; it need not be there.
+    /// The file with the token that lets the node join a cluster. The file need not exist.
     pub join_token_file: Option<PathBuf>,
 }
 
@@ -192,8 +193,9 @@ pub struct DiskConfig {
 }
 
 impl Config {
-    /// Reads the settings without touching the disk. If there are problems, defaults stand in for
-    /// the wrong values and the configuration may only be examined.
+    /// Reads the settings without touching the disk. If there are problems, invalid values are
+    /// replaced by defaults; such a configuration may be inspected but must not be used to start a
+    /// node.
     #[must_use]
     pub fn with_problems(settings: &Settings) -> (Self, Vec<Problem>) {
         let mut resolver = Resolver {
@@ -244,8 +246,9 @@ impl Config {
         addresses
     }
 
-    /// Whether the cluster's keys are throw-away: it has interop keys, or sets their number to 0
-    /// and listens on loopback only. Copies of an older example file set 0, too.
+    /// Whether this is a development cluster with disposable keys. That is the case if it has
+    /// interop keys, or if it explicitly sets their number to 0 and listens on loopback only. The 0
+    /// alone is not enough, because copies of an older example file set it too.
     #[must_use]
     pub const fn is_development(&self) -> bool {
         let is_local = self.api.listener.listen.ip().is_loopback()

@@ -52,9 +52,11 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Fills in what the flags left out from the profile `named`. If none is named, uses the
-    /// environment and then the profile that the environment names, or else the user's default
-    /// profile if `use_default`.
+    /// Fills in the values that the flags left out.
+    ///
+    /// If a profile is `named`, they come from that profile alone. Otherwise they come from the
+    /// environment first, and then from the profile that the environment names or, if `use_default`
+    /// is set, from the user's default profile.
     pub fn complete(
         mut self,
         named: Option<&Path>,
@@ -63,9 +65,10 @@ impl Profile {
     ) -> Result<Self, Problem> {
         let flag = |name: &str| Origin::Flag(format!("--{name}"));
         self.endpoints = endpoints(&self.endpoints.join(","))
-            .map_err(|what| Problem::new(flag("endpoint"), "", what))?;
+            .map_err(|message| Problem::new(flag("endpoint"), "", message))?;
 
-        // A named profile ignores the environment, which may be another cluster's.
+        // Ignore the environment if a profile is named, because the variables may belong to another
+        // cluster.
         if named.is_none() {
             self.fill_from_environment(env)?;
         }
@@ -81,10 +84,11 @@ impl Profile {
         };
         let Some(file) = file else { return Ok(self) };
 
-        // A command that gives all values must work even if the user's profile is broken. But it
-        // must not send secrets to any node of a cluster whose profile names an enclave.
+        // A command that supplies all values must work even if the user's profile is broken, so
+        // errors in the profile are ignored here. Its enclave measurements still apply if it
+        // describes the same cluster, so that secrets are sent only to an attested enclave.
         if named.is_none() && self.missing().is_empty() {
-            let is_meant = |profile: &Self| {
+            let is_same_cluster = |profile: &Self| {
                 variable(env, PROFILE).is_some()
                     || profile
                         .endpoints
@@ -93,7 +97,7 @@ impl Profile {
             };
             let enclave = Self::read(&file, env)
                 .ok()
-                .filter(is_meant)
+                .filter(is_same_cluster)
                 .unwrap_or_default()
                 .enclave;
             return Ok(Self { enclave, ..self });
@@ -148,18 +152,23 @@ impl Profile {
     }
 
     fn read(file: &Path, env: Environment<'_>) -> Result<Self, Problem> {
-        let at = |line| Origin::File {
+        let origin_at = |line| Origin::File {
             file: file.to_owned(),
             line,
         };
 
-        let text = consigner_base::text::read(file, FILE_BYTES_MAX)
-            .map_err(|why| Problem::new(at(0), "", format!("the profile cannot be read: {why}")))?;
-        let tree =
-            Tree::parse(&text).map_err(|error| Problem::new(at(error.line), "", error.what))?;
+        let text = consigner_base::text::read(file, FILE_BYTES_MAX).map_err(|read_error| {
+            Problem::new(
+                origin_at(0),
+                "",
+                format!("the profile cannot be read: {read_error}"),
+            )
+        })?;
+        let tree = Tree::parse(&text)
+            .map_err(|error| Problem::new(origin_at(error.line), "", error.what))?;
         let Value::Map(entries) = tree.value else {
             return Err(Problem::new(
-                at(tree.line),
+                origin_at(tree.line),
                 "",
                 format!("a profile is YAML with the keys {}", KEYS.join(", ")),
             ));
@@ -170,7 +179,7 @@ impl Profile {
         for (key, entry) in entries {
             profile
                 .set(&key, &entry.value, base, env)
-                .map_err(|what| Problem::new(at(entry.line), &key, what))?;
+                .map_err(|message| Problem::new(origin_at(entry.line), &key, message))?;
         }
 
         Ok(profile)
@@ -251,13 +260,14 @@ pub fn enclave_in(env: Environment<'_>) -> Result<Measurements, Problem> {
     })
 }
 
-/// An empty list is refused: it would silently accept a node without an enclave.
+/// Parses a comma-separated list of PCRs. An empty list is rejected, because it would silently
+/// accept a node without an enclave.
 fn pcrs(text: &str) -> Result<Vec<Pcr>, String> {
     text.split(',').map(Measurements::parse_pcr).collect()
 }
 
-/// An empty variable counts as unset. Environment files of containers keep quotes and carriage
-/// returns.
+/// Reads a variable; an empty one counts as unset. Whitespace and quotes are trimmed, because the
+/// environment files of containers pass quotes and carriage returns through.
 fn variable(env: Environment<'_>, name: &str) -> Option<String> {
     let text = env(name)?.trim().trim_matches(['"', '\'']).to_owned();
     (!text.is_empty()).then_some(text)
@@ -275,8 +285,8 @@ fn directory(env: Environment<'_>) -> Option<PathBuf> {
     )
 }
 
-/// A bare name such as `hoodi` is a file of the user's configuration directory, whatever the
-/// working directory holds.
+/// Resolves a profile name to a file. A bare name such as `hoodi` always refers to the user's
+/// configuration directory, never to the working directory.
 fn find(named: PathBuf, env: Environment<'_>) -> PathBuf {
     let name = named.to_str().filter(|name| !name.contains(['/', '.']));
     match name.zip(directory(env)) {
@@ -292,8 +302,8 @@ fn from_home(path: &Path, env: Environment<'_>) -> PathBuf {
     }
 }
 
-/// Refuses the content of a key file in place of its path, because an error message would repeat
-/// it.
+/// Parses a path. Rejects PEM text that was given by mistake, because a later error message about
+/// the path would print the private key.
 fn path(text: &str, env: Environment<'_>) -> Result<PathBuf, String> {
     if text.contains("-----BEGIN") {
         return Err("holds PEM text; put that into a file and give its path".to_owned());

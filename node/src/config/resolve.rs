@@ -40,14 +40,15 @@ impl Resolver<'_> {
             .ok()
     }
 
-    /// [`Self::checked`] for a parser without a message: the key's form says what is allowed.
+    /// Like [`Self::checked`], for a parser that returns no error message. The message is built
+    /// from the key's form instead.
     pub(super) fn list<T>(
         &mut self,
         path: &str,
         parse: impl FnOnce(&[String]) -> Option<T>,
     ) -> Option<T> {
         let allowed = keys::find(path)?.form.allowed();
-        // The value may be echoed: no key holds a secret.
+        // It is safe to quote the value, because no setting holds a secret.
         let mismatch =
             |texts: &[String]| format!("\"{}\" is invalid; expected {allowed}", texts.join(","));
         self.checked(path, |texts| parse(texts).ok_or_else(|| mismatch(texts)))
@@ -126,24 +127,24 @@ impl Resolver<'_> {
             .push(Problem::new(self.settings.origin(path), path, what.into()));
     }
 
-    pub(super) fn require(&mut self, holds: bool, path: &str, otherwise: impl Into<String>) {
-        if !holds {
-            self.complain(path, otherwise);
+    pub(super) fn require(&mut self, condition: bool, path: &str, message: impl Into<String>) {
+        if !condition {
+            self.complain(path, message);
         }
     }
 
     /// Reports a key that another setting makes necessary, unless it is set.
-    pub(super) fn needs(&mut self, path: &str, why: &str) {
-        self.require(self.is_set(path), path, format!("missing; {why}"));
+    pub(super) fn needs(&mut self, path: &str, reason: &str) {
+        self.require(self.is_set(path), path, format!("missing; {reason}"));
     }
 
     /// Reports `path` if `other` is set too.
-    pub(super) fn excludes(&mut self, path: &str, other: &str, why: &str) {
-        let both = self.is_set(path) && self.is_set(other);
+    pub(super) fn excludes(&mut self, path: &str, other: &str, reason: &str) {
+        let are_both_set = self.is_set(path) && self.is_set(other);
         self.require(
-            !both,
+            !are_both_set,
             path,
-            format!("cannot be set together with {other}: {why}"),
+            format!("cannot be set together with {other}: {reason}"),
         );
     }
 
@@ -152,10 +153,10 @@ impl Resolver<'_> {
     /// defaults.
     pub(super) fn unused(&mut self, applies: impl Fn(&str) -> bool, switch: &str, effect: &str) {
         for key in KEYS.iter().filter(|key| applies(key.path)) {
-            let differs = self.is_set(key.path)
+            let is_overridden = self.is_set(key.path)
                 && key.default != Some(&self.settings.texts(key.path).join(","));
             self.require(
-                !differs,
+                !is_overridden,
                 key.path,
                 format!("set without {switch}: {effect}"),
             );

@@ -24,15 +24,17 @@ pub struct Settings {
     by_path: BTreeMap<&'static str, Setting>,
     /// The file, for problems with keys that nobody set.
     pub file: PathBuf,
-    /// Why the file gave no values at all.
+    /// The reason why the file could not be read or parsed at all, if so.
     pub unread: Option<Problem>,
     /// The problems found so far.
     pub problems: Vec<Problem>,
-    /// Oddities that may belong to another program, e.g. `CONSIGNER_` variables that are no keys.
+    /// Remarks about input that may be meant for another program, e.g. `CONSIGNER_` variables that
+    /// name no setting.
     pub remarks: Vec<String>,
-    /// Warnings, which do not prevent a start.
+    /// Warnings, which do not keep the node from starting.
     pub warnings: Vec<String>,
-    /// Secrets of Web3Signer's options; no key holds one.
+    /// Credentials given in Web3Signer's options. They are kept apart because no setting may hold a
+    /// secret.
     pub logins: Logins,
     /// Whether Web3Signer's options name a slashing database, which holds the histories of the
     /// sources' keys.
@@ -41,7 +43,7 @@ pub struct Settings {
     pub credentials_dir: Option<PathBuf>,
 }
 
-/// Logins to sources that Web3Signer's options hold.
+/// Credentials for key sources, taken from Web3Signer's options.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Logins {
     /// Id and secret of an access key for AWS Secrets Manager.
@@ -129,7 +131,7 @@ impl Settings {
         self.file.parent().unwrap_or_else(|| Path::new(""))
     }
 
-    /// Takes a file, or why it could not be read.
+    /// Adds the settings of a parsed file, or records why it could not be read.
     pub(super) fn take_read(&mut self, file: &Path, read: Result<Tree, Problem>) {
         file.clone_into(&mut self.file);
         match read {
@@ -278,7 +280,8 @@ fn allowed(key: &Key) -> String {
     format!("expected {}", key.form.allowed())
 }
 
-/// Names the nearest key: first among the siblings, where a typo lands, then among all paths.
+/// The message for an unknown key. It suggests the most similar key, searching first in the same
+/// section, where a typo is most likely, and then among all keys.
 fn unknown(path: &str) -> String {
     let siblings = siblings(path);
     let near = nearest(path, siblings.iter().map(String::as_str))

@@ -59,11 +59,11 @@ impl Resolver<'_> {
     }
 }
 
-/// Unlike other services, a collector may speak plain HTTP on another machine: spans hold no
-/// secret.
+/// Parses the collector's URL. Unlike other services, a collector on another machine may use plain
+/// HTTP, because spans hold no secrets.
 fn endpoint(text: &str) -> Result<String, String> {
     if text.contains('@') {
-        // Not quoted: it may hold a password.
+        // Do not quote the URL, because it may hold a password.
         return Err(
             "a URL with credentials is not accepted; put them into traces.headers-file".to_owned(),
         );

@@ -83,16 +83,16 @@ pub fn service_url(text: &str) -> Option<String> {
         .strip_prefix("https://")
         .map(|rest| rest.rsplit_once(':').map_or(rest, |(host, _)| host))?;
     let inner = host.trim_start_matches('[').trim_end_matches(']');
-    let loopback = inner == "localhost"
+    let is_loopback = inner == "localhost"
         || inner
             .parse::<IpAddr>()
             .is_ok_and(|address| address.is_loopback());
 
-    loopback.then(|| url.to_owned())
+    is_loopback.then(|| url.to_owned())
 }
 
-/// `https://HOST[:PORT]/PATH`; without TLS only on this machine, because the answer decides who
-/// gets in.
+/// `https://HOST[:PORT]/PATH`. Plain HTTP is accepted only for this machine, because the response
+/// decides which callers are authenticated.
 pub fn link(text: &str) -> Option<String> {
     let (scheme, rest) = text.split_once("://")?;
     let (authority, path) = rest
@@ -188,7 +188,8 @@ pub fn duration(text: &str) -> Option<Duration> {
 /// No timer of a node is longer than a day; more is a typo, and sums of timers must not overflow.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// One of the words of a form, in any case, and the spellings of Web3Signer that mean the same.
+/// Returns the entry of `words` that matches `text`, ignoring case. Web3Signer's equivalent
+/// spellings are accepted too.
 pub fn word(text: &str, words: &'static [&'static str]) -> Option<&'static str> {
     let lower = text.to_ascii_lowercase();
     let lower = match lower.as_str() {
@@ -203,13 +204,14 @@ pub fn word(text: &str, words: &'static [&'static str]) -> Option<&'static str> 
     words.iter().copied().find(|word| *word == lower)
 }
 
-/// Common names; `*` stands alone.
+/// A list of common names, or exactly one of `*` and `@policy`.
 pub fn names(texts: &[String]) -> Option<Vec<String>> {
     if texts == ["*"] || texts == [ClientPolicy::BY_POLICY] {
         return Some(texts.to_vec());
     }
 
-    // Beside names, it would be taken for a name, and shut out the clients of the policy.
+    // Reject `@policy` within a list: it would be treated as a common name, and the policy's
+    // clients would be locked out.
     texts
         .iter()
         .map(|text| common_name(text).filter(|name| name != ClientPolicy::BY_POLICY))
@@ -218,6 +220,8 @@ pub fn names(texts: &[String]) -> Option<Vec<String>> {
 
 /// Any name that a CA may have issued, but without wildcards or invisible characters.
 fn common_name(text: &str) -> Option<String> {
+    // `escape_debug` leaves a printable character as it is, and expands any other to an escape
+    // sequence.
     let visible = |c: char| c != '*' && (c.is_ascii_graphic() || c.escape_debug().len() == 1);
     let fits = (1..=NAME_LENGTH_MAX).contains(&text.chars().count())
         && text.trim() == text

@@ -1,7 +1,8 @@
 //! The addresses from which each listener may be reached: the node's own lists, narrowed by the
 //! policy's.
 //!
-//! The rules exist before the cluster does, because the cluster reports its policy while it starts.
+//! The rules are created before the cluster is opened, because the cluster already reports its
+//! policy while it is opening.
 
 use crate::config::{Config, ListenerName};
 use consigner_api::{AddressGroup, policy_addresses};
@@ -42,8 +43,8 @@ impl ListenerRules {
         self.0.get(&listener).map(|(rules, _)| rules.clone())
     }
 
-    /// Applies the lists of this state's policy; open connections from other addresses are cut.
-    /// Runs under the lock of the state.
+    /// Applies the address lists of the policy in `state`, and closes open connections from
+    /// addresses that are no longer allowed. Called while the state is locked.
     pub(super) fn follow(&self, state: &State) {
         for (rules, groups) in self.0.values().filter(|(_, groups)| !groups.is_empty()) {
             rules.set_policy(policy_addresses(state, groups));
@@ -51,8 +52,8 @@ impl ListenerRules {
     }
 }
 
-/// An address that is allowed for any of a listener's groups may connect; each request is checked
-/// against its own group later.
+/// The request groups that a listener serves. An address that is allowed for any of these groups
+/// may connect; each request is later checked against its own group.
 fn groups(config: &Config, listener: ListenerName) -> Vec<AddressGroup> {
     use AddressGroup::{Admin, KeyManager, Metrics, Sign};
     match listener {
@@ -70,7 +71,8 @@ fn groups(config: &Config, listener: ListenerName) -> Vec<AddressGroup> {
         ListenerName::Admin => vec![Admin],
         ListenerName::Token => vec![Sign],
         ListenerName::Metrics => vec![Metrics],
-        // No policy narrows the peer listener: the nodes must find each other whatever it says.
+        // The policy never restricts the peer listener, so that no policy can cut the nodes off
+        // from each other.
         ListenerName::Peer => Vec::new(),
     }
 }

@@ -1,5 +1,5 @@
-//! Starts the exporter of a node that has an archive in a database. Signing does not need it, so
-//! its end is not fatal.
+//! Starts the exporter if the node archives to a database. Signing does not depend on the exporter,
+//! so the node keeps running if that task ends.
 
 use crate::config::Config;
 use consigner_api::ArchiveAccess;
@@ -18,7 +18,7 @@ pub(super) fn start(
     let (archive, run) = crate::archive::start(postgres, cluster.clone());
     tokio::spawn(background.clone().run_until_cancelled_owned(run));
 
-    // Weak, because the archive holds the cluster.
+    // A weak reference avoids a cycle, because the archive holds the cluster.
     let exporter = Arc::downgrade(&archive);
     cluster
         .activity()

@@ -79,7 +79,8 @@ impl Parts {
     }
 }
 
-/// Opens the audit before anything can record to it; reads a file of up to `audit.rotate-size`.
+/// Opens the audit log, which must happen before anything can write to it. This reads a file of up
+/// to `audit.rotate-size` bytes.
 async fn open_audit(config: &Config) -> Result<(Auditor, Option<Arc<NodeAudit>>)> {
     let Some(settings) = config.audit.clone() else {
         return Ok((Auditor::to_log_only(), None));
@@ -244,8 +245,8 @@ pub(super) fn app(
     }
 }
 
-/// Whether administrators have a CA of their own somewhere. A listener without it then has no
-/// administrators.
+/// Whether any listener has a separate CA for administrators. If so, listeners without such a CA
+/// accept no administrators.
 fn admin_ca_required(config: &Config) -> bool {
     config
         .client_listeners()
@@ -253,7 +254,8 @@ fn admin_ca_required(config: &Config) -> bool {
         .any(|listener| listener.section != ListenerName::Token && listener.tls.admin_ca.is_some())
 }
 
-/// The key manager API on the API port: where it is enabled and has no listener of its own.
+/// The key manager API's settings for the API port; `None` if that API is disabled or has its own
+/// listener.
 fn keymanager(config: &Config, token: Option<&TokenFile>) -> Option<KeyManagerPolicy> {
     let keymanager = config
         .keymanager

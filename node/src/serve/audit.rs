@@ -1,5 +1,5 @@
-//! The audit of a node: writes the lines that `api` produces, and anchors the end of their chain in
-//! the cluster.
+//! A node's audit log: writes the lines that `api` produces, and anchors the end of their hash
+//! chain in the cluster.
 //!
 //! An attacker with a node's disk also has the key that signs its chain, but cannot change the
 //! anchors on other nodes. So the chain is anchored soon after every change, and every few minutes
@@ -39,7 +39,8 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between retries while there is no leader.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Pause between attempts to open the log: an operator must free or mount a disk first.
+/// Pause between attempts to open the log. It is long because an operator must first free or mount
+/// a disk.
 const REOPEN_PAUSE: Duration = Duration::from_secs(30);
 
 const LINES: &str = "consigner_audit_lines_total";
@@ -90,25 +91,25 @@ impl NodeAudit {
     }
 
     /// Compares the chain with the cluster's anchors once, then keeps anchoring it until cancelled.
-    pub async fn anchor(self: Arc<Self>, cluster: Cluster, every: Duration) {
+    pub async fn anchor(self: Arc<Self>, cluster: Cluster, interval: Duration) {
         while !self.clone().compare(&cluster).await {
             sleep(RETRY).await;
         }
 
-        let mut due = Instant::now();
+        let mut next_anchor_at = Instant::now();
         loop {
             tokio::select! {
                 () = self.changed.notified() => sleep(ANCHOR_DELAY).await,
-                () = tokio::time::sleep_until(due) => {}
+                () = tokio::time::sleep_until(next_anchor_at) => {}
             }
 
-            let done = self.clone().anchor_now(&cluster, PROPOSE_TIMEOUT).await;
-            due = Instant::now() + if done { every } else { RETRY };
+            let is_anchored = self.clone().anchor_now(&cluster, PROPOSE_TIMEOUT).await;
+            next_anchor_at = Instant::now() + if is_anchored { interval } else { RETRY };
         }
     }
 
-    /// Starts a new segment if the chain lacks an anchored line. Returns `false` if it must be
-    /// tried again.
+    /// Compares the log with the cluster's anchors, and starts a new segment if an anchored line is
+    /// missing or differs. Returns `false` if the comparison must be retried.
     async fn compare(self: Arc<Self>, cluster: &Cluster) -> bool {
         if self.log.log().is_err()
             || cluster.ready().is_err()
@@ -195,18 +196,18 @@ impl NodeAudit {
                 self.anchored.fetch_max(sequence, Ordering::Relaxed);
                 true
             }
-            Ok(Some(Outcome::Rejected(Rejection::AuditWentBack { sequence: known })))
-                if known > sequence =>
-            {
+            Ok(Some(Outcome::Rejected(Rejection::AuditWentBack {
+                sequence: anchored_sequence,
+            }))) if anchored_sequence > sequence => {
                 let reason = format!(
-                    "the cluster remembers line {known} of this chain, which ends at {sequence}"
+                    "the cluster remembers line {anchored_sequence} of this chain, which ends at {sequence}"
                 );
-                self.begin_segment(known, reason).await;
+                self.begin_segment(anchored_sequence, reason).await;
                 false
             }
             Ok(outcome) => {
                 tracing::error!(?outcome, sequence, "the audit log was not anchored");
-                // Retried once there are further lines.
+                // Do not retry at once; the next regular attempt proposes the anchor again.
                 true
             }
             Err(error) => {

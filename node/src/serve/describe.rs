@@ -1,5 +1,5 @@
-//! What `cluster status` shows of this process beside its part in the cluster: keys, readiness,
-//! certificates.
+//! The details of this process that `cluster status` shows in addition to its Raft status: keys,
+//! readiness and certificates.
 
 use super::readiness::Readiness;
 use crate::config::ListenerName;
@@ -10,7 +10,7 @@ use consigner_net::{ReloadableClientTls, ReloadableTls};
 use consigner_raft::{CertificateEnd, Describe, Description};
 use std::sync::Arc;
 
-/// Describes a node by these parts.
+/// Returns a callback that builds this node's current description.
 pub(super) fn describer(
     key_loader: Arc<KeyLoader>,
     peer_tls: Arc<ReloadableClientTls>,
@@ -29,21 +29,21 @@ pub(super) fn describer(
     })
 }
 
-/// The certificate or CA that expires first. Revocation lists are left out: they always expire
-/// within days and would hide it.
+/// The certificate or CA that expires first. Revocation lists are ignored: they always expire
+/// within days, so they would always come first.
 fn first(
     peer_tls: &ReloadableClientTls,
     listeners: &[(ListenerName, Arc<ReloadableTls>)],
 ) -> Option<CertificateEnd> {
-    let all = listeners
+    let by_listener = listeners
         .iter()
         .map(|(name, tls)| (*name, tls.expiries()))
         .chain([(ListenerName::Peer, peer_tls.expiries())]);
-    let expiries =
-        all.flat_map(|(name, expiries)| expiries.into_iter().map(move |end| (name, end)));
+    let expiries = by_listener
+        .flat_map(|(name, expiries)| expiries.into_iter().map(move |expiry| (name, expiry)));
     let (name, first) = expiries
-        .filter(|(_, end)| end.what != ExpiryKind::Crl)
-        .min_by_key(|(_, end)| end.unix)?;
+        .filter(|(_, expiry)| expiry.what != ExpiryKind::Crl)
+        .min_by_key(|(_, expiry)| expiry.unix)?;
 
     Some(CertificateEnd {
         what: format!("{name} {}", first.what.label()),

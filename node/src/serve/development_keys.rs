@@ -1,6 +1,7 @@
 //! `keys.import`: development keys, which the leader imports while the other nodes wait for them.
 //!
-//! A marker in the data directory saves later starts from deriving the keys again.
+//! A marker file in the data directory records the import, so that the keys are not derived again
+//! after a restart.
 
 use crate::config::ImportConfig;
 use crate::files::{self, open_secret};
@@ -18,7 +19,7 @@ use sha2::{Digest as _, Sha256};
 use std::path::Path;
 use std::time::Duration;
 
-/// Room for a million keys.
+/// Large enough for a million keys.
 const RAW_KEYS_BYTES_MAX: u64 = 256 << 20;
 
 /// Longer than an election.
@@ -27,14 +28,15 @@ const BARRIER_DEADLINE: Duration = Duration::from_secs(10);
 /// How often followers check for the keys.
 const POLL: Duration = Duration::from_millis(100);
 
-/// Between attempts: an election is over soon, but a sealer may stay down.
+/// The pause between attempts. It starts short because an election is soon over, and grows because
+/// a sealer may stay down.
 const BACKOFF: Backoff = Backoff::new(POLL, Duration::from_secs(2));
 
 /// Name of the marker in the data directory.
 const MARKER: &str = "import.done";
 
-/// Returns once every configured key is in this node's state. It waits for a cluster that is
-/// unavailable.
+/// Returns once every configured key is in this node's state. If the cluster is unavailable, keeps
+/// retrying.
 pub(super) async fn import(config: &ImportConfig, app: &App, data_dir: &Path) -> Result<()> {
     if config.interop_count == 0 && config.raw_keys_file.is_none() {
         return Ok(());
@@ -101,11 +103,12 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
     }
 
     tracing::info!(count = results.len(), "development keys imported");
-    // Another node may have become the leader, and answered before this one applied the keys.
+    // Leadership may have moved, in which case the new leader may have answered before this node
+    // applied the keys.
     Ok(cluster.barrier(BARRIER_DEADLINE).await?)
 }
 
-/// Deriving a public key takes 100 us.
+/// Derives the keys on a blocking thread, because each public key takes 100 us.
 async fn derive(config: ImportConfig) -> Result<Vec<ImportCandidate>> {
     let candidates = tokio::task::spawn_blocking(move || {
         let mut secrets: Vec<SecretKey> = (0..config.interop_count).map(interop_secret).collect();
@@ -141,7 +144,8 @@ pub fn raw_secrets(path: &Path, loose: LoosePermissions) -> Result<Vec<SecretKey
     lines.map(parse).collect()
 }
 
-/// The configuration check has already warned of loose permissions.
+/// Reads the file. Warnings about loose permissions are discarded, because the configuration check
+/// has already reported them.
 fn read(path: &Path, loose: LoosePermissions) -> Result<Text> {
     let (file, _warning) = open_secret(path, loose)?;
     text::read_open(&file, RAW_KEYS_BYTES_MAX)

@@ -1,9 +1,10 @@
 //! Adds `Connection: close` to HTTP/1.1 answers while the node stops, and to each 503 of a node
 //! that is not ready.
 //!
-//! Clients that keep connections then come back through their balancer, to another node, and do not
-//! send a request on a connection that is just being closed. HTTP/2 has GOAWAY for this. A 503 of a
-//! ready node keeps its connection: the node is busy, and handshakes would make it busier.
+//! Clients with persistent connections then reconnect through their load balancer to another node,
+//! instead of sending a request on a connection that is about to close. HTTP/2 has GOAWAY for this.
+//! A 503 from a ready node leaves the connection open: the node is overloaded, and new handshakes
+//! would add to the load.
 
 use super::readiness::Readiness;
 use http::header::CONNECTION;

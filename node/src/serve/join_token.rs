@@ -1,8 +1,8 @@
-//! The token with which this node may join a cluster: its hash, read from the file when a leader
-//! asks for it.
+//! Provides the hash of the token with which this node may join a cluster. The file is read each
+//! time a leader requests the hash.
 //!
-//! Read late because the operator may put the file there after the start, and take it away after
-//! the node has joined.
+//! It is not read at startup, because the operator may create the file while the node is running
+//! and remove it after the node has joined.
 
 use crate::files::open_secret_for;
 use consigner_base::text;

@@ -19,10 +19,12 @@ use std::sync::Arc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Operators and their scripts: a few connections at one time.
+/// The connection limit of the admin and key manager listeners. Operators and their scripts need
+/// only a few.
 const OPERATOR_CONNECTIONS_MAX: usize = 64;
 
-/// Prometheus and the occasional operator.
+/// The connection limit of the metrics listener, which serves Prometheus and the occasional
+/// operator.
 const METRICS_CONNECTIONS_MAX: usize = 64;
 
 /// All listeners of a node.
@@ -75,7 +77,8 @@ impl RunningListener {
     }
 }
 
-/// Binds all listeners before the first one serves, so that a taken port stops the start.
+/// Binds all listeners before any of them serves, so that startup fails cleanly if a port is in
+/// use.
 pub(super) async fn open_listeners(
     config: &Config,
     parts: &Parts,
@@ -220,12 +223,15 @@ fn limits(config: &Config) -> Vec<(ListenerName, ListenerLimits)> {
         .into_iter()
         .map(|listener| listener.section)
         .chain(metrics);
-    let mut all: Vec<_> = names.map(|name| (name, limits_of(name))).collect();
+    let mut limits_by_listener: Vec<_> = names.map(|name| (name, limits_of(name))).collect();
 
     ListenerLimits::fit_open_files(
-        &mut all.iter_mut().map(|(_, limits)| limits).collect::<Vec<_>>(),
+        &mut limits_by_listener
+            .iter_mut()
+            .map(|(_, limits)| limits)
+            .collect::<Vec<_>>(),
     );
-    all
+    limits_by_listener
 }
 
 /// Binds listeners, and collects their counters for the metrics.

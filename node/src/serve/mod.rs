@@ -62,19 +62,20 @@ use traces::Traces;
 pub use parts::OnFatal;
 pub use stop::{exit_process, until_stopped, watch_start};
 
-/// The time for everything after the requests in flight: a last leader transfer, Raft, storage.
+/// The time allowed for the last phase of a shutdown, after requests in flight have finished: a
+/// last leader transfer, stopping Raft and closing the storage.
 const CLUSTER_STOP: Duration = Duration::from_millis(2_500);
 
-/// Counted from the signal: the leader transfer, the balancers' delay, and the rest for requests in
-/// flight. Together with [`LAST_ANCHOR`] and [`CLUSTER_STOP`] it stays within the deadline of the
-/// stop.
+/// The time from the stop signal until the client listeners must be closed. It covers the leader
+/// transfer and the drain delay; what remains is for requests in flight. Together with
+/// [`LAST_ANCHOR`] and [`CLUSTER_STOP`] it stays within the shutdown deadline.
 const LISTENERS_CLOSED_BY: Duration = Duration::from_secs(6);
 
 /// How long a stopping leader tries to transfer leadership while still serving; it usually takes
 /// about 20 ms.
 const STEP_ASIDE: Duration = Duration::from_secs(1);
 
-/// How long the stop waits for the cluster to record the end of the audit.
+/// How long a shutdown waits for the cluster to commit the audit log's final anchor.
 const LAST_ANCHOR: Duration = Duration::from_secs(1);
 
 /// A running node.
@@ -98,8 +99,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node and returns when all listeners are open. It becomes ready later, with its
-    /// cluster. After an error nothing is left open.
+    /// Starts a node and returns when all listeners are open. The node becomes ready later, once
+    /// its cluster is. After an error nothing is left open.
     pub async fn start(
         prepared: Prepared,
         version: &'static str,
@@ -283,7 +284,7 @@ impl Node {
             let _best_effort = audit.clone().anchor_now(&self.cluster, LAST_ANCHOR).await;
         }
 
-        // Concurrently, so that a slow collector does not use up the deadline of the stop.
+        // Concurrently, so that a slow trace collector does not use up the shutdown deadline.
         tokio::join!(
             self.cluster.stop_raft(CLUSTER_STOP),
             OptionFuture::from(self.traces.map(Traces::flush))
@@ -341,7 +342,8 @@ fn start_parts(parts: &Parts, background: &CancellationToken, on_fatal: &OnFatal
     }
 }
 
-/// Starts what `consigner history explain` needs from each node.
+/// Starts the tasks that supply `consigner history explain` with this node's audit entries and
+/// availability records.
 fn start_availability_records(
     app: &Arc<App>,
     readiness: &Readiness,
@@ -383,8 +385,8 @@ fn write_pid_file(config: &Config) -> Result<Option<PidFile>> {
     config.node.pid_file.as_deref().map(write).transpose()
 }
 
-/// Runs a task until the stop. It is fatal if it ends earlier, because the node would only look
-/// alive.
+/// Runs a task until the node stops. If the task ends earlier, that is fatal, because the node
+/// would appear alive without working.
 fn spawn_essential(
     what: &'static str,
     run: impl Future<Output = ()> + Send + 'static,
@@ -420,8 +422,8 @@ fn start_import(
     let import = async move {
         match development_keys::import(&keys, &app, &data_dir).await {
             Ok(()) => readiness.set_importing(false),
-            // The node still signs with the keys that the cluster holds, but says that it is not
-            // complete.
+            // The node still signs with the keys that the cluster holds, but keeps reporting that
+            // it is not ready.
             Err(error) => tracing::error!(%error, "keys.import failed"),
         }
     };

@@ -43,7 +43,7 @@ pub enum ChainError {
     NoRoot(String),
 }
 
-/// Reads a network by name or file; with its genesis validators root.
+/// Loads a network by name or from a file, and returns it with its genesis validators root.
 pub fn load(config: &NetworkConfig) -> Result<(Network, Root), ChainError> {
     let network = read(&config.name_or_file)?;
     let root = config
@@ -60,8 +60,8 @@ pub fn load(config: &NetworkConfig) -> Result<(Network, Root), ChainError> {
     Ok((network, root))
 }
 
-/// Loads a node's network, warns of settings that do not fit it, and compares it with the data
-/// directory. `None` after a refusal.
+/// Loads a node's network, warns of settings that do not fit it, and compares it with the network
+/// recorded in the data directory. Returns `None` if a problem was added to `diagnostics`.
 pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<(Network, Root)> {
     let (network, root) = load(&config.network)
         .inspect_err(|error| diagnostics.failed("network", error))
@@ -71,8 +71,8 @@ pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Optio
         diagnostics.warn(key, warning);
     }
 
-    let noted = check_noted_network(&config.node.data_dir, &spec(&config.network, &network));
-    noted
+    let comparison = check_noted_network(&config.node.data_dir, &spec(&config.network, &network));
+    comparison
         .inspect_err(|error| diagnostics.failed("network", error))
         .ok()
         .map(|_| (network, root))
@@ -143,8 +143,10 @@ fn public() -> impl Iterator<Item = Network> {
         .filter_map(|name| Network::by_name(name))
 }
 
-/// The genesis time of the public network that this one is, by name or as a file. A public root
-/// with the schedule of another public network is a leftover setting, not a private chain.
+/// The built-in genesis time, if `network` is a public network, whether given by name or as a file.
+///
+/// If the root is that of one public network and the schedule that of another, the root is taken to
+/// be a leftover setting rather than a private chain, and the schedule decides.
 fn public_genesis_time(network: &Network) -> Option<u64> {
     let root = network.genesis_validators_root()?;
     public().find(|public| public.genesis_validators_root() == Some(root))?;
@@ -155,26 +157,27 @@ fn public_genesis_time(network: &Network) -> Option<u64> {
         .genesis_time()
 }
 
-/// Whether a chain of another root borrows the schedule of a public network.
+/// Whether a public network is configured by name but with a different genesis validators root, as
+/// for a private chain that reuses its schedule.
 fn is_borrowed(config: &NetworkConfig, network: &Network) -> bool {
     let public =
         Network::by_name(&config.name_or_file).and_then(|public| public.genesis_validators_root());
     public.is_some() && network.genesis_validators_root() != public
 }
 
-/// A chain that borrows the schedule of a public one has its own genesis, which only `genesis-time`
-/// gives.
+/// Whether the network's genesis time can be trusted. A private chain that reuses a public
+/// network's schedule has its own genesis time, which is known only if `genesis-time` is set.
 fn has_clock(config: &NetworkConfig, network: &Network) -> bool {
     // A public network without a built-in genesis time must not use another's: its floors would be
     // years off.
     let is_public = public()
         .any(|public| public.genesis_validators_root() == network.genesis_validators_root());
-    let is_left_over = is_public
+    let has_other_networks_time = is_public
         && public_genesis_time(network).is_none()
         && public().any(|public| {
             public.genesis_time().is_some() && public.genesis_time() == config.genesis_time
         });
-    if is_left_over {
+    if has_other_networks_time {
         return false;
     }
 

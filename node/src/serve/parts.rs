@@ -12,7 +12,8 @@ use consigner_net::oauth::TokenVerifier;
 use consigner_net::{ReloadableClientTls, ReloadableTls};
 use std::sync::Arc;
 
-/// Called with the reason when the node must not go on; must not return to normal operation.
+/// Called with the reason when the node hits a fatal error. The node must not resume normal
+/// operation afterwards.
 pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Keys, audit and credentials.
@@ -21,7 +22,8 @@ pub(super) struct Parts {
     pub key_loader: Arc<KeyLoader>,
     /// Held here until the task that connects to the keyholder takes it.
     pub keyholder: Option<keyholder::Configured>,
-    /// Shared by sources and key manager API, so that together they stay within its bounds.
+    /// Shared by the key sources and the key manager API, so that its thread and memory limits
+    /// apply to both together.
     pub decrypt: Arc<DecryptPool>,
     /// Where key sources and the API record what they do.
     pub audit: Auditor,
@@ -29,7 +31,7 @@ pub(super) struct Parts {
     pub node_audit: Option<Arc<NodeAudit>>,
     /// The TLS configuration of each listener, by section.
     pub listener_tls: Vec<(ListenerName, Arc<ReloadableTls>)>,
-    /// The identity towards the other nodes.
+    /// The TLS client configuration for connections to other nodes.
     pub peer_tls: Arc<ReloadableClientTls>,
     /// The addresses that may reach each listener.
     pub address_rules: Arc<ListenerRules>,

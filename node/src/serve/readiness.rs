@@ -1,8 +1,8 @@
-//! Whether this process is ready: not before its keys are imported and open, not while its API
-//! certificate has expired, and not once it is stopping.
+//! Whether this process is ready. It is not ready until its keys are imported and decrypted, while
+//! its API certificate is expired, or once it is stopping.
 //!
-//! An open key stays open, so a sealer that goes down later changes nothing here. `api` asks the
-//! cluster for its readiness separately.
+//! A decrypted key stays in memory, so a sealer that goes down later does not affect readiness.
+//! `api` checks the cluster's readiness separately.
 
 use consigner_api::NodeReadiness;
 use consigner_base::time::now_secs;
@@ -86,8 +86,8 @@ impl Readiness {
     }
 }
 
-/// Looks only at the node's own certificate, which comes first: clients may do without the others
-/// of its chain.
+/// Whether the node's own certificate, the first in the chain, has expired. The rest of the chain
+/// is ignored, because clients may not need it.
 fn has_own_expired(expiries: &[Expiry], now_secs: u64) -> bool {
     let own = expiries
         .iter()

@@ -5,10 +5,10 @@ use consigner_raft::Cluster;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Shorter than the interval at which followers ask.
+/// Shorter than the interval at which followers poll for this status.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// Runs for ever.
+/// Keeps the cluster informed of whether this node lacks keys. Never returns.
 pub(super) async fn report_missing_keys(cluster: Cluster, key_loader: Arc<KeyLoader>) {
     let mut lacks_keys = false;
     loop {
@@ -16,19 +16,20 @@ pub(super) async fn report_missing_keys(cluster: Cluster, key_loader: Arc<KeyLoa
             key_loader.until_keys_are_missing().await;
         }
 
-        // After an import all nodes are opening keys, so that counts only while this one recovers
-        // from a fault.
+        // After an import, every node is busy decrypting keys, so redirecting elsewhere would not
+        // help. Keys that are still being decrypted therefore count as missing only while this node
+        // is recovering from a fault.
         let status = key_loader.status();
-        let has_closed_keys = status.closed_keys() > 0 && (lacks_keys || !status.is_opening);
+        let has_undecrypted_keys = status.closed_keys() > 0 && (lacks_keys || !status.is_opening);
         let is_keyholder_down = key_loader
             .keyring()
             .keyholder()
             .is_some_and(|keyholder| keyholder.not_ready().is_some());
 
-        lacks_keys = has_closed_keys || is_keyholder_down;
+        lacks_keys = has_undecrypted_keys || is_keyholder_down;
         cluster.set_lacks_keys(lacks_keys);
 
-        // Keys stop counting as opening after a time, without an event.
+        // Poll, because `is_opening` expires after a timeout without any notification.
         tokio::time::sleep(INTERVAL).await;
     }
 }

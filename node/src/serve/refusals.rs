@@ -17,7 +17,8 @@ pub(super) fn to_audit(audit: Auditor, listener: &'static str) -> OnRefusal {
         } = *refusal;
 
         let identity = certificate.unwrap_or("anonymous").to_owned();
-        // The caller's certificate was not accepted, or is no longer.
+        // Only an expelled client was ever authenticated by its certificate; all other refused
+        // callers are unauthenticated.
         let proof = match kind {
             RefusalKind::Expelled if certificate.is_some() => Proof::Certificate,
             RefusalKind::Expelled

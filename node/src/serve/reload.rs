@@ -40,7 +40,7 @@ impl Reload {
         })
     }
 
-    /// Takes the listeners that are open, and watches their files from now on.
+    /// Starts watching the TLS files of the open listeners for changes.
     pub(super) fn watch(&self, handles: Vec<(String, TlsHandle)>) -> Arc<TlsWatcher> {
         let audit = self.audit.clone();
         let new_watcher =
@@ -80,9 +80,9 @@ impl Reload {
         let result = token.read_again().map_err(|error| error.to_string());
         let (outcome, reason) = match &result {
             Ok(()) => (Outcome::Done, "keymanager.token-file read again".to_owned()),
-            Err(why) => (
+            Err(error_text) => (
                 Outcome::Failed,
-                format!("{why}: the old token stays in use"),
+                format!("{error_text}: the old token stays in use"),
             ),
         };
 

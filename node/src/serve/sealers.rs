@@ -1,6 +1,6 @@
 //! Builds the sealers of `keys.sealer.*`.
 //!
-//! An unusable file stops the start. An unreachable service does not: it is retried until it
+//! An unusable file makes startup fail. An unreachable service does not: it is retried until it
 //! answers.
 
 use crate::config::SealerConfig;
@@ -45,7 +45,7 @@ pub async fn build(
 ) -> Result<Sealers, SealersError> {
     let mut sealers: Vec<Arc<dyn Sealer>> = Vec::new();
     if let Some(local) = config.local.clone() {
-        // A passphrase is stretched for half a second.
+        // Use a blocking thread, because stretching a passphrase takes half a second.
         let files = local.clone();
         let built =
             tokio::task::spawn_blocking(move || scrubbed(|| build_local(&files, &cluster_id)))
@@ -98,12 +98,12 @@ pub async fn build(
 
 fn build_local(config: &LocalConfig, cluster_id: &ClusterId) -> Result<LocalSealer, SealersError> {
     let error_for = |key| move |source| SealersError::Local { key, source };
-    let is_current = matches!(config.secret, LocalSecret::PassphraseFile(_));
+    let uses_passphrase = matches!(config.secret, LocalSecret::PassphraseFile(_));
 
-    if let Some(memory_limit) =
-        MemoryLimit::now().filter(|_| is_current || !config.previous_passphrase_files.is_empty())
+    if let Some(memory_limit) = MemoryLimit::now()
+        .filter(|_| uses_passphrase || !config.previous_passphrase_files.is_empty())
     {
-        let key = if is_current {
+        let key = if uses_passphrase {
             "passphrase-file"
         } else {
             "previous-passphrase-files"

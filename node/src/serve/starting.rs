@@ -1,7 +1,7 @@
-//! Reports the progress of startup, and ends one that hangs.
+//! Reports the progress of startup, and aborts a startup that hangs.
 //!
-//! The watchdog covers what precedes the listeners, which is local work. Peers and sealers are
-//! awaited afterwards, for any length of time: a restart brings neither back.
+//! The watchdog covers the time until the listeners open, which is all local work. After that the
+//! node waits for peers and sealers indefinitely, because restarting would not make them available.
 
 use super::parts::OnFatal;
 use super::readiness::Readiness;
@@ -22,22 +22,23 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// How often progress is checked.
 const TICK: Duration = Duration::from_millis(100);
 
-/// The pause before the first line about a start, and between lines while it advances.
+/// The pause before the first progress line, and between lines while startup advances.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The pause before an unchanged line is repeated.
 const REPEAT_EVERY: Duration = Duration::from_secs(30);
 
-/// How long the connections of probes may delay the listeners.
+/// How long open probe connections may delay the opening of the real listeners.
 const PROBES_DRAIN: Duration = Duration::from_secs(1);
 
-/// Watches a start until it is dropped.
+/// Monitors the progress of startup until it is dropped.
 pub struct Watchdog {
     _running: mpsc::Sender<Infallible>,
 }
 
 impl Watchdog {
-    /// On a thread of its own, since what hangs may be a thread of the runtime.
+    /// Starts the watchdog on its own thread, because the thread that hangs may belong to the async
+    /// runtime.
     pub(super) fn start(config: &Config, on_fatal: OnFatal) -> Result<Self> {
         let (running, started) = mpsc::channel();
         let mut stall = Stall {
@@ -117,7 +118,7 @@ fn cure(phase: Phase, data_dir: &Path) -> String {
     }
 }
 
-/// Keeps the lines about a start readable: none for a quick one, and few that repeat.
+/// Limits progress lines: a quick startup logs none, and an unchanged line is repeated only rarely.
 struct Throttle<T> {
     told: Option<T>,
     at: Instant,
@@ -149,17 +150,19 @@ impl<T: PartialEq> Throttle<T> {
     }
 }
 
-/// Answers the probes of the metrics listener with the progress, while a start is slow.
+/// Answers health probes on the metrics port with the current progress while startup is slow.
 ///
-/// On loopback only, because the policy, which may narrow who reaches that listener, is not loaded
-/// yet. If the port is taken, the real listener says so.
+/// It listens on loopback only, because the policy, which may restrict access to the metrics
+/// listener, is not loaded yet. A bind failure is ignored here, because the real listener will
+/// report it.
 pub(super) struct Probes {
     serving: JoinHandle<()>,
     stop: DropGuard,
 }
 
 impl Probes {
-    /// A quick start keeps the port closed, since scripts take an open port for a node that serves.
+    /// Opens the port only if startup is slow, because scripts treat an open port as a sign that
+    /// the node is serving.
     pub(super) fn start(metrics: Option<MetricsConfig>) -> Self {
         let stop = CancellationToken::new();
         let stopped = stop.clone();
@@ -225,7 +228,7 @@ async fn answer_probes(metrics: MetricsConfig, stop: CancellationToken) {
     }
 }
 
-/// Logs what a node whose listeners are open waits for, until it is ready for the first time.
+/// Once the listeners are open, logs what the node is waiting for until it first becomes ready.
 pub(super) async fn report_until_ready(app: Arc<App>, readiness: Readiness, started: Instant) {
     let key_loader = app.key_loader.clone();
     let node_ready = readiness.for_api(move || key_loader.not_ready());

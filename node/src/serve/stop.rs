@@ -13,14 +13,15 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
-/// A stop takes at most this long, so that the process ends within the promised 10 s; what hangs
-/// longer is cut.
+/// The longest that a graceful shutdown may take, so that the process exits within the documented
+/// 10 s. Anything still running then is abandoned.
 const STOP_DEADLINE: Duration = Duration::from_millis(9_500);
 
 /// Runs a node until it is asked to stop, then stops it gracefully.
 ///
-/// A fatal error after the start (disk, divergence) ends the process at once with exit code 1:
-/// nothing may be acknowledged after it, and a graceful shutdown would write to the same disk.
+/// A fatal error after startup (disk failure, diverged state) ends the process at once with exit
+/// code 1: nothing may be acknowledged after such an error, and a graceful shutdown would write to
+/// the same disk.
 pub async fn until_stopped(
     prepared: Prepared,
     version: &'static str,
@@ -34,7 +35,7 @@ pub async fn until_stopped(
         tracing::warn!("{hardening}");
     }
 
-    // Installed first, so that a signal during the start also stops the node gracefully.
+    // Install the handlers first, so that a signal during startup also stops the node gracefully.
     let catch = |kind| signal(kind).context("cannot install signal handlers");
     let mut terminate = catch(SignalKind::terminate())?;
     let mut interrupt = catch(SignalKind::interrupt())?;
@@ -84,8 +85,8 @@ pub async fn until_stopped(
         })
 }
 
-/// Ends the process if its start hangs, as on a dead mount. Called before the preflight;
-/// [`until_stopped`] ends the watch.
+/// Starts a watchdog that ends the process if startup hangs, for example on a dead mount. Call this
+/// before the preflight; [`until_stopped`] stops the watchdog.
 pub fn watch_start(config: &Config) -> Result<Watchdog> {
     let log = LogConfig {
         level: "error".to_owned(),
@@ -102,7 +103,7 @@ pub fn watch_start(config: &Config) -> Result<Watchdog> {
 
 fn exit_on_fatal() -> OnFatal {
     Arc::new(|reason: &str| {
-        // Dropped even if logging panics, so the process always exits.
+        // The guard is dropped even if logging panics, so the process always exits.
         let _exit = Exit;
         tracing::error!(reason, "the node must not go on");
     })
@@ -126,7 +127,7 @@ pub fn exit_process(code: u8) -> ! {
     signal_hook::low_level::exit(code.into())
 }
 
-/// Ends when standard input does; never, if it is not to be watched.
+/// Completes when standard input is closed. Never completes if `watch` is false.
 async fn stdin_end(watch: bool) {
     if !watch {
         return std::future::pending().await;

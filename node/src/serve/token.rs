@@ -1,4 +1,4 @@
-//! The bearer token of the key manager API, from its file to its hash.
+//! Reads the key manager API's bearer token from its file and hashes it.
 
 use crate::files::{PrivateFileError, open_secret_for};
 use consigner_api::{TOKEN_BYTES_MAX, TokenError, TokenHash};

@@ -13,7 +13,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// The word that makes Web3Signer a signer for validators.
+/// The subcommand that runs Web3Signer as a signer for validators.
 pub(super) const MODE: &str = "eth2";
 
 /// An option with its value.
@@ -47,7 +47,8 @@ pub struct CommandLine {
     pub(super) problems: Vec<Problem>,
     /// Whether the word `eth2` is there.
     pub is_eth2: bool,
-    /// Why this is a command of Web3Signer that starts no node.
+    /// Set if the command line runs a Web3Signer command that does not start a signer; holds the
+    /// message for the user.
     pub other_command: Option<String>,
 }
 
@@ -112,7 +113,7 @@ impl CommandLine {
                 continue;
             };
 
-            let spelled = format!(
+            let flag_text = format!(
                 "{}{}",
                 if word.starts_with("--") { "--" } else { "-" },
                 name.escape_debug()
@@ -127,8 +128,9 @@ impl CommandLine {
                 let following = match (value, option.shape) {
                     (Some(_), _) => None,
                     (None, Shape::Switch) => next_if(&is_plain),
-                    // An invalid value of a key is quoted in the error, so it must not swallow the
-                    // next flag. Only a password may start like one.
+                    // Error messages quote the invalid value of a setting, so that value must not
+                    // swallow the next flag, which may hold a password. Other options take any word
+                    // that is not a known flag, because a password may begin with dashes.
                     (None, _) if matches!(option.meaning, Meaning::Key(..)) => {
                         next_if(&|next| !next.starts_with("--"))
                     }
@@ -137,7 +139,7 @@ impl CommandLine {
                     }
                 };
                 let following = following.map(|next| next.to_string_lossy());
-                line.take(option, value.or(following.as_deref()), &spelled);
+                line.take(option, value.or(following.as_deref()), &flag_text);
                 // The only option that takes several words.
                 while name.starts_with("metrics-categor") && next_if(&is_plain).is_some() {}
             } else if let Some(takes_value) = ours(name) {
@@ -150,13 +152,13 @@ impl CommandLine {
                     next_if(&is_plain);
                 }
                 line.problems.push(Problem::new(
-                    Origin::Flag(spelled.clone()),
+                    Origin::Flag(flag_text.clone()),
                     "",
                     unknown_flag(name),
                 ));
             }
 
-            position = format!("after {spelled}");
+            position = format!("after {flag_text}");
         }
 
         (line, our_words)
@@ -172,13 +174,13 @@ impl CommandLine {
         }
     }
 
-    fn take(&mut self, option: &'static Opt, value: Option<&str>, spelled: &str) {
-        let origin = Origin::Flag(spelled.to_owned());
+    fn take(&mut self, option: &'static Opt, value: Option<&str>, flag_text: &str) {
+        let origin = Origin::Flag(flag_text.to_owned());
         let Some(value) = value.or((option.shape == Shape::Switch).then_some("true")) else {
             return self.problems.push(Problem::new(
                 origin,
                 "",
-                format!("needs a value: {spelled}=VALUE"),
+                format!("needs a value: {flag_text}=VALUE"),
             ));
         };
 
@@ -205,8 +207,8 @@ impl CommandLine {
         config_file(&self.given)
     }
 
-    /// Whether a node can start without `--config`, or there is a more useful error than the
-    /// missing flag.
+    /// Whether `--config` may be omitted: either these options can configure a node, or they lead
+    /// to a more useful error than the missing flag.
     #[must_use]
     pub fn replaces_config(&self) -> bool {
         self.is_eth2 || self.other_command.is_some() || self.config_file().is_some()
@@ -298,24 +300,24 @@ fn top_keys(tree: &Tree) -> impl Iterator<Item = &str> {
     entries.iter().map(|(name, _)| name.as_str())
 }
 
-/// Whether a file has a key that only ours has.
+/// Whether a file has a key that exists only in Consigner's configuration.
 pub(super) fn has_our_keys(tree: &Tree) -> bool {
     top_keys(tree)
         .any(|name| name != "network" && (keys::is_section(name) || keys::find(name).is_some()))
 }
 
-/// Whether a file is Web3Signer's, whatever flag names it.
+/// Whether the content is a Web3Signer configuration, regardless of which flag named the file.
 pub(super) fn is_web3signers(tree: &Tree) -> bool {
-    let is_theirs = |name: &str| {
+    let is_web3signer_key = |name: &str| {
         matches!(name.split('.').next(), Some(MODE | "eth1"))
             || (name != "network" && options::find(name).is_some())
     };
-    !has_our_keys(tree) && top_keys(tree).any(is_theirs)
+    !has_our_keys(tree) && top_keys(tree).any(is_web3signer_key)
 }
 
 /// The options in Web3Signer's file. Like Web3Signer, it ignores those of other commands.
 pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec<OptionValue> {
-    let at = |line| Origin::File {
+    let origin_at = |line| Origin::File {
         file: file.to_owned(),
         line,
     };
@@ -323,13 +325,13 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
     let Value::Map(entries) = &tree.value else {
         let what =
             "Web3Signer's file is YAML with lines such as `eth2.network: mainnet`".to_owned();
-        problems.push(Problem::new(at(tree.line), "", what));
+        problems.push(Problem::new(origin_at(tree.line), "", what));
         return Vec::new();
     };
 
     if entries.is_empty() {
         problems.push(Problem::new(
-            at(0),
+            origin_at(0),
             "",
             "is empty: fill it, or leave --config-file out".to_owned(),
         ));
@@ -337,13 +339,14 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
 
     let mut given = Vec::new();
     for (name, entry) in flattened(entries) {
-        let is_other = name
+        let is_for_other_command = name
             .split('.')
             .take(2)
             .any(|word| COMMANDS.iter().any(|(command, _)| *command == word));
         let option = options::all().find(|option| option.file_keys().any(|key| key == name));
-        // A line that lacks its colon runs into the next key, value and all.
-        let shown = name
+        // If a line lacks its colon, its value becomes part of the next key's name. Show only the
+        // first word, because that value may be a password.
+        let display_name = name
             .split(['=', ' ', ':'])
             .next()
             .unwrap_or_default()
@@ -351,18 +354,22 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
             .to_string();
 
         match option.map(|option| (option, text(&entry.value, option.shape))) {
-            _ if is_other || (option.is_some() && entry.value == Value::Null) => {}
+            _ if is_for_other_command || (option.is_some() && entry.value == Value::Null) => {}
             Some((option, Some(text))) => given.push(OptionValue {
                 option,
                 text,
-                origin: at(entry.line),
+                origin: origin_at(entry.line),
             }),
             Some((_, None)) => problems.push(Problem::new(
-                at(entry.line),
-                &shown,
+                origin_at(entry.line),
+                &display_name,
                 "takes one plain value".to_owned(),
             )),
-            None => problems.push(Problem::new(at(entry.line), &shown, unknown_key(&shown))),
+            None => problems.push(Problem::new(
+                origin_at(entry.line),
+                &display_name,
+                unknown_key(&display_name),
+            )),
         }
     }
 

@@ -1,5 +1,5 @@
-//! Finds Web3Signer's command line and variables in what starts it: a compose file, a Kubernetes
-//! manifest, a systemd unit or a script.
+//! Extracts Web3Signer's command line and variables from the file that launches it: a compose file,
+//! a Kubernetes manifest, a systemd unit or a script.
 
 use super::given::MODE;
 use super::shell;
@@ -8,7 +8,7 @@ use crate::config::tree::Tree;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
-/// Room for a rendered chart with its dashboards.
+/// Large enough for a rendered Helm chart with its dashboards.
 const BYTES_MAX: u64 = 8 << 20;
 
 /// Bounds on the number and length of a script's variables, which can expand each other.
@@ -86,7 +86,7 @@ impl Launch {
                     .iter_mut()
                     .for_each(|launch| launch.files = embedded_files(&documents));
             }
-            // The parser's own message quotes the file, passwords included.
+            // Do not pass the parser's message on: it quotes the file, which may contain passwords.
             Err(error) if is_yaml => {
                 let line = error
                     .location()
@@ -120,7 +120,8 @@ impl Launch {
         }
     }
 
-    /// Web3Signer's own file, by the path that it has in the container.
+    /// Reads Web3Signer's configuration file, given its path inside the container. The content
+    /// comes from a config map or secret in the manifest, or else from a mounted volume.
     pub(super) fn config_file(&self, path: PathBuf) -> super::File {
         let mut texts = self
             .files
@@ -254,7 +255,7 @@ impl Launch {
         }
     }
 
-    /// Web3Signer's image sets these.
+    /// Adds the variables that Web3Signer's container image sets by default.
     fn in_container(&mut self) {
         for name in ["WEB3SIGNER_HTTP_LISTEN_HOST", "WEB3SIGNER_METRICS_HOST"] {
             self.defaults.push((name.to_owned(), "0.0.0.0".to_owned()));
@@ -322,8 +323,8 @@ impl Launch {
     }
 }
 
-/// The lines of a systemd unit that say how its service starts. Comments may stand amid a continued
-/// line.
+/// The `ExecStart` and `Environment` lines of a systemd unit; `None` if the text is not a unit.
+/// Comments are removed first, because they may appear in the middle of a continued line.
 fn service_lines(text: &str) -> Option<String> {
     let lines: Vec<&str> = text
         .lines()
@@ -384,8 +385,8 @@ fn assignment(words: &[String]) -> Option<(&str, &str)> {
     }
 }
 
-/// The variables that a script sets only once. With several assignments, only running it would show
-/// the value.
+/// The variables that a script assigns exactly once. The value of a variable with several
+/// assignments cannot be known without running the script.
 fn constants(commands: &[Vec<String>], environment: &[(String, String)]) -> Variables {
     let assigned: Vec<_> = commands
         .iter()
@@ -433,7 +434,7 @@ fn variables_file(file: &Path) -> Variables {
         .collect()
 }
 
-/// Every mapping with a command, at any depth.
+/// Adds a launch for every mapping, at any depth, that has an entrypoint, a command or arguments.
 fn containers(
     value: &Value,
     dir: &Path,

@@ -1,5 +1,5 @@
-//! Translates Web3Signer's command line, variables and YAML file into our settings, for a start or
-//! for a new file.
+//! Translates Web3Signer's command line, variables and YAML file into our settings, either to start
+//! a node or to write a new configuration file.
 
 mod given;
 mod launcher;
@@ -28,8 +28,8 @@ type File = (PathBuf, Result<Tree, Problem>);
 /// Collects the settings of `consigner run`. `config` is our file, from `--config` if `is_flag`,
 /// else from its variable.
 ///
-/// Web3Signer's variables count only together with the word `eth2` or its file; otherwise they are
-/// leftovers.
+/// Web3Signer's variables are used only if the command line has `eth2` or names a Web3Signer file.
+/// Otherwise they are assumed to be left over from an earlier deployment.
 #[must_use]
 pub fn gather(
     config: Option<&Path>,
@@ -45,6 +45,7 @@ pub fn gather(
         .config_file()
         .or_else(|| given::config_file(&variables).filter(|_| line.is_eth2));
     let mut web3signer_file = named.map(read);
+    // `--config-file` may also name our own file, unless `--config` does. Decide by the content.
     let is_ours = |(_, tree): &mut File| match tree {
         _ if is_flag || line.config_file().is_none() => false,
         Ok(tree) if line.is_eth2 => given::has_our_keys(tree),
@@ -79,7 +80,8 @@ pub fn gather(
     let given = merged(line, variables, web3signer_file, &mut settings.problems);
     translate::apply(&mut settings, &given, Purpose::Start);
 
-    // Web3Signer signs again by itself after any outage, and its operators rely on that.
+    // Default to not pausing: Web3Signer resumes signing by itself after any outage, and its
+    // operators rely on that.
     if let Some(pause) =
         keys::find("cluster.pause-after-outage").filter(|key| !settings.is_set(key.path))
     {
@@ -216,8 +218,8 @@ fn merged(
     given
 }
 
-fn add(given: &mut Vec<OptionValue>, weaker: Vec<OptionValue>) {
-    for value in weaker {
+fn add(given: &mut Vec<OptionValue>, lower_precedence: Vec<OptionValue>) {
+    for value in lower_precedence {
         if !given.iter().any(|known| known.option == value.option) {
             given.push(value);
         }

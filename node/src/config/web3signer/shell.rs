@@ -3,7 +3,7 @@
 /// Looks up a variable.
 pub(super) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Defaults within defaults: `${A:-${B}}`.
+/// Maximum nesting of default values, as in `${A:-${B}}`.
 const DEPTH_MAX: usize = 8;
 
 /// The words of each command, without quotes and comments.
@@ -40,6 +40,8 @@ pub(super) fn commands(script: &str) -> Vec<Vec<String>> {
             }
             // What follows a redirection is no argument.
             ('\n' | ';' | '&' | '|' | '>', None) => {
+                // In `2>file`, the single character before `>` is a file descriptor, not an
+                // argument.
                 word.take_if(|descriptor| character == '>' && descriptor.len() == 1);
                 words.extend(word.take());
                 commands.push(std::mem::take(&mut words));
@@ -78,6 +80,7 @@ fn expand(text: &str, lookup: Lookup<'_>, depth: usize) -> String {
             .trim_start_matches(':')
             .strip_prefix(['-', '='])
             .filter(|_| depth < DEPTH_MAX);
+        // As in a shell, an operator with a colon (`:-`) treats an empty value as unset.
         let value = lookup(name).filter(|value| !value.is_empty() || !operator.starts_with(':'));
         let value =
             value.filter(|_| operator.is_empty() || default.is_some() || operator.contains('?'));

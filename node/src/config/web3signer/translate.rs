@@ -1,4 +1,5 @@
-//! From Web3Signer's options to our keys, notes and refusals.
+//! Translates Web3Signer's options into our settings, or into remarks and errors where there is no
+//! equivalent.
 
 use super::given::{self, OptionValue};
 use super::options::{Login, Meaning, Part, Shape};
@@ -11,17 +12,20 @@ use std::path::Path;
 /// Web3Signer's default.
 const METRICS_PORT: &str = "9001";
 
-/// Our longest timer, for Web3Signer's 0, which means none.
+/// Replaces a Web3Signer timeout of 0, which means no timeout, with the longest duration that we
+/// accept.
 const DAY_IN_SECONDS: &str = "86400";
 
 /// Why the options are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Flags beside our file: relative paths start at its directory.
+    /// Flags used together with our configuration file. Relative paths start at that file's
+    /// directory.
     Flags,
-    /// A whole command line of Web3Signer: they start at the working directory.
+    /// A complete Web3Signer command line. Relative paths start at the working directory.
     Start,
-    /// Conversion to our file: options that a start would refuse are left out, with a note.
+    /// Conversion to our configuration file. Options that would keep a node from starting are left
+    /// out, with a remark.
     Conversion,
 }
 
@@ -31,7 +35,7 @@ struct Translation<'s> {
     own: Settings,
     given: &'s [OptionValue],
     purpose: Purpose,
-    /// Each with the options that it is about.
+    /// Remarks for the user, each with the options that it applies to.
     notes: Vec<(String, Vec<String>)>,
 }
 
@@ -89,7 +93,8 @@ impl<'s> Translation<'s> {
             return self.complain(given, "is not known to this build");
         };
 
-        // An invalid value is quoted in the error, and a URL may hold a password.
+        // Reject such URLs here, without quoting them. They may hold a password, and the usual
+        // error for an invalid value would print it.
         if text.contains("://") && (text.contains(['@', '?']) || key.form == Form::Network) {
             return self.complain(
                 given,
@@ -353,8 +358,8 @@ impl<'s> Translation<'s> {
     }
 }
 
-/// Whether Web3Signer asks its database before it signs. If not, switching a validator off there
-/// stops nothing.
+/// Whether Web3Signer's slashing protection is enabled. If not, Web3Signer does not consult its
+/// database, so disabling a validator there does not stop it from signing.
 fn is_protected(given: &[OptionValue]) -> bool {
     !given.iter().any(|given| {
         given
@@ -365,7 +370,7 @@ fn is_protected(given: &[OptionValue]) -> bool {
     })
 }
 
-/// A problem in a file names its key.
+/// Builds a problem about an option. If the option came from a file, the problem names its key.
 fn problem(given: &OptionValue, what: &str) -> Problem {
     let key = given
         .option
@@ -386,8 +391,9 @@ fn named(given: &OptionValue) -> String {
         .to_owned()
 }
 
-/// Web3Signer's database as `--web3signer-db` takes it, if one is named. Only plain names get into
-/// it: a JDBC URL can hold the password in several places.
+/// The URL of Web3Signer's database in the form that `--web3signer-db` takes, if one is configured.
+/// Only a plain user, host, port and database name are copied, because a JDBC URL can hold the
+/// password in several places.
 pub(super) fn import_url(given: &[OptionValue]) -> Option<String> {
     let url = given
         .iter()

@@ -18,20 +18,20 @@ pub(super) struct LazyLog {
     log: OnceLock<AuditLog>,
     /// `None` once the log is open or closed.
     pending: Mutex<Option<Pending>>,
-    /// Lines that came before the log was open.
+    /// The number of lines that were dropped because the log was not open yet.
     left_out: AtomicU64,
     failed_attempts: AtomicU64,
 }
 
 struct Pending {
     reason: String,
-    /// Dropping it ends the attempts.
+    /// Dropping this sender stops the thread that keeps trying to open the log.
     _stop: Sender<()>,
 }
 
 impl LazyLog {
-    /// Opens the log, or returns without it and retries after each `pause`. Fails only where no
-    /// retry can help.
+    /// Opens the log. If that fails, returns anyway and keeps retrying in the background, `pause`
+    /// apart. Returns an error only if retrying cannot help.
     pub(super) fn open(options: AuditOptions, pause: Duration) -> Result<Arc<Self>, AuditError> {
         let (stop, stopped) = channel();
         let (report, reports) = channel();
@@ -102,7 +102,8 @@ impl LazyLog {
         stats
     }
 
-    /// Ends the attempts, or writes what is queued and a last checkpoint. Blocks on the disk.
+    /// Stops trying to open the log or, if it is open, writes the queued lines and a last
+    /// checkpoint. Blocks on the disk.
     pub(super) fn close(&self) {
         self.pending().take();
         if let Some(log) = self.log.get() {

@@ -1,8 +1,8 @@
-//! An enclave that cannot open the keys by itself gets master keys and data keys from the enclave
-//! of another member.
+//! Key transfer between enclaves. An enclave that cannot decrypt the keys by itself gets the master
+//! keys and data keys from another member's enclave.
 //!
-//! The nodes only carry the attestation document one way and the parcels back: the giving enclave
-//! decides.
+//! The nodes only relay the attestation document in one direction and the parcels in the other. The
+//! enclave that holds the keys decides whether to release them.
 
 use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Outcome};
 use consigner_base::backoff::Backoff;
@@ -70,7 +70,7 @@ async fn give(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
     Ok(secrets)
 }
 
-/// Asks the other members whenever this node's enclave lacks a key, for ever.
+/// Requests keys from the other members whenever this node's enclave lacks some. Never returns.
 pub(super) async fn keep_asking(
     cluster: &Cluster,
     key_loader: &KeyLoader,
@@ -82,10 +82,12 @@ pub(super) async fn keep_asking(
     let mut last_enclave = None;
 
     loop {
+        // Identifies the current enclave if it lacks keys; `None` if there is nothing to request.
         let enclave = keyholder
             .recipient()
             .ok()
             .filter(|_| lacks_keys(key_loader, keyholder));
+        // Back off only while the same enclave keeps lacking keys.
         if std::mem::replace(&mut last_enclave, enclave) != enclave || enclave.is_none() {
             backoff.reset();
         }
@@ -96,28 +98,28 @@ pub(super) async fn keep_asking(
             }
             match take(cluster, (node, &member), key_loader, keyholder)
                 .await
-                .map_err(|why| why.to_string())
+                .map_err(|reason| reason.to_string())
             {
-                Ok(taken) => record(
+                Ok(summary) => record(
                     audit,
-                    &format!("{taken} taken over from the enclave of node {node}"),
+                    &format!("{summary} taken over from the enclave of node {node}"),
                 ),
-                Err(why) if last_errors.get(&node) == Some(&why) => {}
-                Err(why) => {
+                Err(reason) if last_errors.get(&node) == Some(&reason) => {}
+                Err(reason) => {
                     tracing::warn!(
                         node,
-                        why,
+                        why = reason,
                         "could not get keys for this enclave from a member"
                     );
-                    last_errors.insert(node, why);
+                    last_errors.insert(node, reason);
                 }
             }
         }
 
         // Cut the pause short if the enclave is replaced: the new one should not inherit the
         // backoff.
-        let pause = tokio::time::Instant::now() + backoff.next_pause();
-        while tokio::time::Instant::now() < pause
+        let pause_until = tokio::time::Instant::now() + backoff.next_pause();
+        while tokio::time::Instant::now() < pause_until
             && keyholder.recipient().ok().filter(|_| enclave.is_some()) == enclave
         {
             tokio::time::sleep(until_next_multiple(POLL_INTERVAL)).await;
@@ -125,8 +127,8 @@ pub(super) async fn keep_asking(
     }
 }
 
-/// Whether it is an enclave whose sealer has failed to open a data key, or that has no master key
-/// to make one under.
+/// Whether the keyholder is an enclave that needs keys from another member: either its sealer has
+/// failed to decrypt a data key, or it has no master key with which to wrap a new one.
 fn lacks_keys(key_loader: &KeyLoader, keyholder: &Keyholder) -> bool {
     if !keyholder
         .identity()
@@ -135,7 +137,7 @@ fn lacks_keys(key_loader: &KeyLoader, keyholder: &Keyholder) -> bool {
         return false;
     }
 
-    let is_locked = keyholder
+    let lacks_master_key = keyholder
         .status()
         .is_some_and(|status| status.own_master_key.is_none());
     let status = key_loader.status();
@@ -144,12 +146,12 @@ fn lacks_keys(key_loader: &KeyLoader, keyholder: &Keyholder) -> bool {
         .data_keys
         .iter()
         .any(|data_key| !data_key.open && (data_key.error.is_some() || !status.is_opening))
-        || (is_locked && key_loader.sealers().in_use().kind() == LOCAL_SEALER)
+        || (lacks_master_key && key_loader.sealers().in_use().kind() == LOCAL_SEALER)
 }
 
 async fn take(
     cluster: &Cluster,
-    giver: (u64, &Member),
+    source_member: (u64, &Member),
     key_loader: &KeyLoader,
     keyholder: &Keyholder,
 ) -> Result<String> {
@@ -160,14 +162,14 @@ async fn take(
         .context("this keyholder is not an enclave")?;
     let secrets = codec::decode(
         &cluster
-            .ask_keyholder(giver, document.into_vec())
+            .ask_keyholder(source_member, document.into_vec())
             .await
             .map_err(Error::new)?,
     )?;
 
-    let taken = count(&secrets);
+    let summary = count(&secrets);
     key_loader.take_over(secrets).await?;
-    Ok(taken)
+    Ok(summary)
 }
 
 fn count(secrets: &HandOver) -> String {

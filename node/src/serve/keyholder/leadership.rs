@@ -13,7 +13,7 @@ const FAILED_CHECKS_MAX: u32 = 4;
 
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Runs for ever.
+/// Transfers leadership whenever this node leads but cannot sign. Never returns.
 pub(super) async fn give_way_without_keys(cluster: &Cluster, key_loader: &KeyLoader) {
     let mut failed_checks = 0;
     loop {
@@ -22,8 +22,13 @@ pub(super) async fn give_way_without_keys(cluster: &Cluster, key_loader: &KeyLoa
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
 
-        let is_unfit = cluster.leadership() == Leadership::This && key_loader.not_ready().is_some();
-        failed_checks = if is_unfit { failed_checks + 1 } else { 0 };
+        let leads_without_keys =
+            cluster.leadership() == Leadership::This && key_loader.not_ready().is_some();
+        failed_checks = if leads_without_keys {
+            failed_checks + 1
+        } else {
+            0
+        };
         if failed_checks < FAILED_CHECKS_MAX {
             continue;
         }

@@ -1,5 +1,5 @@
-//! Keeps a node connected to its keyholder, starts that if it is a child, and reports what either
-//! refuses.
+//! Keeps a node connected to its keyholder, spawns the keyholder if it runs as a child process, and
+//! reports refusals by either side.
 
 mod hand_over;
 mod leadership;
@@ -68,7 +68,7 @@ impl Configured {
     }
 }
 
-/// The task that connects.
+/// The task that maintains the connection to the keyholder.
 pub(super) struct Link {
     configured: Configured,
     key_loader: Arc<KeyLoader>,
@@ -78,7 +78,8 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Call this only once the data directory belongs to this node.
+    /// Call this only after the node has locked its data directory, because it may create a key
+    /// file there.
     pub(super) fn new(
         configured: Configured,
         key_loader: Arc<KeyLoader>,
@@ -169,7 +170,8 @@ impl Link {
         }
     }
 
-    /// Returns why the connection has ended.
+    /// Connects to the keyholder and uses it until the connection ends. Returns the reason why it
+    /// ended.
     async fn connect_and_serve(
         &self,
         child: &mut Option<Child>,
@@ -202,8 +204,8 @@ impl Link {
         Ok(self.key_loader.use_keyholder(stream, identity).await)
     }
 
-    /// Starts this very program, even if its file was replaced since. It ends when its connection
-    /// does.
+    /// Spawns the keyholder from the running executable, even if the file on disk has since been
+    /// replaced. The child exits when its connection closes.
     fn spawn(&self, child: &mut Option<Child>) -> std::io::Result<UnixStream> {
         let (node_end, child_end) = std::os::unix::net::UnixStream::pair()?;
 
@@ -237,7 +239,8 @@ async fn kill_and_read_stderr(child: Option<Child>) -> Option<String> {
         .filter(|output| !output.is_empty())
 }
 
-/// It outlasts the node's process, so that a node can restart without its keyholder.
+/// Loads or creates the key that identifies this node to its keyholder. The key is kept in a file,
+/// so that the node can restart without restarting the keyholder.
 fn node_key(file: &Path) -> Result<TlsKey> {
     if !file.try_exists()? {
         files::replace(file, &TlsKey::generate_pkcs8()?, files::SECRET)?;

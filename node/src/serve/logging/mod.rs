@@ -59,7 +59,8 @@ pub fn start(config: &LogConfig) {
     let writer =
         match thread.spawn(move || writer_queue.write_to(std::io::stderr(), report_dropped)) {
             Ok(_detached) => BoxMakeWriter::new(QUEUE.get_or_init(|| queue).clone()),
-            // Without threads nothing will be served, and the log must say why.
+            // No thread can be spawned, so the node cannot run either. Write directly, so that the
+            // log can say why.
             Err(_) => BoxMakeWriter::new(std::io::stderr),
         };
 
@@ -130,7 +131,8 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
     }
 }
 
-/// No filter when debugging, so that every failed call is logged.
+/// The filter for repetitive lines; `None` at debug and trace level, where every failed call should
+/// be logged.
 fn noise(level: &str) -> Option<Noise> {
     (!matches!(level, "debug" | "trace")).then(Noise::default)
 }

@@ -28,11 +28,11 @@ impl Noise {
         let mut last_logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         last_logged.retain(|_, at| now.duration_since(*at) < REPEAT_EVERY);
 
-        let is_news = !last_logged.contains_key(&line);
-        if is_news && last_logged.len() < REMEMBERED_MAX {
+        let is_new = !last_logged.contains_key(&line);
+        if is_new && last_logged.len() < REMEMBERED_MAX {
             last_logged.insert(line, now);
         }
-        is_news
+        is_new
     }
 }
 
@@ -63,8 +63,11 @@ impl<S: Subscriber> Layer<S> for Noise {
     }
 }
 
-/// openraft logs failed calls as errors, too: in its replication, and elsewhere with the peer as
-/// `target`. Its core repeats a storage error that replication meets.
+/// Whether an openraft event reports a fault of this node rather than a failed call to a peer.
+///
+/// openraft logs failed calls as errors too, either from its replication module or with the peer in
+/// a `target` field. Dropping those hides no storage error, because openraft's core logs such an
+/// error again.
 fn is_fault_of_raft(metadata: &Metadata<'_>) -> bool {
     let is_call = metadata.target().starts_with("openraft::replication")
         || metadata.fields().field("target").is_some();

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Some ten thousand lines: a bulk import logs one for each key.
+/// The capacity of the queue: some ten thousand lines, because a bulk import logs one line per key.
 const BYTES_MAX: usize = 4 << 20;
 
 /// How much of a backlog is kept when the process exits.
@@ -68,7 +68,8 @@ impl Queue {
         self.lock().dropped
     }
 
-    /// Writes lines for ever. Once it is catching up, it calls `report_dropped`.
+    /// Writes queued lines to `out` and never returns. If lines were dropped, calls
+    /// `report_dropped` with their number once the queue is less than half full again.
     pub fn write_to(&self, mut out: impl Write, report_dropped: impl Fn(u64)) {
         let mut reported = 0;
         loop {

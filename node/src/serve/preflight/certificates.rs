@@ -9,16 +9,16 @@ use consigner_net::{ReloadableClientTls, ReloadableTls, TlsError};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The TLS of a node.
+/// A node's loaded TLS configurations.
 pub(in crate::serve) struct Certificates {
-    /// Of every listener that has any, by section.
+    /// The configuration of each listener that uses TLS.
     pub listeners: Vec<(ListenerName, Arc<ReloadableTls>)>,
-    /// Towards the other nodes.
+    /// The configuration for connections to other nodes.
     pub outgoing: Arc<ReloadableClientTls>,
 }
 
 impl Certificates {
-    /// `None` after a refusal.
+    /// Returns `None` if a problem was added to `diagnostics`.
     pub(super) fn load(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<Self> {
         let api = listener(&config.api.listener, diagnostics);
         if let (Some(api), Some(url)) = (&api, &config.api.advertise_url) {
@@ -34,7 +34,8 @@ impl Certificates {
 
         let mut listeners = vec![(ListenerName::Api, api.clone())];
         for client_listener in config.client_listeners().into_iter().skip(1) {
-            // With the API's files it has the API's problems, which are reported once.
+            // A listener that shares the API's TLS files would fail in the same way, so do not
+            // report the problem twice.
             let is_reported =
                 api.is_none() && client_listener.tls_files() == config.api.listener.tls_files();
             listeners.push((
@@ -90,8 +91,8 @@ fn listener(listener: &Listener, diagnostics: &mut Diagnostics<'_>) -> Option<Ar
     Some(tls)
 }
 
-/// A cluster of one works with any certificate, so whatever the other nodes would refuse is a
-/// warning.
+/// Loads the TLS files for peer connections. A single-node cluster works with any certificate, so
+/// anything that other nodes would reject is only a warning.
 fn peers(
     config: &Config,
     diagnostics: &mut Diagnostics<'_>,
@@ -148,16 +149,16 @@ fn peers(
     Some((tls, outgoing))
 }
 
-/// Warns of what is wrong with each listener's chain, by itself and by the CAs and lists of all
-/// listeners.
+/// Warns of problems in each listener's certificate chain, including those that only show against
+/// the CAs and revocation lists of the other listeners.
 fn check_chains(
     listeners: &[(ListenerName, Arc<ReloadableTls>)],
     diagnostics: &mut Diagnostics<'_>,
 ) {
-    let ends = listeners.iter().flat_map(|(_, tls)| tls.expiries());
-    let authorities: Vec<String> = ends
-        .filter(|end| end.what == ExpiryKind::Ca)
-        .map(|end| end.subject)
+    let expiries = listeners.iter().flat_map(|(_, tls)| tls.expiries());
+    let authorities: Vec<String> = expiries
+        .filter(|expiry| expiry.what == ExpiryKind::Ca)
+        .map(|expiry| expiry.subject)
         .collect();
 
     for (position, (section, tls)) in listeners.iter().enumerate() {
@@ -186,7 +187,7 @@ fn check_chains(
             ));
         }
 
-        // The peer certificate has more precise checks for the rest.
+        // The remaining problems are checked more precisely for the peer certificate in `peers`.
         if *section == ListenerName::Peer {
             continue;
         }
@@ -216,7 +217,7 @@ fn check_chains(
 /// certificate is also used as a client certificate.
 #[must_use]
 pub fn usage_flaws(certificate: &OwnCertificate, is_peer: bool) -> Vec<String> {
-    let (who, wanted) = if is_peer {
+    let (verifiers, required_usages) = if is_peer {
         ("other nodes", "serverAuth,clientAuth")
     } else {
         ("clients", "serverAuth")
@@ -229,7 +230,7 @@ pub fn usage_flaws(certificate: &OwnCertificate, is_peer: bool) -> Vec<String> {
     let flaw = |(usage, _)| {
         let name = &certificate.name;
         format!(
-            "the certificate of {name} lacks {usage}, so {who} refuse it: issue it with extendedKeyUsage={wanted}"
+            "the certificate of {name} lacks {usage}, so {verifiers} refuse it: issue it with extendedKeyUsage={required_usages}"
         )
     };
 
@@ -273,7 +274,8 @@ fn check_host(
     }
 }
 
-/// Loads the files of a section; a refusal names the key of the file at fault.
+/// Loads the TLS files of a section. A failure is reported under the setting that names the
+/// offending file.
 fn loaded<T>(
     section: ListenerName,
     files: &[(&'static str, &Path)],

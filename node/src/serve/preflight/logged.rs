@@ -1,5 +1,5 @@
-//! Turns the log lines of a loader into warnings. Loaders log because they also run on reload; a
-//! check has no log.
+//! Turns the log lines of a loader into warnings. Loaders report through the log because they also
+//! run on reload, but a configuration check has no log to write to.
 
 use crate::config::Diagnostics;
 use std::fmt::{Debug, Write as _};

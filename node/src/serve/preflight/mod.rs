@@ -47,11 +47,11 @@ pub(super) struct Secrets {
     pub(super) collector: Option<Collector>,
 }
 
-/// Loads and checks all that a node of `user` needs. Changes nothing.
+/// Loads and checks everything that a node running as `user` needs. Changes nothing on disk.
 ///
 /// # Errors
-/// Every problem of the settings; if there is none, every file that cannot be read; then everything
-/// else.
+/// Problems are reported in three stages, and the first stage that has any ends the check: invalid
+/// settings, unreadable files, then everything else.
 pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigError> {
     // Secrets are read from here on. The node logs later whether hardening succeeded.
     let _hardening = consigner_keys::harden_process();
@@ -69,7 +69,8 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
     }
 
     let chain = network::check(&config, &mut diagnostics);
-    // Before a passphrase is stretched, whose memory would count as in use.
+    // Check memory before loading the secrets: the memory used to stretch a passphrase would count
+    // as in use.
     for (key, warning) in sources::memory::shortages(&config) {
         diagnostics.warn(key, warning);
     }
@@ -161,7 +162,7 @@ fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
     let Some(file) = &config.keys.import.raw_keys_file else {
         return;
     };
-    // Its permissions were judged already, for the node's user.
+    // The file's permissions were already checked for the node's user.
     let flaw = match development_keys::raw_secrets(file, LoosePermissions::Warn) {
         Ok(secrets) if secrets.is_empty() => format!("{} holds no key", file.display()),
         Ok(_) => return,
@@ -170,7 +171,7 @@ fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
     diagnostics.warn("keys.import.raw-keys-file", flaw);
 }
 
-/// `None` after a refusal.
+/// Loads the node's credentials. Returns `None` if a problem was added to `diagnostics`.
 async fn secrets(
     config: &Config,
     user: &User,
@@ -201,9 +202,9 @@ async fn secrets(
     let keyholder = keyholder
         .inspect_err(|error| diagnostics.refuse("keys.keyholder.root-ca", error.to_string()))
         .ok()?;
-    let holder = keyholder.as_ref().map(|configured| &configured.keyholder);
+    let keyholder_handle = keyholder.as_ref().map(|configured| &configured.keyholder);
 
-    let sealers = sealers::build(&config.keys.sealer, config.cluster_id, holder);
+    let sealers = sealers::build(&config.keys.sealer, config.cluster_id, keyholder_handle);
     let sealers = logged::awaited_as_warnings(diagnostics, "keys.sealer", sealers).await;
     let sealers = sealers.inspect_err(|error| match error {
         SealersError::Local {
@@ -215,7 +216,8 @@ async fn secrets(
         SealersError::Local { key, source } => {
             diagnostics.failed(&format!("keys.sealer.local.{key}"), source)
         }
-        // Region and credentials may come from the machine's surroundings, which may not be up yet.
+        // Region and credentials may come from a service in the machine's environment, which may
+        // not be up yet.
         SealersError::Remote { kind, source } => {
             diagnostics.refuse_transient(&format!("keys.sealer.{kind}"), one_line(source));
         }
@@ -232,7 +234,8 @@ async fn secrets(
     })
 }
 
-/// `None` after a refusal.
+/// Builds the token verifier. Returns `Some(None)` if OAuth is not configured, and `None` if a
+/// problem was added to `diagnostics`.
 fn oauth(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<Option<Arc<TokenVerifier>>> {
     let Some(oauth) = &config.oauth else {
         return Some(None);

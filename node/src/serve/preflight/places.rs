@@ -1,5 +1,5 @@
-//! Whether a node can write where it has to: data directory, audit, pid file. A mount may come
-//! later, so nothing found here is final.
+//! Checks that a node can write its data directory, audit log and pid file. A volume may be mounted
+//! later, so all problems found here count as transient.
 
 use crate::config::{Config, Diagnostics};
 use crate::user::{self, User};
@@ -22,19 +22,22 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
         cluster_id: config.cluster_id.0,
     };
 
-    let inside = || {
+    let unwritable_content = || {
         WRITTEN
             .iter()
             .map(|name| data_dir.join(name))
             .find_map(|path| unwritable(&path, user))
     };
-    let foreign = || {
+    let ownership_problem = || {
         DataDir::inspect(data_dir, identity)
             .err()
             .map(|error| error.to_string())
     };
 
-    if let Some(problem) = unusable(data_dir, user).or_else(inside).or_else(foreign) {
+    if let Some(problem) = unusable(data_dir, user)
+        .or_else(unwritable_content)
+        .or_else(ownership_problem)
+    {
         refuse("node.data-dir", data_dir, problem, diagnostics);
         if !diagnostics.problems.is_empty() {
             return;
@@ -70,7 +73,7 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
         .filter(|dir| *dir != Path::new(""))
         .unwrap_or_else(|| Path::new("."));
 
-    let is_made = data_dir.starts_with(dir)
+    let is_created_at_startup = data_dir.starts_with(dir)
         || config
             .audit
             .as_ref()
@@ -84,7 +87,7 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
     } else if dir.try_exists().unwrap_or(true) {
         unusable(dir, user)
     } else {
-        (!is_made).then(|| {
+        (!is_created_at_startup).then(|| {
             format!(
                 "the directory of {} does not exist: create it",
                 file.display()
@@ -97,7 +100,8 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
     }
 }
 
-/// Only a warning where the directory is missing merely because the service is not running.
+/// Reports a problem with `dir`. It is only a warning if the directory may be missing just because
+/// systemd has not started the service yet.
 fn refuse(key: &str, dir: &Path, problem: String, diagnostics: &mut Diagnostics<'_>) {
     let ancestor = nearest(dir);
     if ancestor != dir
@@ -129,7 +133,8 @@ fn nearest(path: &Path) -> &Path {
         .unwrap_or_else(|| Path::new("."))
 }
 
-/// Why files cannot be made in a directory, which is itself made if it is missing.
+/// The reason, if any, why files cannot be created in `dir`. If `dir` is missing, checks that it
+/// can be created.
 fn unusable(dir: &Path, user: &User) -> Option<String> {
     let existing = nearest(dir);
     let problem = if existing.is_dir() {
@@ -145,9 +150,9 @@ fn unusable(dir: &Path, user: &User) -> Option<String> {
     })
 }
 
-/// Why a file or directory cannot be written, if it is there.
+/// The reason, if any, why an existing file or directory cannot be written.
 fn unwritable(path: &Path, user: &User) -> Option<String> {
-    let needed = if path.metadata().ok()?.is_dir() {
+    let required_access = if path.metadata().ok()?.is_dir() {
         user::FILL
     } else {
         user::CHANGE
@@ -168,6 +173,6 @@ fn unwritable(path: &Path, user: &User) -> Option<String> {
         ));
     }
 
-    user.obstacle(path, needed)
+    user.obstacle(path, required_access)
         .map(|reason| format!("{shown} cannot be written {reason}"))
 }

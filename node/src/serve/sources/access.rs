@@ -1,5 +1,5 @@
 //! Audits access to key files: one record for each source, each refused file and each secret file
-//! opened at the start.
+//! opened at startup.
 //!
 //! Single keystores get no record: a source may have 100,000.
 
@@ -54,8 +54,8 @@ pub(super) fn of_source(audit: &Auditor, read: &SourceRead) {
     }
 }
 
-/// Audits the master keys, the key manager's token and the development keys, which were opened
-/// during the start.
+/// Audits the files that were opened at startup: the master keys, the key manager's token and the
+/// development keys.
 pub(super) fn of_start(audit: &Auditor, config: &Config) {
     let actor = Actor::node();
     for SecretFile {

@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// Every layout that is read is at most this deep.
+/// Maximum directory depth. No supported keystore layout is deeper.
 const DEPTH_MAX: usize = 6;
 
 /// More entries than the largest source has files; a directory such as `/` must not keep a thread
@@ -26,7 +26,8 @@ pub fn of(paths: &[PathBuf]) -> [u8; 32] {
     hash.finalize().into()
 }
 
-/// An unreadable path adds only its name, so becoming readable is a change.
+/// Hashes a path and everything below it. An unreadable path contributes only its name, so the hash
+/// changes when it becomes readable.
 fn add(path: &Path, depth: usize, remaining: &mut usize, hash: &mut Sha256) {
     if *remaining == 0 {
         return;

@@ -10,8 +10,8 @@ const FRESH_NODE_BYTES: u64 = 48 << 20;
 /// The memory of a node whose caches have filled.
 const BUSY_NODE_BYTES: u64 = 128 << 20;
 
-/// Each configuration key whose keystores do not fit into this process's memory limit, with the
-/// numbers. Decrypts nothing, but blocks on the file system.
+/// Returns a warning, with the name of the setting, for each setting whose keystores cannot be
+/// decrypted within this process's memory limit. Decrypts nothing, but blocks on the file system.
 #[must_use]
 pub fn shortages(config: &Config) -> Vec<(&'static str, String)> {
     let Some(memory_limit) = MemoryLimit::now() else {

@@ -1,4 +1,4 @@
-//! Imports new keys from a node's own sources: at the start, on `POST /reload`, and when files
+//! Imports new keys from a node's own sources: at startup, on `POST /reload`, and when files
 //! change.
 //!
 //! A source never removes or disables a key, and never brings back one that was deleted from the
@@ -23,8 +23,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 
-/// How often to check whether the cluster has its identity and the node its keyholder; before that
-/// no key is taken.
+/// How often to check whether the cluster is initialised and the keyholder is connected. No key can
+/// be imported before that.
 const POLL_CLUSTER: Duration = Duration::from_millis(100);
 
 /// The sources of a node.
@@ -40,7 +40,7 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// Audits the secret files that the start has opened. Nothing else happens before
+    /// Audits the secret files that were opened at startup. Nothing else happens before
     /// [`Self::run`].
     pub(super) fn new(
         config: &Config,
@@ -67,7 +67,8 @@ impl Sources {
         self.config.is_empty()
     }
 
-    /// Reads the sources whenever there is a reason to, for ever.
+    /// Reads the sources once, and again after each file change, reload request or due retry. Never
+    /// returns.
     pub async fn run(self: Arc<Self>) {
         if self.is_empty() {
             return std::future::pending().await;
@@ -81,20 +82,21 @@ impl Sources {
 
         let mut sources = SourceState::of_each(&self.config);
         let mut watched: Arc<[PathBuf]> = Arc::default();
-        let mut before = [0; 32];
+        let mut fingerprint_before = [0; 32];
         let mut is_retry = false;
         loop {
             set_running(&mut self.last_run());
-            // Taken before the files are read, so that a change during the run triggers another. A
-            // retry skips files.
+            // Take the fingerprint before reading the files, so that a change during the run
+            // triggers another run. A retry keeps the old fingerprint, because it does not read all
+            // files.
             if !is_retry {
                 watched = self.watched().await;
-                before = fingerprint_of(&watched).await;
+                fingerprint_before = fingerprint_of(&watched).await;
             }
 
             self.import_new(&mut sources).await;
             *self.last_run() = state::status(&sources);
-            is_retry = self.wait(&mut sources, &watched, before).await;
+            is_retry = self.wait(&mut sources, &watched, fingerprint_before).await;
         }
     }
 
@@ -115,7 +117,7 @@ impl Sources {
         &self,
         sources: &mut [SourceState],
         watched: &Arc<[PathBuf]>,
-        before: [u8; 32],
+        fingerprint_before: [u8; 32],
     ) -> bool {
         let mut poll = tokio::time::interval(self.config.poll_interval);
         poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -130,7 +132,7 @@ impl Sources {
                 _ = poll.tick() => sources.iter_mut().for_each(SourceState::count_poll),
             }
 
-            if fingerprint_of(watched).await != before {
+            if fingerprint_of(watched).await != fingerprint_before {
                 sources
                     .iter_mut()
                     .filter(|source| source.is_watched())

@@ -16,8 +16,8 @@ use consigner_keys::source::{Loaded, Loading, Outcome, Progress, SourceError, fe
 use consigner_rules::PublicKey;
 use std::sync::Arc;
 
-/// Secrets that are imported at one time: a second or two of decryption on fast keystores, and one
-/// command batch.
+/// The number of secrets imported at a time. They fit in one command batch, and take a second or
+/// two to decrypt from fast keystores.
 const BATCH: usize = 100;
 
 /// Keys that one run logs by name; the rest are only counted.
@@ -70,12 +70,13 @@ impl Sources {
             .failures()
             .filter(|(_, error)| !matches!(error, SourceError::NoKeystores { .. }))
         {
-            // Nothing signals that a secret store or its credentials were fixed, so keep retrying.
+            // Secret stores are not watched, so nothing signals that a store or its credentials
+            // were fixed. Keep retrying them.
             let is_transient = !state.is_watched() || matches!(error, SourceError::Read(..));
             summary.source_failed(source, &one_line(error), is_transient);
         }
 
-        let known = {
+        let skips_decryption = {
             let sources = self.clone();
             move |public_key: &PublicKey| {
                 sources.is_held(public_key)
@@ -87,7 +88,7 @@ impl Sources {
             gathered.candidates,
             self.decrypt.clone(),
             Some(fetcher()),
-            known,
+            skips_decryption,
         );
 
         let mut batch: Vec<Ready> = Vec::new();
@@ -108,7 +109,8 @@ impl Sources {
         self.import(batch, summary).await;
     }
 
-    /// The secret that is to be imported, if the result is one.
+    /// Returns the secret if it should be imported. Otherwise records in `summary` why it was
+    /// skipped.
     fn select(&self, loaded: Loaded, summary: &mut Summary) -> Option<Ready> {
         let Loaded {
             origin,
@@ -133,8 +135,8 @@ impl Sources {
                     tracing::info!(validator = %known, origin, why, "skipped a key from a key source");
                 }
             }
-            // An imported history is not enough: only `take-over` also switches the key off in
-            // Web3Signer.
+            // Even if the history has been imported, the key must wait for `take-over`, because
+            // only that command also disables the key in Web3Signer.
             (Outcome::Secret(_) | Outcome::Known, _) if self.config.awaits_history => {
                 let why = "its history is still in Web3Signer's database: move both with `consigner keys take-over`; \
                            once all have moved, remove --slashing-protection-db-url";
@@ -266,16 +268,16 @@ impl Summary {
         });
     }
 
-    fn key_failed(&mut self, origin: &str, why: &str, is_transient: bool) {
+    fn key_failed(&mut self, origin: &str, reason: &str, is_transient: bool) {
         self.keys_failed += 1;
         self.reading
             .keys
-            .push(self.failed(origin, why, is_transient));
+            .push(self.failed(origin, reason, is_transient));
     }
 
-    fn source_failed(&mut self, source: &str, why: &str, is_transient: bool) {
+    fn source_failed(&mut self, source: &str, reason: &str, is_transient: bool) {
         self.sources_failed += 1;
-        self.reading.unreadable = Some(self.failed(source, why, is_transient));
+        self.reading.unreadable = Some(self.failed(source, reason, is_transient));
     }
 
     fn failed(&self, origin: &str, why: &str, is_transient: bool) -> Entry {

@@ -1,7 +1,7 @@
 //! The result for each key of a source, and when failures are retried.
 //!
-//! A retry reads only what failed: a secret store bills every read, and each brings a plain key
-//! into the node.
+//! A retry reads only what failed, because a secret store bills every read, and every read brings a
+//! plaintext key into the node.
 
 use crate::config::SourceConfig;
 use consigner_api::{BulkLoad, ReloadState, ReloadStatus};
@@ -31,8 +31,8 @@ impl Entry {
             .is_some_and(|failure| failure.is_transient)
     }
 
-    /// Its origin, and the file or secret that holds it: `a.yaml: b, line 2` is part of `a.yaml: b`
-    /// and of `a.yaml`.
+    /// This entry's origin, preceded by the origins of the files or secrets that contain it. For
+    /// `a.yaml: b, line 2` these are `a.yaml` and `a.yaml: b`.
     fn origins(&self) -> impl Iterator<Item = &str> {
         let enclosing = self
             .origin
@@ -70,13 +70,13 @@ impl Reading {
 /// One source, between its runs.
 #[derive(Debug)]
 pub(super) struct SourceState {
-    /// Names only this source.
+    /// A configuration that contains only this source.
     pub(super) config: SourceConfig,
     /// The last full reading, amended by the retries since.
     reading: Reading,
     /// The last pause, in poll intervals.
     pause: u32,
-    /// Polls until it is read; `None` if there is no reason to.
+    /// The number of polls until the source is read again; `None` if no retry is needed.
     due_in: Option<u32>,
 }
 
@@ -158,7 +158,7 @@ impl SourceState {
         self.due_in == Some(0)
     }
 
-    /// The keys, files and secrets that a retry leaves out.
+    /// The keys, files and secrets that a retry skips, because nothing in them failed transiently.
     pub(super) fn settled(&self) -> HashSet<String> {
         let keys = &self.reading.keys;
         let unsettled: HashSet<&str> = keys

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// Name resolution, handshake and answer together.
+/// The timeout of one export, covering name resolution, handshake and response.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 const ANSWER_BYTES_MAX: usize = 64 << 10;
@@ -41,7 +41,8 @@ pub(in crate::serve) struct Collector {
 }
 
 impl Collector {
-    /// Reads the files without contacting the collector. `None` after a refusal.
+    /// Reads the files without contacting the collector. Returns `None` if a problem was added to
+    /// `diagnostics`.
     pub(in crate::serve) fn load(
         config: &TracesConfig,
         reader: &FileUser,
@@ -131,7 +132,7 @@ fn read(path: &Path, reader: &FileUser) -> Result<Headers> {
         .with_context(|| path.display().to_string())
 }
 
-/// No error quotes a line, which may be a bare token.
+/// Parses a headers file. Errors never quote a line, because it may be a bare token.
 fn parse(text: &str) -> Result<Headers> {
     let mut headers = Headers::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {

@@ -1,5 +1,5 @@
-//! Takes spans from their queue and sends them in batches. What the collector does not take is
-//! dropped and counted.
+//! Takes spans from their queue and sends them in batches. Spans that the collector does not accept
+//! are dropped and counted.
 
 use super::collector::Collector;
 use super::otlp;
@@ -25,10 +25,11 @@ const QUEUE_FULL: &str = "queue_full";
 const UNREACHABLE: &str = "unreachable";
 const REFUSED: &str = "refused";
 
-/// Spans waiting at once, about 10 MB: the attestations of a slot with 100,000 validators.
+/// The capacity of the queue, about 10 MB. It holds the spans of one slot's attestations with
+/// 100,000 validators.
 const QUEUE_MAX: usize = 16_384;
 
-/// Spans in one request, about 300 kB: proxies commonly take 1 MB.
+/// Spans per request, about 300 kB, which is well below the 1 MB limit that proxies commonly have.
 const BATCH_MAX: usize = 1_024;
 
 /// The pause after a batch that was not full. The queue is polled, so that no span has to wake a
@@ -38,7 +39,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
-/// Why spans were not taken.
+/// Why a batch of spans was not delivered.
 struct Failure {
     reason: &'static str,
     what: String,
@@ -130,7 +131,7 @@ impl Exporter {
         )
     }
 
-    /// Runs until the stop, and then until the queue is empty.
+    /// Exports spans until cancelled, then drains the queue and returns.
     pub(super) async fn run(mut self) {
         loop {
             let is_stopping = self.stop.is_cancelled();
@@ -159,7 +160,7 @@ impl Exporter {
         }
     }
 
-    /// Tries twice at most: newer spans are waiting.
+    /// Sends a batch. Retries at most once, because newer spans are waiting.
     async fn export(&mut self, batch: Vec<Record>) {
         let spans = batch.len() as u64;
         let body = otlp::encode(&self.resource, batch);
@@ -223,7 +224,7 @@ impl Exporter {
         }
     }
 
-    /// Ends at the stop.
+    /// Sleeps for `pause`, or until the exporter is cancelled.
     async fn pause(&mut self, pause: Duration) {
         self.stop
             .run_until_cancelled(tokio::time::sleep(pause))

@@ -1,5 +1,5 @@
-//! Exports traces over OTLP/HTTP, on a thread of its own: encoding, files and name lookups hold up
-//! no signature.
+//! Exports traces over OTLP/HTTP. The exporter has its own thread, so that encoding, file access
+//! and name lookups never delay a signature.
 
 mod collector;
 mod exporter;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// How long a stop waits for the collector.
+/// How long a shutdown waits for the last spans to reach the collector.
 const FLUSH: Duration = Duration::from_secs(1);
 
 /// The running export; it ends when this is dropped.

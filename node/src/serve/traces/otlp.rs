@@ -64,7 +64,7 @@ pub(super) fn encode(resource: &Resource, records: Vec<Record>) -> Bytes {
     .into()
 }
 
-/// What a collector left out of a request that it accepted.
+/// Decodes the collector's report of the spans that it rejected from an otherwise accepted request.
 pub(super) fn rejected(response: Bytes) -> ExportTracePartialSuccess {
     ExportTraceServiceResponse::decode(response)
         .ok()
@@ -110,7 +110,8 @@ fn attribute((key, value): (&'static str, Value)) -> KeyValue {
     use any_value::Value::{IntValue, StringValue};
     let value = match value {
         Value::Text(text) => StringValue(text.into_owned()),
-        // OTLP's integers are signed, and a client may name any slot.
+        // OTLP's integers are signed, but a client may send any 64-bit slot. A value that does not
+        // fit is sent as a string.
         Value::Number(number) => number
             .try_into()
             .map_or_else(|_| StringValue(number.to_string()), IntValue),
