@@ -1,8 +1,8 @@
-//! Opens TCP connections by name, so that one dead name server or one dead address stops nothing.
+//! Opens TCP connections by host name, and tolerates a dead name server or a dead address.
 //!
-//! Every connection looks its name up again, which finds a host that has moved. If that is slow or
-//! fails, it uses the addresses that the name had before. A lookup has its own thread and outlives
-//! callers that give up.
+//! Every connection resolves the name again, so that a host that has moved is found. If the lookup
+//! is slow or fails, the addresses from the previous lookup are used. A lookup runs on its own
+//! thread and continues even if the caller gives up.
 
 mod deadline;
 
@@ -26,10 +26,10 @@ const LOOKUP_HEAD_START: Duration = Duration::from_millis(50);
 /// name server, and tries up to three.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long an address is tried alone before the next one joins (RFC 8305, section 5).
+/// How long to wait for one address before also trying the next (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(100);
 
-/// Far more than the members and services of a node.
+/// The most host names that are cached: far more than a node has peers and services.
 const NAMES_MAX: usize = 1024;
 
 static NAMES: Mutex<BTreeMap<String, Arc<Name>>> = Mutex::new(BTreeMap::new());
@@ -42,8 +42,8 @@ pub async fn resolve(host_port: &str) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-/// Waits for the first lookup of a name. Call this before a deadline starts: afterwards [`tcp`]
-/// needs no name server.
+/// Waits for the first lookup of a name. Call this before starting a deadline: afterwards [`tcp`]
+/// works even if no name server responds.
 ///
 /// The error is of the kind `NotFound` only if the name is known not to exist.
 pub async fn prepare(host_port: &str) -> io::Result<()> {
@@ -133,7 +133,8 @@ impl Name {
     {
         let known = self.resolve().await?;
 
-        // A slow lookup may yet show that the host has moved.
+        // A lookup that is still running may return new addresses, so try those too when it
+        // finishes.
         let running = self.lock().running.clone();
         let at_new_addresses = async {
             running?.done.await.ok()?;
@@ -211,10 +212,10 @@ impl Name {
     }
 }
 
-/// The standard library passes on only the resolver's text. These are the texts of glibc, musl and
-/// macOS.
+/// Classifies a lookup failure by its message, because the standard library exposes nothing else.
+/// The patterns are the "no such name" messages of glibc, musl and macOS.
 fn lookup_error(reason: &str) -> io::Error {
-    let is_definite = [
+    let is_unknown_name = [
         "not known",
         "No address",
         "does not resolve",
@@ -223,7 +224,7 @@ fn lookup_error(reason: &str) -> io::Error {
     .iter()
     .any(|text| reason.contains(text));
 
-    let kind = if is_definite {
+    let kind = if is_unknown_name {
         io::ErrorKind::NotFound
     } else {
         io::ErrorKind::Other
@@ -250,8 +251,8 @@ where
 
         match timeout(ATTEMPT_DELAY, attempts.next()).await {
             Ok(Some(Ok(connected))) => return Ok(connected),
-            // Keep a refusal over other errors: it shows that the process is gone, which says more
-            // than an unreachable network.
+            // Report "connection refused" in preference to other errors: it shows that the process
+            // is gone, which is more informative than an unreachable network.
             Ok(Some(Err(error))) if failure.kind() != io::ErrorKind::ConnectionRefused => {
                 failure = error
             }

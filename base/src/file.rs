@@ -37,24 +37,25 @@ pub fn head(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     read_stream(File::open(path)?.take(STREAM_BYTES), STREAM_BYTES)
 }
 
-/// Grows the buffer manually, because `Vec` reallocation leaves unwiped copies behind.
+/// Reads `reader` to its end. The buffer is grown manually, because `Vec` reallocation leaves
+/// unwiped copies behind.
 fn fill(mut reader: impl Read, expected: u64, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
     let mut length = expected.min(bytes_max);
 
     loop {
         // One extra byte shows whether the source ends here.
-        let room = usize::try_from(length + 1).map_err(|_| too_large(bytes_max))?;
-        let mut larger = Zeroizing::new(Vec::with_capacity(room));
+        let capacity = usize::try_from(length + 1).map_err(|_| too_large(bytes_max))?;
+        let mut larger = Zeroizing::new(Vec::with_capacity(capacity));
         larger.extend_from_slice(&bytes);
         bytes = larger;
 
         reader
             .by_ref()
-            .take((room - bytes.len()) as u64)
+            .take((capacity - bytes.len()) as u64)
             .read_to_end(&mut bytes)?;
 
-        if bytes.len() < room {
+        if bytes.len() < capacity {
             return Ok(bytes);
         }
         if length == bytes_max {
@@ -66,6 +67,7 @@ fn fill(mut reader: impl Read, expected: u64, bytes_max: u64) -> io::Result<Zero
 
 fn too_large(bytes_max: u64) -> io::Error {
     let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
+    // Use the largest unit that divides the limit evenly.
     let (shift, unit) = units
         .into_iter()
         .find(|(shift, _)| bytes_max.trailing_zeros() >= *shift)

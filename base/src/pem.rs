@@ -32,7 +32,7 @@ pub enum PemError {
         path: PathBuf,
         /// The kind of section wanted.
         what: &'static str,
-        /// The label of its first section.
+        /// The label of the file's first section, if it has any.
         holds: Option<String>,
     },
     /// The file, or a part of it, is binary.
@@ -112,8 +112,9 @@ pub fn revocation_lists_in(
     all(path, bytes, LISTS, "revocation list")
 }
 
-/// Reads the first private key of a file: unencrypted PKCS#8, PKCS#1 or SEC1. No other copy stays
-/// in memory. rustls wipes this one when it takes it; other callers wrap it in [`Zeroizing`].
+/// Reads the first private key of a file: unencrypted PKCS#8, PKCS#1 or SEC1. The returned key is
+/// the only copy in memory. rustls wipes a key that is passed to it; other callers must wrap the
+/// key in [`Zeroizing`].
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> {
     private_key_in(path, &read(path)?)
 }
@@ -164,8 +165,8 @@ fn all<T: From<Vec<u8>>>(
     labels: &[&str],
     what: &'static str,
 ) -> Result<Vec<T>, PemError> {
-    if let Some(at) = der::find_signed(bytes) {
-        return Err(binary(path, bytes, at));
+    if let Some(offset) = der::find_signed(bytes) {
+        return Err(binary(path, bytes, offset));
     }
 
     let mut sections = Sections::scan(bytes, labels);
@@ -234,7 +235,8 @@ fn malformed(path: &Path, ScanError { line, reason }: ScanError) -> PemError {
 }
 
 fn missing(path: &Path, bytes: &[u8], sections: &Sections, what: &'static str) -> PemError {
-    // A SEQUENCE that is long or starts with a version; no text starts like that.
+    // Detect DER: a SEQUENCE (0x30) with a long-form length, or whose first element is a version
+    // number. No text file starts like that.
     if matches!(bytes, [0x30, 0x80..=0x84, ..] | [0x30, _, 0x02, 0x01, ..]) {
         return binary(path, bytes, 0);
     }
@@ -247,17 +249,17 @@ fn missing(path: &Path, bytes: &[u8], sections: &Sections, what: &'static str) -
     }
 }
 
-fn binary(path: &Path, bytes: &[u8], at: usize) -> PemError {
-    let (at, how) = match der::sequence(bytes) {
+fn binary(path: &Path, bytes: &[u8], offset: usize) -> PemError {
+    let (offset, command) = match der::sequence(bytes) {
         Some((item, _)) if der::is_pkcs7(item) => (0, "openssl pkcs7 -inform DER -print_certs"),
         Some(([0x02, 0x01, 0x03, ..], _)) => (0, "it is PKCS#12: openssl pkcs12 -nodes"),
-        _ => (at, "openssl x509, pkey or crl with -inform DER"),
+        _ => (offset, "openssl x509, pkey or crl with -inform DER"),
     };
 
     PemError::Der {
         path: path.into(),
-        line: bytes[..at].split(|byte| *byte == b'\n').count(),
-        how,
+        line: bytes[..offset].split(|byte| *byte == b'\n').count(),
+        how: command,
     }
 }
 

@@ -90,9 +90,10 @@ fn decode_unicode(bytes: &[u8]) -> Result<Text, NotText> {
         return Err(not_text(&text.as_bytes()[..zero]));
     }
 
-    // Tools unaware of the byte-order mark keep it as text and add another.
-    let marks = text.len() - text.trim_start_matches(BYTE_ORDER_MARK).len();
-    text.drain(..marks);
+    // Strip every leading byte-order mark: a tool that does not recognize one keeps it as text and
+    // adds another.
+    let bom_bytes = text.len() - text.trim_start_matches(BYTE_ORDER_MARK).len();
+    text.drain(..bom_bytes);
     Ok(text)
 }
 

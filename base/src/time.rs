@@ -29,8 +29,8 @@ pub fn unix_ms(time: SystemTime) -> u64 {
 
 /// The time until the wall clock next shows a multiple of `interval`; at most `interval`.
 ///
-/// Periodic tasks that sleep this long wake together. On an idle machine, waking costs more than
-/// their work.
+/// Periodic tasks that sleep this long wake up at the same moment. That saves CPU on an idle
+/// machine, where waking up costs more than the tasks' work.
 #[must_use]
 pub fn until_next_multiple(interval: Duration) -> Duration {
     to_next_multiple(since_1970(), interval)

@@ -1,5 +1,5 @@
-//! A timeout for callers that learn the server's name only after their deadline has started, such
-//! as those of an SDK.
+//! A timeout that excludes DNS lookups. It is for callers that learn the server's name only after
+//! the timeout has started, such as code that calls through an SDK.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -37,9 +37,10 @@ pub async fn timeout_without_lookups<T>(
     DEADLINE.scope(deadline, limited).await
 }
 
-/// Stops the clock of the enclosing timeout during `lookup`, but for no longer than `limit`.
+/// Runs `lookup` without counting its duration, up to `limit`, against the enclosing timeout.
 pub(super) async fn uncounted<T>(limit: Duration, lookup: impl Future<Output = T>) -> T {
     let started = Instant::now();
+    // Extend the deadline by the whole limit first, then take back the part that was not used.
     move_deadline(|end| end + limit);
     let output = lookup.await;
     move_deadline(|end| end - limit.saturating_sub(started.elapsed()));

@@ -14,6 +14,7 @@ const TLS_USES: [&[u8]; 3] = [
 
 /// Tag and content of the first element, and what follows it.
 pub(super) fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+    // A length is one byte below 0x80, or 0x80 + n followed by n big-endian bytes.
     let (length, rest) = match bytes.get(1..)?.split_first()? {
         (short @ 0..=0x7f, rest) => (usize::from(*short), rest),
         (long @ 0x81..=0x84, rest) => {
@@ -50,7 +51,8 @@ pub(super) fn find_signed(bytes: &[u8]) -> Option<usize> {
     (0..bytes.len()).find(|at| bytes[*at] == SEQUENCE && signature(&bytes[*at..]).is_some())
 }
 
-/// Checks the whole structure, since comments in other encodings may start like DER.
+/// Returns the signature if `bytes` starts with a signed structure. The whole structure is checked,
+/// because a comment in another text encoding may start like DER.
 fn signature(bytes: &[u8]) -> Option<&[u8]> {
     let (item, _) = sequence(bytes)?;
     let (_signed, rest) = sequence(item)?;

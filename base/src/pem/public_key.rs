@@ -1,5 +1,5 @@
-//! The public key of a certificate of any version. rustls reads only version 3, and
-//! `openssl x509 -req` made version 1 until OpenSSL 3.2.
+//! Extracts the public key from an X.509 certificate of any version. rustls reads only version 3,
+//! but `openssl x509 -req` created version 1 certificates until OpenSSL 3.2.
 
 use super::der;
 use rustls_pki_types::{SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer};

@@ -64,9 +64,9 @@ impl Section {
 #[derive(Default)]
 pub(super) struct Sections {
     pub(super) found: Vec<Section>,
-    /// A wanted section that is incomplete.
+    /// The error that ended the scan, such as an incomplete section of a wanted kind.
     pub(super) fault: Option<ScanError>,
-    /// The first fragment of a section of unknown kind.
+    /// The first base64 data found outside any section.
     pub(super) stray: Option<ScanError>,
 }
 
@@ -196,8 +196,8 @@ impl Scanner<'_> {
         let label = marker.label.to_owned();
         let is_wanted = self.wanted.contains(&marker.label);
         if !trim(marker.before).is_empty() {
-            // It may be quoted from an email or deliberately disabled. Fail rather than guess
-            // whether to trust it.
+            // Text before BEGIN may mean that the section is quoted from an email or was
+            // deliberately disabled. Fail rather than guess whether to trust the section.
             let behind = trim(marker.behind);
             if is_wanted && (behind.is_empty() || behind.starts_with(b"MI")) {
                 let reason = format!(
@@ -283,12 +283,12 @@ impl<'t> Marker<'t> {
             .strip_prefix(b"BEGIN ")
             .or_else(|| word.strip_prefix(b"END "))?;
 
-        let is_of_label =
+        let is_label_byte =
             |byte: &&u8| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b' ' | b'#' | b'.');
         let (label, behind) = rest.split_at(
             rest.iter()
                 .take(LABEL_BYTES_MAX)
-                .take_while(is_of_label)
+                .take_while(is_label_byte)
                 .count(),
         );
         let label = std::str::from_utf8(label).ok()?.trim();
@@ -337,7 +337,8 @@ fn trim(mut text: &[u8]) -> &[u8] {
     }
 }
 
-/// Any other label is a heading, or hides an item that must not be silently skipped.
+/// Whether this is the label of a real PEM section. Any other label is either a heading, or hides
+/// an item that must not be silently skipped.
 fn is_known(label: &str) -> bool {
     [CERTIFICATES, LISTS, PKCS7]
         .iter()

@@ -59,8 +59,8 @@ fn lower_hex(field: &str, digits: usize) -> Option<u128> {
     u128::from_str_radix(field, 16).ok().filter(|_| fits)
 }
 
-/// Joins the `tracestate` headers of a request. Members past the limits are left out; an invalid
-/// one voids all.
+/// Joins the `tracestate` headers of a request. Members past the limits are dropped; if a member is
+/// invalid, the result is empty.
 pub fn tracestate<'a>(headers: impl Iterator<Item = &'a str>) -> String {
     let members = headers
         .flat_map(|header| header.split(','))

@@ -30,8 +30,8 @@ tokio::task_local! {
     static CURRENT: RefCell<Span>;
 }
 
-/// Turns traces on for this process; only the first call counts. `sink` gets each span that ends,
-/// and must not wait.
+/// Turns tracing on for this process; only the first call has an effect. `sink` receives each span
+/// that ends, and must not block.
 pub fn install(sample_ratio: f64, sink: impl Fn(Box<Record>) + Send + Sync + 'static) {
     TRACER.get_or_init(|| Tracer {
         sample_ratio,
@@ -50,7 +50,8 @@ pub fn annotate(write: impl FnOnce(&mut Record)) {
     let _untraced = CURRENT.try_with(|span| span.borrow_mut().annotate(write));
 }
 
-/// Work in progress; the default records nothing. A span that is dropped before its end has failed.
+/// A span in progress; the default span records nothing. A span that is dropped without being ended
+/// is recorded as failed.
 #[derive(Debug, Default)]
 pub struct Span(Option<Box<Record>>);
 
@@ -124,8 +125,8 @@ impl Span {
         self.finish(write);
     }
 
-    /// Runs `work` with this span as the current one, and ends it with what `describe` makes of the
-    /// result.
+    /// Runs `work` with this span as the current one. Then `describe` annotates the span with the
+    /// result, and the span ends.
     ///
     /// This is not an `async fn`, because that would store `work` three times, at each nesting
     /// level, in the future of every request.

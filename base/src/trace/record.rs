@@ -4,7 +4,8 @@ use super::context::Context;
 use std::borrow::Cow;
 use std::time::SystemTime;
 
-/// The limit on texts, which may quote a client and are held while spans wait in a queue.
+/// The maximum length of a text attribute. Texts may quote client input, and stay in memory while
+/// spans are queued.
 const TEXT_BYTES_MAX: usize = 256;
 
 /// The role of a span in a call between processes.
@@ -12,9 +13,9 @@ const TEXT_BYTES_MAX: usize = 256;
 pub enum Kind {
     /// Work within this process.
     Internal,
-    /// Answers another process, where its parent is.
+    /// Handles a call from another process, which holds the parent span.
     Server,
-    /// Waits for another process.
+    /// Calls another process.
     Client,
 }
 
@@ -30,7 +31,6 @@ pub enum Value {
 /// The content of a span. It leaves the cluster, so it never holds a secret, a body or a signature.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// What is done.
     pub name: &'static str,
     pub kind: Kind,
     pub context: Context,
