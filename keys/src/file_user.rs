@@ -8,7 +8,7 @@ use std::path::Path;
 
 const READ: u32 = 0o4;
 
-/// The user that reads files, and its groups.
+/// The user whose access to a file is checked, with its groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileUser {
     /// Effective user.
@@ -33,33 +33,34 @@ impl FileUser {
         }
     }
 
-    /// Whether this user has all `needed` permissions: 4 to read, 2 to write, 1 to enter.
+    /// Whether this user has all the permission bits in `required`: 4 to read, 2 to write, 1 to
+    /// enter a directory.
     #[must_use]
-    pub fn may(&self, path: &Path, metadata: &Metadata, needed: u32) -> bool {
-        Permissions::of(path, metadata).allow(self, needed)
+    pub fn may(&self, path: &Path, metadata: &Metadata, required: u32) -> bool {
+        Permissions::of(path, metadata).allows(self, required)
     }
 
-    /// The mode of a secret file, if it grants more than this user needs.
+    /// Returns the mode of a secret file if the mode grants more access than this user needs.
     ///
-    /// The owner needs no group bit. Another user may need the group's read bit: Kubernetes mounts
-    /// secrets as 0440 for the pod's `fsGroup`, and systemd shares credentials through an access
-    /// control list, which shows as 0440 too.
+    /// If this user owns the file, no group permission is acceptable. Otherwise the user may depend
+    /// on the group's read bit: Kubernetes mounts secrets as 0440 for the pod's `fsGroup`, and
+    /// systemd shares credentials through an access control list, which also shows as 0440.
     #[must_use]
     pub fn loose_mode(&self, path: &Path, metadata: &Metadata) -> Option<u32> {
         let permissions = Permissions::of(path, metadata);
-        (!permissions.are_private_to(self)).then_some(permissions.mode)
+        (!permissions.is_private_to(self)).then_some(permissions.mode)
     }
 }
 
-/// An entry of an access control list: tag, permissions, user or group.
+/// An entry of an access control list (ACL): its tag, its permission bits, and a user or group ID.
 type AclEntry = (u16, u32, u32);
 
 const NAMED_USER: u16 = 0x02;
 const OWNING_GROUP: u16 = 0x04;
 const NAMED_GROUP: u16 = 0x08;
 
-/// Who may do what with a file. With an access control list, the group's bits of the mode are the
-/// list's mask.
+/// The ownership and permissions of a file. If the file has an ACL, the group bits of `mode` are
+/// the ACL's mask: the most that any named user or any group can be granted.
 #[derive(Debug)]
 struct Permissions {
     mode: u32,
@@ -78,11 +79,12 @@ impl Permissions {
         }
     }
 
-    /// The access check of acl(5).
-    fn allow(&self, user: &FileUser, needed: u32) -> bool {
-        let has = |bits: u32| bits & needed == needed;
+    /// Whether `user` has all the `required` permission bits, following the access check algorithm
+    /// of acl(5): the first class that matches (owner, named user, group, other) decides.
+    fn allows(&self, user: &FileUser, required: u32) -> bool {
+        let grants_required = |bits: u32| bits & required == required;
         if user.uid == self.owner {
-            return has(self.mode >> 6);
+            return grants_required(self.mode >> 6);
         }
 
         let mask = self.mode >> 3;
@@ -91,71 +93,78 @@ impl Permissions {
             .iter()
             .find(|(tag, _, id)| *tag == NAMED_USER && *id == user.uid)
         {
-            return has(bits & mask);
+            return grants_required(bits & mask);
         }
 
-        let owning = self
+        // Without an ACL, the group bits of the mode are the owning group's permissions.
+        let owning_group_bits = self
             .acl
             .iter()
             .find(|(tag, ..)| *tag == OWNING_GROUP)
             .map_or(mask, |(_, bits, _)| *bits);
-        let named = self
+        let named_groups = self
             .acl
             .iter()
             .filter(|(tag, ..)| *tag == NAMED_GROUP)
             .map(|(_, bits, id)| (*bits, *id));
-        let mut memberships = named
-            .chain([(owning, self.group)])
+        let mut matching_groups = named_groups
+            .chain([(owning_group_bits, self.group)])
             .filter(|(_, id)| user.groups.contains(id))
             .peekable();
 
-        if memberships.peek().is_some() {
-            memberships.any(|(bits, _)| has(bits & mask))
+        if matching_groups.peek().is_some() {
+            matching_groups.any(|(bits, _)| grants_required(bits & mask))
         } else {
-            has(self.mode)
+            grants_required(self.mode)
         }
     }
 
-    fn are_private_to(&self, user: &FileUser) -> bool {
-        let by_group = self.owner != user.uid && user.uid != 0 && user.groups.contains(&self.group);
-        let needed = if by_group || self.acl_names_only(user.uid) {
+    // Whether the group and other bits grant nothing beyond what `user` needs to read the file.
+    fn is_private_to(&self, user: &FileUser) -> bool {
+        // The owner and root can read the file without the group's read bit.
+        let reads_via_group =
+            self.owner != user.uid && user.uid != 0 && user.groups.contains(&self.group);
+        let tolerated_bits = if reads_via_group || self.acl_grants_only_read_to(user.uid) {
             READ << 3
         } else {
             0
         };
-        self.mode & 0o077 & !needed == 0
+        // No group or other bit (0o077) may be set, except for the tolerated one.
+        self.mode & 0o077 & !tolerated_bits == 0
     }
 
-    fn acl_names_only(&self, uid: u32) -> bool {
-        let grants = |(tag, bits, _): &&AclEntry| {
+    // Whether the ACL's only grant to a named user or to a group is read access for `uid`.
+    fn acl_grants_only_read_to(&self, uid: u32) -> bool {
+        let grants_access = |(tag, bits, _): &&AclEntry| {
             matches!(*tag, NAMED_USER | OWNING_GROUP | NAMED_GROUP) && *bits != 0
         };
         self.acl
             .iter()
-            .filter(grants)
+            .filter(grants_access)
             .eq([&(NAMED_USER, READ, uid)])
     }
 }
 
-/// The list of acl(5); empty where there is none.
+/// Reads the file's POSIX ACL (see acl(5)). Returns no entries if it has none or it cannot be read.
 #[cfg(target_os = "linux")]
 fn acl(path: &Path) -> Vec<AclEntry> {
     let mut bytes = [0_u8; 4096];
     let length = rustix::fs::getxattr(path, "system.posix_acl_access", &mut bytes[..]).unwrap_or(0);
 
-    // A version number comes first.
+    // The attribute is a 4-byte version followed by 8-byte entries: tag (2 bytes), permissions (2)
+    // and ID (4), all little-endian.
     let (entries, _) = bytes.get(4..length).unwrap_or_default().as_chunks::<8>();
-    let entry = |&[t0, t1, bits, _, i0, i1, i2, i3]: &[u8; 8]| {
+    let parse_entry = |&[t0, t1, bits, _, i0, i1, i2, i3]: &[u8; 8]| {
         (
             u16::from_le_bytes([t0, t1]),
             u32::from(bits),
             u32::from_le_bytes([i0, i1, i2, i3]),
         )
     };
-    entries.iter().map(entry).collect()
+    entries.iter().map(parse_entry).collect()
 }
 
-/// The lists of macOS are of another kind and are not read, so the mode alone decides there.
+/// macOS has a different kind of ACL, which is not read, so only the mode is checked there.
 #[cfg(not(target_os = "linux"))]
 fn acl(_path: &Path) -> Vec<AclEntry> {
     Vec::new()
@@ -165,12 +174,12 @@ fn acl(_path: &Path) -> Vec<AclEntry> {
 mod tests {
     use super::*;
 
-    /// Mode, owner, group, list, and the expected answer.
+    /// Mode, owner, group, ACL, and the expected result.
     type Case = (u32, u32, u32, &'static [AclEntry], bool);
 
     const NO_GROUP: AclEntry = (OWNING_GROUP, 0, u32::MAX);
 
-    fn check(cases: &[Case], question: impl Fn(&Permissions, &FileUser) -> bool) {
+    fn check(cases: &[Case], predicate: impl Fn(&Permissions, &FileUser) -> bool) {
         let user = FileUser {
             uid: 1000,
             groups: vec![1000, 2000],
@@ -184,7 +193,7 @@ mod tests {
                 acl: acl.to_vec(),
             };
             assert_eq!(
-                question(&permissions, &user),
+                predicate(&permissions, &user),
                 expected,
                 "{mode:o} {owner}:{group} {acl:?}"
             );
@@ -204,7 +213,7 @@ mod tests {
             (0o600, 0, 0, &[(NAMED_GROUP, READ, 2000)], false),
             (0o640, 0, 2000, &[(NAMED_USER, READ, 7), NO_GROUP], false),
         ];
-        check(cases, |permissions, user| permissions.allow(user, READ));
+        check(cases, |permissions, user| permissions.allows(user, READ));
     }
 
     #[test]
@@ -220,10 +229,10 @@ mod tests {
             (0o440, 0, 2000, &[], true),
             (0o460, 0, 2000, &[], false),
             (0o444, 0, 2000, &[], false),
-            // Another group's.
+            // Readable by a group that the user is not in.
             (0o440, 0, 3000, &[], false),
             (0o604, 0, 2000, &[], false),
-            // A credential of systemd, and lists that name somebody else too.
+            // A systemd credential, then variants that also grant access to somebody else.
             (0o440, 0, 0, &[(NAMED_USER, READ, 1000), NO_GROUP], true),
             (0o444, 0, 0, &[(NAMED_USER, READ, 1000), NO_GROUP], false),
             (
@@ -248,7 +257,7 @@ mod tests {
                 false,
             ),
         ];
-        check(cases, Permissions::are_private_to);
+        check(cases, Permissions::is_private_to);
 
         // Root needs no group bit.
         let permissions = Permissions {
@@ -257,7 +266,7 @@ mod tests {
             group: 0,
             acl: Vec::new(),
         };
-        assert!(!permissions.are_private_to(&FileUser {
+        assert!(!permissions.is_private_to(&FileUser {
             uid: 0,
             groups: vec![0]
         }));

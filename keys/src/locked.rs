@@ -16,8 +16,8 @@ use zeroize::Zeroizing;
 const SLOTS_PER_CHUNK: usize = 2048;
 const WORDS_PER_SLOT: usize = 4;
 
-/// The memory that a process locks for its validator keys, 32 bytes each, and for `other_secrets`:
-/// every data key and every secret of the local sealer has a page of its own.
+/// The bytes of memory that a process locks. Each validator key takes 32 bytes. Each of the
+/// `other_secrets` (data keys and secrets of the local sealer) takes a whole page.
 #[must_use]
 pub fn locked_bytes(keys: usize, other_secrets: usize) -> u64 {
     ((keys.div_ceil(slots_per_page()) + other_secrets) * region::page::size()) as u64
@@ -30,7 +30,7 @@ fn slots_per_page() -> usize {
 type Words = [AtomicU64; WORDS_PER_SLOT];
 type Locker = fn(*const Words, usize) -> region::Result<LockGuard>;
 
-/// Hands out locked slots and takes them back.
+/// Allocates slots in locked memory.
 pub(crate) struct Arena {
     chunks: Mutex<Vec<Arc<Chunk>>>,
     unlocked: AtomicBool,
@@ -49,8 +49,8 @@ struct Chunk {
     memory: Box<Chunk64K>,
 }
 
-/// The part of a chunk that is in use. It grows page by page, because some containers may lock only
-/// 64 KiB in all.
+/// The part of a chunk that is in use. It is locked page by page, because some containers allow
+/// only 64 KiB of locked memory in total.
 #[derive(Default)]
 struct Pages {
     /// One for each page; `None` where locking was refused.
@@ -66,14 +66,14 @@ impl Arena {
         Self::with_locker(region::lock)
     }
 
-    /// Locks the first page at once, so that a node without the right to lock says so at its start.
+    /// Locks the first page immediately, so that a node that may not lock memory warns at startup.
     fn with_locker(locker: Locker) -> Self {
         let arena = Self {
             chunks: Mutex::new(Vec::new()),
             unlocked: AtomicBool::new(false),
             locker,
         };
-        drop(arena.free_slot());
+        drop(arena.allocate_slot());
         arena
     }
 
@@ -84,19 +84,23 @@ impl Arena {
 
     /// Copies a secret into a slot. The caller erases its own copy.
     pub(crate) fn store(&self, secret: &[u8; 32]) -> Slot {
-        let slot = self.free_slot();
+        let slot = self.allocate_slot();
         for (word, bytes) in slot.words().iter().zip(secret.as_chunks::<8>().0) {
             word.store(u64::from_ne_bytes(*bytes), Ordering::Relaxed);
         }
         slot
     }
 
-    fn free_slot(&self) -> Slot {
+    fn allocate_slot(&self) -> Slot {
         let mut chunks = self.chunks.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
             // The newest chunk is the likeliest to have room, and there are few: 49 for 100,000
             // keys.
-            if let Some(slot) = chunks.iter().rev().find_map(|chunk| self.take(chunk)) {
+            if let Some(slot) = chunks
+                .iter()
+                .rev()
+                .find_map(|chunk| self.allocate_in(chunk))
+            {
                 return slot;
             }
 
@@ -111,7 +115,7 @@ impl Arena {
     }
 
     /// `None` if the chunk is full.
-    fn take(&self, chunk: &Arc<Chunk>) -> Option<Slot> {
+    fn allocate_in(&self, chunk: &Arc<Chunk>) -> Option<Slot> {
         let mut pages = chunk.pages.lock().unwrap_or_else(PoisonError::into_inner);
         if pages.free.is_empty() {
             let first = pages.locks.len() * slots_per_page();
@@ -173,11 +177,11 @@ impl fmt::Debug for Slot {
     }
 }
 
-/// Warns once per process: the cause is a process limit, and the operator needs the fix, not a
-/// count.
+/// Warns that memory cannot be locked. The cause is a process-wide limit, so one warning is enough.
 fn warn_once(error: &region::Error) {
     static WARNED: Once = Once::new();
-    // The sealing key is read before the log starts; the keyring, which comes after, then warns.
+    // The master key is read before logging is set up. Do not use up the single warning then; it is
+    // logged later, when the keyring locks its memory.
     if !tracing::enabled!(tracing::Level::WARN) {
         return;
     }

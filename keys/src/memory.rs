@@ -4,21 +4,21 @@ use rustix::process::{Resource, Rlimit};
 use std::fmt;
 use std::io;
 
-/// More than unwrapping or encrypting a key takes, also unoptimized.
+/// More stack than unwrapping or encrypting a key uses, even in an unoptimized build.
 const SCRUBBED_STACK_BYTES: usize = 128 << 10;
 
-/// Runs `work` and overwrites the stack that it used: a move copies a secret, and only the last
-/// copy erases itself.
+/// Runs `work`, then overwrites the stack that it used. Moving a secret copies it, and only the
+/// final copy is zeroized on drop.
 ///
-/// Keep `work` small: a value built on dirty stack carries the old contents to the heap in its
-/// padding bytes.
+/// Keep `work` small. A value that it builds on stack previously used for a secret can carry those
+/// bytes to the heap in its padding.
 pub fn scrubbed<T>(work: impl FnOnce() -> T) -> T {
     #[inline(never)]
-    fn apart<T>(work: impl FnOnce() -> T) -> T {
+    fn in_own_frame<T>(work: impl FnOnce() -> T) -> T {
         work()
     }
 
-    let result = apart(work);
+    let result = in_own_frame(work);
     erase_stack::<SCRUBBED_STACK_BYTES>();
     result
 }

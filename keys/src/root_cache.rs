@@ -1,8 +1,8 @@
-//! Caches the curve points of recent signing roots and, for roots that many keys sign, their
-//! tables.
+//! Caches the curve points of recent signing roots, and precomputed multiplication tables for roots
+//! that many keys sign.
 //!
-//! The attesters of a slot share one root. The first computes, and those that arrive meanwhile wait
-//! for the result.
+//! The attesters of a slot share one root. The first thread to need it computes the point, and
+//! threads that arrive meanwhile wait for the result.
 
 use crate::bls::{HashedRoot, SecretKey, Table, hash_to_curve, sign_by_table, sign_hashed};
 use consigner_rules::{Root, Signature};
@@ -10,31 +10,32 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// Roots cached by default, in up to 4.2 MiB. A slot has a few shared roots (attestations, sync
-/// committee, selection proofs) among unique ones (aggregates). It takes 64 unique ones in a row to
-/// push a shared one out, and computing it again costs as much as two of them.
+/// The default number of cached roots, which take up to 4.2 MiB. A slot has a few shared roots
+/// (attestations, sync committee, selection proofs) among unique ones (aggregates). Only 64 unique
+/// roots in a row evict a shared one, and recomputing it costs as much as two unique roots.
 pub(crate) const HASHED_ROOTS_DEFAULT: usize = 64;
 
-/// A root gets its table at this many signatures, which is about where the table pays for itself.
+/// The number of signatures of a root at which its table is built. At about this count, the table
+/// saves more time than it costs.
 const TABLE_THRESHOLD: usize = 3;
 
 pub(crate) struct RootCache {
-    recent: Mutex<Recent>,
+    recent: Mutex<LruMap>,
     limit: usize,
 }
 
 #[derive(Default)]
-struct Recent {
+struct LruMap {
     entries: HashMap<Root, Entry>,
     uses: u64,
 }
 
 struct Entry {
-    known: Arc<CachedRoot>,
+    cached: Arc<CachedRoot>,
     last_use: u64,
 }
 
-/// Computed outside the cache's mutex, so that other roots do not wait.
+/// The fields are computed outside the cache's mutex, so that signing other roots is not blocked.
 #[derive(Default)]
 struct CachedRoot {
     point: OnceLock<HashedRoot>,
@@ -45,14 +46,14 @@ struct CachedRoot {
 impl RootCache {
     pub(crate) fn new(limit: usize) -> Self {
         Self {
-            recent: Mutex::new(Recent::default()),
+            recent: Mutex::new(LruMap::default()),
             limit: limit.max(1),
         }
     }
 
     /// Signs the root with each secret, in order.
     pub(crate) fn sign(&self, root: &Root, secrets: &[SecretKey]) -> Vec<Signature> {
-        let cached = self.known(root);
+        let cached = self.get_or_insert(root);
         let point = cached.point.get_or_init(|| hash_to_curve(root));
 
         if cached
@@ -85,39 +86,40 @@ impl RootCache {
             .contains_key(root)
     }
 
-    fn known(&self, root: &Root) -> Arc<CachedRoot> {
+    fn get_or_insert(&self, root: &Root) -> Arc<CachedRoot> {
         self.recent
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .known(root, self.limit)
+            .get_or_insert(root, self.limit)
     }
 }
 
-impl Recent {
-    fn known(&mut self, root: &Root, limit: usize) -> Arc<CachedRoot> {
+impl LruMap {
+    fn get_or_insert(&mut self, root: &Root, limit: usize) -> Arc<CachedRoot> {
         self.uses += 1;
         if let Some(entry) = self.entries.get_mut(root) {
             entry.last_use = self.uses;
-            return Arc::clone(&entry.known);
+            return Arc::clone(&entry.cached);
         }
 
         if self.entries.len() >= limit {
-            self.forget_oldest();
+            self.evict_oldest();
         }
-        let known = Arc::default();
+        let cached = Arc::default();
         self.entries.insert(
             *root,
             Entry {
-                known: Arc::clone(&known),
+                cached: Arc::clone(&cached),
                 last_use: self.uses,
             },
         );
 
-        known
+        cached
     }
 
-    /// A scan over a few dozen entries costs less than a thousandth of the hash that follows it.
-    fn forget_oldest(&mut self) {
+    /// Evicts the least recently used root. A linear scan over a few dozen entries costs less than
+    /// a thousandth of the hash-to-curve that follows.
+    fn evict_oldest(&mut self) {
         let oldest = self
             .entries
             .iter()
@@ -157,7 +159,10 @@ mod tests {
         });
 
         assert_eq!(
-            cache.known(&root(1)).signatures.load(Ordering::Relaxed),
+            cache
+                .get_or_insert(&root(1))
+                .signatures
+                .load(Ordering::Relaxed),
             SIGNERS
         );
     }
@@ -170,20 +175,20 @@ mod tests {
         for signatures in 1..=TABLE_THRESHOLD {
             cache.sign(&root(1), &secrets[..1]);
             assert_eq!(
-                cache.known(&root(1)).table.get().is_some(),
+                cache.get_or_insert(&root(1)).table.get().is_some(),
                 signatures == TABLE_THRESHOLD
             );
         }
 
         cache.sign(&root(2), &secrets);
-        assert!(cache.known(&root(2)).table.get().is_some());
+        assert!(cache.get_or_insert(&root(2)).table.get().is_some());
     }
 
     #[test]
     fn the_root_unused_for_longest_makes_room() {
         let cache = RootCache::new(2);
         for number in [1, 2, 1, 3] {
-            cache.known(&root(number));
+            cache.get_or_insert(&root(number));
         }
 
         let recent = cache.recent.lock().unwrap_or_else(PoisonError::into_inner);

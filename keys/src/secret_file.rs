@@ -1,5 +1,5 @@
-//! The variants of a password or passphrase file: what was typed, and what editors and other tools
-//! made of it.
+//! The ways to read a password or passphrase file. Editors and other tools add byte-order marks and
+//! line ends or change the encoding, so the bytes may differ from what the user typed.
 
 use consigner_base::text::{self, NotText, Text};
 use std::fmt;
@@ -13,7 +13,7 @@ pub struct SecretFile {
     text: Result<Text, NotText>,
 }
 
-/// Why it is ambiguous what was typed into a file.
+/// Why the secret that the user typed cannot be determined from the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AmbiguousSecret {
     /// Bytes of an unknown encoding.
@@ -27,7 +27,6 @@ pub enum AmbiguousSecret {
 }
 
 impl SecretFile {
-    /// Takes the bytes of a file.
     #[must_use]
     pub fn new(bytes: Zeroizing<Vec<u8>>) -> Self {
         Self {
@@ -36,7 +35,8 @@ impl SecretFile {
         }
     }
 
-    /// Takes a text that another program has read, perhaps with the file's byte-order mark.
+    /// Wraps text that another program read from a file. It may still start with the file's
+    /// byte-order mark.
     pub(crate) fn of_text(text: &str) -> Self {
         let bytes = Zeroizing::new(text.as_bytes().to_vec());
         Self {
@@ -53,7 +53,7 @@ impl SecretFile {
         &self.bytes
     }
 
-    /// All lines.
+    /// The decoded text of the whole file.
     pub fn text(&self) -> Result<&str, NotText> {
         self.text
             .as_ref()
@@ -61,7 +61,8 @@ impl SecretFile {
             .map_err(|error| *error)
     }
 
-    /// The typed line. All new encryption uses this.
+    /// The secret as the user typed it: the first line, provided that all other lines are blank.
+    /// New data is always encrypted with this variant.
     pub fn typed(&self) -> Result<&str, AmbiguousSecret> {
         let text = self.text().map_err(AmbiguousSecret::NotText)?;
         let first = first_line(text);
@@ -69,13 +70,15 @@ impl SecretFile {
             .lines()
             .position(|line| !line.trim().is_empty())
         {
+            // The remainder starts with the end of line 1, so `index + 1` is the line number. A
+            // bare `\r` does not end a line for `lines()`, hence the minimum of 2.
             Some(index) => Err(AmbiguousSecret::SecondLine((index + 1).max(2))),
             None => Ok(first),
         }
     }
 
-    /// The variants of a passphrase, the `plain` one first. `saved` is the file's bytes after the
-    /// caller has stripped the line end.
+    /// The variants of a passphrase to try, starting with `plain`. `saved` is the file's bytes
+    /// after the caller has stripped the line end.
     pub(crate) fn passphrases(&self, plain: Option<&[u8]>, saved: &[u8]) -> Variants {
         let mut variants = Variants::default();
         if let Some(plain) = plain {
@@ -98,7 +101,8 @@ impl SecretFile {
         }
 
         variants.add(SecretVariant::Typed, line.as_bytes());
-        // The original file may be lost, and its passphrase retyped into a new one.
+        // The user may have retyped the passphrase after losing the original file, so also try the
+        // encodings that the original might have had.
         variants.add(
             SecretVariant::Marked,
             Zeroizing::new([BYTE_ORDER_MARK, line].concat()).as_bytes(),
@@ -121,7 +125,7 @@ pub(crate) fn first_line(text: &str) -> &str {
     text.split(['\r', '\n']).next().unwrap_or_default()
 }
 
-/// One way to read a secret. It is shown after "opens with".
+/// One way to read a secret. Its `Display` text completes the phrase "opens with" in messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecretVariant {
     /// The variant that is tried first.
@@ -165,8 +169,8 @@ impl fmt::Display for SecretVariant {
     }
 }
 
-/// The distinct variants of one secret, in the order in which they are tried: each costs a key
-/// derivation.
+/// The variants of one secret, in the order in which they are tried. Duplicates are left out,
+/// because each attempt costs a key derivation.
 #[derive(Default)]
 pub(crate) struct Variants(Vec<(SecretVariant, Zeroizing<Vec<u8>>)>);
 

@@ -97,7 +97,7 @@ fn run_again_under_valgrind() {
     );
 }
 
-/// Returns 0 on a real processor.
+/// Sends a client request to valgrind. Returns 0 when not running under valgrind.
 fn ask_valgrind(request: [usize; 6]) -> usize {
     let mut answer = 0;
     // SAFETY: the rotations add up to 128 bits and the exchange is of a register with itself, so

@@ -1,8 +1,9 @@
 //! BLS12-381 as Ethereum uses it: public keys in G1, signatures in G2.
 //!
-//! This is the only module of this crate that names blst. blst's safe interface hashes the message
-//! for every signature, which is half of the cost, although since Electra all attesters of a slot
-//! sign the same root.
+//! This is the only module of this crate that uses blst. It calls blst's C interface so that a root
+//! can be hashed once and signed many times. The safe interface hashes the message for every
+//! signature, which is half of the cost, yet since Electra all attesters of a slot sign the same
+//! root.
 #![expect(
     unsafe_code,
     reason = "blst offers signing of an already hashed root only through its C interface"
@@ -47,8 +48,8 @@ pub enum BadSecret {
 /// A validator's secret key: erased when dropped, never shown, never copied.
 ///
 /// Outside this crate it can only be sealed, asked for its public key, or exported with
-/// [`Self::expose_hex`]. It is boxed, as a move would leave a copy in every list, channel and task
-/// that it passes.
+/// [`Self::expose_hex`]. The scalar is boxed, because moving it by value would leave a copy in
+/// every list, channel and task that it passes through.
 pub struct SecretKey(Box<blst_scalar>);
 
 impl SecretKey {
@@ -63,6 +64,7 @@ impl SecretKey {
             return Ok(Self(scalar));
         }
 
+        // Check for zero by ORing all bytes, without branching on any one of them.
         let any = bytes.iter().fold(0, |any, byte| any | byte);
         Err(if any == 0 {
             BadSecret::Zero
@@ -222,7 +224,8 @@ fn multiply(secret: &SecretKey, root: &HashedRoot) -> blst_p2_affine {
     point
 }
 
-/// Branches on the point, which is public: it is the signature.
+/// Compression branches on the point. That leaks nothing, because the point is the signature, which
+/// is public.
 fn compress(point: &blst_p2_affine) -> Signature {
     let mut bytes = [0_u8; Signature::LENGTH];
     // SAFETY: `point` is live and initialised, and `bytes` has the 96 bytes that a compressed G2

@@ -23,24 +23,24 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 /// intervals instead of time keeps a pause of the node itself from being blamed on the keyholder.
 const SLOW_PERIODS: u32 = 3;
 
-/// After this many intervals, requests fail instead of waiting. The connection stays up, because
-/// closing it would drop the unsealed keys.
+/// After this many polling intervals without a status, requests fail instead of waiting. The
+/// connection stays up, because closing it would make the keyholder erase its unsealed keys.
 const SILENT_PERIODS: u32 = 20;
 
 /// Why a request to the keyholder failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyholderError {
-    /// It is not connected, or the connection ended before the reply.
+    /// The keyholder is not connected, or the connection ended before the reply.
     #[error("the keyholder is not connected")]
     Gone,
-    /// It is connected, but hangs or cannot write its watermarks.
+    /// The keyholder is connected, but hangs or cannot write its watermarks.
     #[error(
         "the keyholder does not answer: check that the disk holding its watermarks works and has \
          free space. If the process hangs, kill it, but only if the master key is available to \
          unseal the keys again"
     )]
     Silent,
-    /// It refused the request.
+    /// The keyholder refused the request.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The answer belongs to a different kind of request.
@@ -55,7 +55,7 @@ pub type OnRefusal = Box<dyn Fn(&Refusal, u64) + Send + Sync>;
 pub struct Keyholder {
     /// The connection, or the reason why there is none.
     connection: Mutex<Result<Connection, String>>,
-    /// For how many periods its status has been overdue.
+    /// The number of polling intervals for which the keyholder's status reply has been overdue.
     silence: watch::Sender<u32>,
     on_refusal: OnceLock<OnRefusal>,
 }
@@ -71,7 +71,7 @@ struct Connection {
 }
 
 impl Keyholder {
-    /// Not connected yet.
+    /// Creates a client that is not connected yet.
     #[must_use]
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
@@ -125,7 +125,8 @@ impl Keyholder {
         }
     }
 
-    /// Fails all requests, with this reason for [`Self::trouble`].
+    /// Drops the connection, which fails all pending requests. [`Self::trouble`] then reports
+    /// `reason`.
     pub fn disconnect(&self, reason: String) {
         *self.lock() = Err(reason);
         self.silence.send_replace(0);
@@ -137,7 +138,8 @@ impl Keyholder {
         self.trouble_after(SILENT_PERIODS)
     }
 
-    /// Why clients should ask another node. This comes before [`Self::trouble`].
+    /// Why clients should use another node, if they should. An unresponsive keyholder is reported
+    /// here sooner than by [`Self::trouble`].
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
         self.trouble_after(SLOW_PERIODS)
@@ -156,7 +158,8 @@ impl Keyholder {
 
     /// Returns once [`Self::not_ready`] has a reason.
     pub(crate) async fn until_not_ready(&self) {
-        // A disconnection also signals this channel, and `self` holds its sender.
+        // A disconnection also signals this channel. The channel cannot close, because `self` holds
+        // the sender.
         let mut silence = self.silence.subscribe();
         while self.not_ready().is_none() && silence.changed().await.is_ok() {}
     }
@@ -208,8 +211,8 @@ impl Keyholder {
         &self,
         request: Request,
     ) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
-        // These must arrive, however late, or the node's record of which keys the keyholder has
-        // would be wrong.
+        // These requests are queued even if the keyholder is unresponsive. If one were dropped, the
+        // node's record of which keys the keyholder has would be wrong.
         let must_arrive = matches!(
             request,
             Request::Hold(_) | Request::Release(_) | Request::KeepDataKeys(_)
@@ -256,7 +259,7 @@ impl Keyholder {
         Ok(identity)
     }
 
-    /// Opens a data key inside the keyholder.
+    /// Unwraps a data key inside the keyholder.
     pub async fn open_data_key(
         &self,
         cluster_id: ClusterId,
@@ -315,7 +318,7 @@ impl Keyholder {
                     self.report(refusal, 1);
                 }
 
-                // The caller may have left.
+                // The caller may have stopped waiting, in which case the reply is dropped.
                 let _unwanted = caller.map(|caller| caller.send(reply));
             }
         }
@@ -337,6 +340,8 @@ impl Keyholder {
                     .send_modify(|periods| *periods = periods.saturating_add(1));
             }
 
+            // The status arrived: reset the counter, and notify waiters only if it was not zero
+            // already.
             self.silence
                 .send_if_modified(|periods| std::mem::take(periods) > 0);
         }

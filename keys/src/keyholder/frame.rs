@@ -1,6 +1,6 @@
-//! Frames: a length (4 bytes, big endian) and that many bytes of numbered requests or replies, in
-//! the format of [`codec`]. A frame takes whatever is waiting, so a busy connection needs few
-//! system calls.
+//! Framing. A frame is a length (4 bytes, big-endian) followed by that many bytes of numbered
+//! requests or replies, encoded with [`codec`]. Queued items are batched into one frame, so a busy
+//! connection needs few system calls.
 
 use super::Refusal;
 use consigner_rules::codec;
@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 /// The most requests or replies in a frame.
 pub const ITEMS_MAX: usize = 64;
 
-/// Room for [`ITEMS_MAX`] of the largest request, 256 keys to hold.
+/// The size limit of a frame. It fits [`ITEMS_MAX`] of the largest request, a `Hold` with 256 keys.
 const BYTES_MAX: usize = 4 << 20;
 
 /// The most bytes in one write; with TLS's overhead they stay below 16 KiB. Since Linux 6.17, a
@@ -55,12 +55,13 @@ pub async fn write<T: Serialize>(
 ) -> io::Result<()> {
     let bytes = codec::encode(&items);
     let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
-    // Joined, so that a small frame is one TLS record.
+    // Join the length and the payload, so that a small frame is sent as one TLS record.
     let frame = [&length.to_be_bytes(), bytes.as_slice()].concat();
 
     for piece in frame.chunks(WRITE_BYTES_MAX) {
         writer.write_all(piece).await?;
-        // Otherwise TLS would gather the pieces while the socket is full.
+        // Flush each piece, or TLS would merge the pieces into a larger write while the socket is
+        // full.
         writer.flush().await?;
     }
     Ok(())

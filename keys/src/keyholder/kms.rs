@@ -1,13 +1,13 @@
-//! The messages of a `kms:Decrypt` whose TLS connection ends in the keyholder. The node signs it
-//! and relays the bytes.
+//! The messages for a `kms:Decrypt` call whose TLS connection terminates in the keyholder. The node
+//! signs the request with its AWS credentials and relays the encrypted bytes.
 
 use consigner_rules::primitives::ClusterId;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::fmt;
 
-/// The headers that the node may set. The keyholder writes all others, and so chooses operation and
-/// framing.
+/// The headers that the node may set. The keyholder writes all other headers, so the node cannot
+/// change the KMS operation or the HTTP framing.
 pub const NODE_HEADERS: [&str; 7] = [
     "amz-sdk-invocation-id",
     "amz-sdk-request",
@@ -43,7 +43,7 @@ pub struct SignedDecrypt {
     pub body: String,
 }
 
-/// The headers hold credentials.
+/// Prints only the data key ID, because the headers contain credentials.
 impl fmt::Debug for SignedDecrypt {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "SignedDecrypt({})", hex::encode(self.data_key))
@@ -55,13 +55,13 @@ impl fmt::Debug for SignedDecrypt {
 pub enum Progress<T> {
     /// The node sends these bytes, if any, to KMS, and passes back the next bytes it receives.
     Relay {
-        /// Names the call in the next request.
+        /// Identifies the call in the next request.
         call: u64,
         /// TLS records.
         #[serde(with = "serde_bytes")]
         bytes: Vec<u8>,
     },
-    /// KMS gave the data key.
+    /// KMS returned the data key.
     Opened(T),
     /// KMS answered with another status than 200.
     Refused {
@@ -83,10 +83,10 @@ impl<T> Progress<T> {
     }
 }
 
-/// Why the keyholder gave up a call.
+/// Why the keyholder aborted a call to KMS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum KmsFault {
-    /// The request names another key than the image.
+    /// The request names a different KMS key from the one in the enclave image.
     #[error(
         "the keyholder's image does not name this KMS key; use the key that it names, or build an image for this one"
     )]
@@ -102,7 +102,7 @@ pub enum KmsFault {
         "the keyholder has dropped the call to KMS: it took too long, or too many were under way"
     )]
     Dropped,
-    /// The certificate is refused.
+    /// The server's certificate was rejected.
     #[error(
         "the server has no valid certificate for kms.REGION.amazonaws.com from a CA that the keyholder's image names; \
          check the endpoint, and that no proxy intercepts TLS"
@@ -120,7 +120,7 @@ pub enum KmsFault {
          attestation documents; check the endpoint"
     )]
     NoEnvelope,
-    /// The envelope does not open.
+    /// The envelope cannot be decrypted.
     #[error("the envelope from KMS holds no data key for this keyholder")]
     BadEnvelope,
 }

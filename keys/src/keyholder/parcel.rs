@@ -1,5 +1,5 @@
-//! A secret, encrypted so that only one keyholder can open it, and only as the kind of secret it
-//! was sent as.
+//! A parcel is a secret encrypted to one keyholder. The kind of secret is authenticated, so a data
+//! key cannot be decrypted as a master key, for example.
 //!
 //! X25519 with an ephemeral key, SHA-256 over the shared secret and both public keys, then
 //! AES-256-GCM. The sender is not authenticated.
@@ -75,14 +75,14 @@ impl ParcelKey {
         self.public
     }
 
-    /// Opens [`Parcel::of_secret`]. The secret need not belong to the public key that the sender
-    /// named.
+    /// Decrypts a parcel from [`Parcel::of_secret`]. Does not check that the secret matches
+    /// `public_key`.
     #[must_use]
     pub fn open_secret(&self, public_key: &PublicKey, parcel: &Parcel) -> Option<SecretKey> {
         SecretKey::from_bytes(&*self.open(&validator_context(public_key), parcel)?).ok()
     }
 
-    /// Opens [`Parcel::of_data_key`].
+    /// Decrypts a parcel from [`Parcel::of_data_key`].
     #[must_use]
     pub fn open_data_key(
         &self,
@@ -97,7 +97,7 @@ impl ParcelKey {
         ))
     }
 
-    /// Opens [`Parcel::of_master_key`].
+    /// Decrypts a parcel from [`Parcel::of_master_key`].
     #[must_use]
     pub fn open_master_key(&self, parcel: &Parcel) -> Option<MasterKey> {
         Some(MasterKey::new(&*self.open(MASTER_KEY, parcel)?))

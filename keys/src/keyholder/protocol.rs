@@ -1,8 +1,8 @@
 //! Requests and their answers. Requests start in frame order and may complete in any order. No
 //! secret is sent in the clear.
 //!
-//! Keys and data keys stay in the keyholder as long as the connection; master keys as long as the
-//! keyholder runs.
+//! The keyholder keeps validator keys and data keys until the connection ends, and master keys
+//! until it exits.
 
 use super::kms::{Progress, SignedDecrypt};
 use super::{Parcel, Recipient, Refusal};
@@ -17,17 +17,18 @@ use serde_bytes::ByteBuf;
 /// What a node asks of its keyholder.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Request {
-    /// Its [`Identity`], attested for this nonce.
+    /// Return the keyholder's [`Identity`], attested for this nonce.
     Attest(Root),
-    /// Its [`Status`], once the watermarks are on disk.
+    /// Return the keyholder's [`Status`], once its watermarks are on disk.
     Status,
-    /// Take a master key of the local sealer.
+    /// Add a master key of the local sealer.
     Unlock(Parcel),
-    /// Make a data key for a cluster under this master key, or under its own.
+    /// Generate a data key for a cluster under the given master key, or by default under the
+    /// keyholder's own.
     NewDataKey(ClusterId, Option<Fingerprint>),
-    /// Open the data key of this cluster and id.
+    /// Decrypt and keep the data key with this cluster and id.
     OpenDataKey(ClusterId, [u8; 16], DataKeySecret),
-    /// Close all data keys but these.
+    /// Erase all data keys except these.
     KeepDataKeys(Vec<[u8; 16]>),
     /// Unseal these keys and sign with them from now on.
     Hold(Vec<SealedKey>),
@@ -43,9 +44,9 @@ pub enum Request {
     Reseal([u8; 16], SealedKey),
     /// Encrypt master keys and data keys for the enclave of this attestation document.
     HandOver(ByteBuf),
-    /// Whether its image names the KMS key with this ARN.
+    /// Whether the enclave image names the KMS key with this ARN.
     NamesKmsKey(String),
-    /// Open a data key by a call to that KMS key.
+    /// Start a call to KMS that decrypts a data key.
     CallKms(SignedDecrypt),
     /// Continue this call with bytes from KMS.
     RelayKms(u64, ByteBuf),
@@ -66,13 +67,13 @@ pub enum DataKeySecret {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct SignRequest {
     pub public_key: PublicKey,
-    /// The keyholder hashes this itself.
+    /// The message, from which the keyholder computes the signing root itself.
     pub signable: Signable,
     /// The root that the node permitted. It is only compared with the keyholder's own.
     pub signing_root: Root,
-    /// Whether the cluster agreed.
+    /// Whether the cluster committed the decision to sign.
     pub is_agreed: bool,
-    /// Its place in the queue.
+    /// The request's priority in the signing queue.
     pub priority: SignPriority,
 }
 
@@ -90,7 +91,7 @@ pub enum Answer {
     Status(Status),
     /// For [`Request::NewDataKey`].
     DataKey(DataKey),
-    /// For [`Request::Hold`]: the keys that do not open.
+    /// For [`Request::Hold`]: the keys that could not be unsealed.
     NotHeld(Vec<PublicKey>),
     /// For [`Request::Sign`].
     Signature(Signature),
@@ -104,12 +105,12 @@ pub enum Answer {
     Kms(Progress<()>),
 }
 
-/// The public keys of a keyholder, which are new at each start.
+/// The public keys of a keyholder. It generates new ones each time it starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     /// SHA-256 of its TLS key.
     pub tls_key: Root,
-    /// What secrets are encrypted to.
+    /// The public key to which parcels for this keyholder are encrypted.
     pub recipient: Recipient,
     /// SHA-256 of the TLS key of the node that it serves.
     pub node_key: Root,
@@ -150,18 +151,18 @@ impl Identity {
     }
 }
 
-/// How a keyholder is doing.
+/// A keyholder's report on its state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
-    /// Keys that it holds.
+    /// The number of validator keys loaded.
     pub keys: u64,
-    /// Whether they are all in locked memory.
+    /// Whether all keys are in locked memory.
     pub is_memory_locked: bool,
     /// Whether the kernel enforces Landlock; seccomp is always on.
     pub has_landlock: bool,
     /// The master keys that it has.
     pub master_keys: Vec<Fingerprint>,
-    /// The one among them that it was started or built with.
+    /// The master key that the keyholder was started with, or that its image names.
     pub own_master_key: Option<Fingerprint>,
     /// Connections and frames that it refused since the last status, and how many of each kind.
     pub refusals: Vec<(Refusal, u64)>,

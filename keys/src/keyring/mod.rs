@@ -72,7 +72,7 @@ pub enum SignError {
     /// The keyring was stopped.
     #[error("the keyring has stopped")]
     Stopped,
-    /// The keyholder is gone, or refuses.
+    /// The keyholder is unavailable or refused the request.
     #[error(transparent)]
     Keyholder(KeyholderError),
 }
@@ -151,9 +151,9 @@ impl Keyring {
             .ok_or(SignError::UnknownKey)?;
 
         let span = Span::child("sign", Kind::Internal);
-        let answer = match &self.signer {
+        let result = match &self.signer {
             Signer::Here(pool) => {
-                let (reply, answer) = oneshot::channel();
+                let (reply, result) = oneshot::channel();
                 pool.submit(
                     SignJob {
                         permit,
@@ -163,16 +163,16 @@ impl Keyring {
                     },
                     priority,
                 )?;
-                answer.await.unwrap_or(Err(SignError::Stopped))
+                result.await.unwrap_or(Err(SignError::Stopped))
             }
             Signer::Keyholder(keyholder) => {
-                let answer = keyholder.sign(permit, priority).await;
+                let result = keyholder.sign(permit, priority).await;
                 span.end(|record| {
-                    if let Err(error) = &answer {
+                    if let Err(error) = &result {
                         record.fail(error);
                     }
                 });
-                answer.map_err(SignError::from)
+                result.map_err(SignError::from)
             }
         };
 
@@ -182,13 +182,14 @@ impl Keyring {
             return Err(SignError::UnknownKey);
         }
 
-        answer
+        result
     }
 
     /// Unseals a key and stores it. Checking its public key is deferred to its first signature,
     /// which saves 113 us here.
     ///
-    /// Returns whether it was stored: an existing key is replaced only if its secret proved wrong.
+    /// Returns whether the key was stored. An existing entry is replaced only if its secret was
+    /// found not to match the public key.
     pub fn insert(
         &self,
         sealed: &SealedKey,
@@ -214,7 +215,8 @@ impl Keyring {
         self.keys.unlink(public_key);
     }
 
-    /// Whether the key is held and its secret is not known to be another key's.
+    /// Whether the key is in the keyring and its secret has not been found to mismatch the public
+    /// key.
     pub(crate) fn is_usable(&self, public_key: &PublicKey) -> bool {
         self.keys.is_usable(public_key)
     }
@@ -231,8 +233,8 @@ impl Keyring {
         };
 
         if let Some(keyholder) = self.keyholder() {
-            // Not awaited: a keyholder that hangs must not hold up a deletion, and its signatures
-            // are dropped here.
+            // Not awaited, so that a hung keyholder cannot block a deletion. Any signature that it
+            // still returns for this key is dropped by `sign_with`.
             keyholder.release(*public_key);
         }
 
@@ -240,7 +242,7 @@ impl Keyring {
         true
     }
 
-    /// Holds a key as a signing call does, for tests of removal.
+    /// Takes a guard on a key, as a signing call does, so that tests can delay its removal.
     #[cfg(test)]
     pub(crate) fn use_of(&self, public_key: &PublicKey) -> Option<impl Sized + use<>> {
         self.keys.hold(public_key)
@@ -276,7 +278,8 @@ impl Keyring {
         }
     }
 
-    /// Whether all secrets so far are in locked memory; if not, the log says how to fix that.
+    /// Whether all secrets stored so far are in locked memory. If not, a log message explains how
+    /// to fix it.
     #[must_use]
     pub fn is_memory_locked(&self) -> bool {
         match &self.signer {

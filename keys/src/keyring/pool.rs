@@ -25,7 +25,7 @@ const SIGNING_STACK_BYTES: usize = 32 << 10;
 /// The priority of a queued permit. The variants index the queues, so they must stay in this order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum SignPriority {
-    /// Before everything else. Use it sparingly: all others wait while there are any.
+    /// Served first. Use it sparingly: lower priorities wait while any such permit is queued.
     High,
     /// The default.
     #[default]
@@ -50,7 +50,7 @@ pub(super) struct Pool {
 
 struct Queue {
     state: Mutex<QueueState>,
-    filled: Condvar,
+    job_available: Condvar,
     limit: usize,
 }
 
@@ -73,8 +73,8 @@ impl<T> PriorityQueue<T> {
         self.0.iter().map(VecDeque::len).sum()
     }
 
-    /// Returns whether a thread must be woken for the item. If not, it joins the batch of the item
-    /// before it.
+    /// Queues the item and returns whether a thread must be woken for it. No wake-up is needed if
+    /// the item joins the batch of the item before it.
     fn push(
         &mut self,
         item: T,
@@ -82,10 +82,10 @@ impl<T> PriorityQueue<T> {
         same_batch: impl Fn(&T, &T) -> bool,
     ) -> bool {
         let queue = &mut self.0[priority as usize];
-        let joins =
+        let joins_batch =
             queue.len() < GROUP_MAX && queue.back().is_some_and(|last| same_batch(last, &item));
         queue.push_back(item);
-        !joins
+        !joins_batch
     }
 
     /// Pops the most urgent item, and those directly behind it that belong to the same batch.
@@ -108,12 +108,12 @@ impl Pool {
         });
         let queue = Arc::new(Queue {
             state,
-            filled: Condvar::new(),
+            job_available: Condvar::new(),
             limit: limit.max(1),
         });
 
-        // Built before the first thread starts, so that a failure half-way ends those already
-        // running.
+        // Build the pool before spawning, so that if a spawn fails, dropping the pool stops the
+        // threads already running.
         let mut pool = Self {
             queue,
             roots: Arc::new(roots),
@@ -140,11 +140,11 @@ impl Pool {
             return Err(SignError::Overloaded);
         }
 
-        let needs_thread = state.waiting.push(job, priority, SignJob::has_root_of);
+        let needs_thread = state.waiting.push(job, priority, SignJob::has_same_root);
         drop(state);
 
         if needs_thread {
-            self.queue.filled.notify_one();
+            self.queue.job_available.notify_one();
         }
         Ok(())
     }
@@ -156,7 +156,7 @@ impl Pool {
     /// Refuses new jobs; queued ones still run.
     pub(super) fn close(&self) {
         self.queue.lock().open = false;
-        self.queue.filled.notify_all();
+        self.queue.job_available.notify_all();
     }
 }
 
@@ -164,7 +164,8 @@ impl Drop for Pool {
     fn drop(&mut self) {
         self.close();
 
-        // No caller can be waiting for these: `sign` borrows the keyring.
+        // No caller can still be waiting for the queued jobs, because `sign` borrows the keyring
+        // that owns this pool.
         let abandoned = std::mem::take(&mut self.queue.lock().waiting);
         drop(abandoned);
 
@@ -186,7 +187,7 @@ impl Queue {
     fn next(&self) -> Option<Vec<SignJob>> {
         let mut state = self.lock();
         loop {
-            if let Some(group) = state.waiting.pop_group(SignJob::has_root_of) {
+            if let Some(group) = state.waiting.pop_group(SignJob::has_same_root) {
                 return Some(group);
             }
             if !state.open {
@@ -194,7 +195,7 @@ impl Queue {
             }
 
             state = self
-                .filled
+                .job_available
                 .wait(state)
                 .unwrap_or_else(PoisonError::into_inner);
         }
@@ -205,7 +206,7 @@ impl Queue {
     }
 }
 
-fn note_dequeued(record: &mut Record) {
+fn record_queue_time(record: &mut Record) {
     let queued = record.start.elapsed().unwrap_or_default();
     record.number(
         "consigner.queued_microseconds",
@@ -217,7 +218,7 @@ fn note_dequeued(record: &mut Record) {
     );
 }
 
-/// Answers jobs that have the same root.
+/// Signs a batch of jobs with the same signing root and sends the replies.
 fn answer(group: Vec<SignJob>, roots: &RootCache) {
     let (jobs, signatures) = sign(group, roots);
 
@@ -234,16 +235,17 @@ fn answer(group: Vec<SignJob>, roots: &RootCache) {
 #[inline(never)]
 fn sign(group: Vec<SignJob>, roots: &RootCache) -> (Vec<SignJob>, Vec<Signature>) {
     let mut jobs = Vec::with_capacity(group.len());
-    // Never grows, so it leaves no copy behind.
+    // Allocated at full size: growing would leave copies of secrets in freed memory.
     let mut secrets = Vec::with_capacity(group.len());
 
     for mut job in group {
-        // The caller has left, or the key is gone; dropping the reply reports that.
+        // Skip the job if the caller cancelled it or the key was removed. Dropping the job closes
+        // its reply channel, which wakes a caller that still waits.
         if job.reply.is_closed() || job.hold.is_removed() {
             continue;
         }
 
-        job.span.annotate(note_dequeued);
+        job.span.annotate(record_queue_time);
         if let Some(secret) = job.hold.secret_of(job.permit.public_key()) {
             secrets.push(secret);
             jobs.push(job);
@@ -259,7 +261,7 @@ fn sign(group: Vec<SignJob>, roots: &RootCache) -> (Vec<SignJob>, Vec<Signature>
 }
 
 impl SignJob {
-    fn has_root_of(&self, other: &Self) -> bool {
+    fn has_same_root(&self, other: &Self) -> bool {
         self.permit.signing_root() == other.permit.signing_root()
     }
 
@@ -271,7 +273,7 @@ impl SignJob {
         });
         // Release the key before replying; the caller has its own guard.
         drop(self.hold);
-        // The caller may have left meanwhile; its signature is dropped.
+        // If the caller has cancelled in the meantime, the signature is dropped.
         let _ = self.reply.send(answer);
     }
 }

@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 
 type Map = HashMap<PublicKey, Arc<Key>>;
 
-/// A plain `RwLock`: a read takes tens of nanoseconds against 200 us for a signature, and a
-/// copy-on-write map would be copied for each key of an import of 10,000.
+/// The map is behind a plain `RwLock`. A read lock takes tens of nanoseconds, against 200 us for a
+/// signature, whereas a copy-on-write map would be copied 10,000 times to import 10,000 keys.
 pub(super) struct KeyStore {
     map: RwLock<Map>,
     arena: Arena,
@@ -22,7 +22,7 @@ pub(super) struct KeyStore {
 
 /// One secret and its state.
 pub(super) struct Key {
-    /// `None` if the keyholder has it.
+    /// `None` if the secret is in the keyholder.
     secret: Option<Slot>,
     guards: AtomicU32,
     removed: AtomicBool,
@@ -33,7 +33,7 @@ const UNCHECKED: u8 = 0;
 const MATCHES: u8 = 1;
 const MISMATCH: u8 = 2;
 
-/// A counted use of a key; a removal waits until it ends.
+/// Marks a key as in use. Removing the key waits until all its guards are dropped.
 pub(super) struct KeyGuard {
     key: Arc<Key>,
     keys: Arc<KeyStore>,
@@ -48,34 +48,35 @@ impl KeyStore {
         }
     }
 
-    /// Starts a use of the key, if it is held.
+    /// Returns a guard for the key, or `None` if the key is not in the store.
     pub(super) fn hold(self: &Arc<Self>, public_key: &PublicKey) -> Option<KeyGuard> {
         let map = self.read();
         let key = Arc::clone(map.get(public_key)?);
-        // Under the read lock, so before any `unlink` of this key: a removal sees every guard.
+        // Count the guard while holding the read lock. That orders it before any `unlink` of this
+        // key, so a removal sees every guard.
         Some(KeyGuard::count(key, Arc::clone(self)))
     }
 
-    /// Returns whether the key was stored. An existing one is replaced only if its secret proved
-    /// wrong.
+    /// Returns whether the key was stored. An existing entry is replaced only if its secret was
+    /// found not to match the public key.
     pub(super) fn insert(&self, public_key: PublicKey, secret: Option<&SecretKey>) -> bool {
         let mut map = self.write();
-        let is_needed = map.get(&public_key).is_none_or(|key| key.is_mismatch());
-        if is_needed {
+        let should_store = map.get(&public_key).is_none_or(|key| key.is_mismatch());
+        if should_store {
             map.insert(public_key, Arc::new(Key::new(&self.arena, secret)));
         }
-        is_needed
+        should_store
     }
 
-    /// Removes the key from the map, so that no new use can start, and marks it as removed for
-    /// those in flight.
+    /// Removes the key from the map, so that no new guard can be taken, and flags it as removed for
+    /// the signing calls in flight.
     pub(super) fn unlink(&self, public_key: &PublicKey) -> Option<Arc<Key>> {
         let key = self.write().remove(public_key)?;
         key.removed.store(true, Ordering::SeqCst);
         Some(key)
     }
 
-    /// Waits until no use of an unlinked key is under way.
+    /// Waits until all guards of an unlinked key have been dropped.
     pub(super) async fn released(&self, key: Arc<Key>) {
         loop {
             let mut ended = pin!(self.ended.notified());
@@ -93,7 +94,7 @@ impl KeyStore {
         self.read().contains_key(public_key)
     }
 
-    /// Held, and not known to be wrong.
+    /// Whether the key is stored and its secret has not been found to mismatch the public key.
     pub(super) fn is_usable(&self, public_key: &PublicKey) -> bool {
         self.read()
             .get(public_key)
@@ -112,7 +113,7 @@ impl KeyStore {
         self.arena.is_locked()
     }
 
-    /// Uses of a held key that are under way.
+    /// The number of live guards of a key.
     #[cfg(test)]
     pub(super) fn guards(&self, public_key: &PublicKey) -> u32 {
         self.read()
@@ -143,7 +144,8 @@ impl Key {
         self.match_state.load(Ordering::Acquire) == MISMATCH
     }
 
-    /// Derives and compares the public key on first use; two racing threads merely do it twice.
+    /// Whether the secret matches the public key. The result is computed on first use and cached;
+    /// if two threads race, both compute it, which is harmless.
     fn check(&self, secret: &SecretKey, public_key: &PublicKey) -> bool {
         match self.match_state.load(Ordering::Acquire) {
             UNCHECKED => {}
@@ -194,8 +196,8 @@ impl Clone for KeyGuard {
 
 impl Drop for KeyGuard {
     fn drop(&mut self) {
-        let last = self.key.guards.fetch_sub(1, Ordering::SeqCst) == 1;
-        if last && self.is_removed() {
+        let was_last_guard = self.key.guards.fetch_sub(1, Ordering::SeqCst) == 1;
+        if was_last_guard && self.is_removed() {
             self.keys.ended.notify_waiters();
         }
     }

@@ -150,7 +150,7 @@ impl Keystore {
         self.open(password).map(|(secret, _)| secret)
     }
 
-    /// As [`Self::decrypt`], with the variant of the password that opened it.
+    /// Like [`Self::decrypt`], but also returns the variant of the password that worked.
     fn open(&self, password: &Password) -> Result<(SecretKey, SecretVariant), KeystoreError> {
         let (payload, variant) = self.decrypt_payload(password)?;
 
@@ -193,14 +193,14 @@ impl Keystore {
         Err(KeystoreError::WrongPassword)
     }
 
-    /// The validator that a keystore names, even if the rest of it is unusable.
+    /// The public key stated in a keystore's JSON, even if the rest of the keystore is unusable.
     #[must_use]
     pub fn named_in(json: &[u8]) -> Option<PublicKey> {
         let document = document::read(json, KEYSTORE_BYTES_MAX).ok()?;
         read_public_key(&Field::root(&document).ok()?).ok()?
     }
 
-    /// The validator that the keystore names; unverified until it is decrypted.
+    /// The public key that the keystore states. It is not verified until the keystore is decrypted.
     #[must_use]
     pub const fn public_key(&self) -> Option<PublicKey> {
         self.public_key
@@ -302,9 +302,9 @@ fn read_public_key(root: &Field<'_>) -> Result<Option<PublicKey>, KeystoreError>
 
 //= EIP-2335: "The first 16 bytes of the decryption key are used as the key" of AES-128-CTR.
 fn apply_cipher(key: &[u8; DERIVED_BYTES], iv: &[u8; IV_BYTES], data: &mut [u8]) {
-    let mut half = Zeroizing::new([0_u8; DERIVED_BYTES / 2]);
-    half.copy_from_slice(&key[..DERIVED_BYTES / 2]);
-    Ctr128BE::<Aes128>::new((&*half).into(), iv.into()).apply_keystream(data);
+    let mut aes_key = Zeroizing::new([0_u8; DERIVED_BYTES / 2]);
+    aes_key.copy_from_slice(&key[..DERIVED_BYTES / 2]);
+    Ctr128BE::<Aes128>::new((&*aes_key).into(), iv.into()).apply_keystream(data);
 }
 
 //= EIP-2335: "DK_slice = decryption_key[16:32]; pre_image = DK_slice | cipher_message; checksum = SHA256(pre_image)"

@@ -1,4 +1,5 @@
-//! The index of data keys: which are open, which keys wait for them, and when to try again.
+//! Tracks each data key: whether it is unwrapped, which validator keys wait for it, and when to
+//! retry unwrapping it.
 
 use super::{DataKeyStatus, KeyLoaderStatus};
 use crate::sealing::{PlainDataKey, missing_data_key};
@@ -14,26 +15,29 @@ use tokio::time::Instant;
 /// Pause before the second attempt to open a data key; each further pause is twice as long.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 
-/// After a first attempt has taken this long, the data key no longer counts as about to open.
+/// If the first attempt to unwrap a data key takes longer than this, the status stops reporting
+/// `is_opening` for it.
 const FIRST_ATTEMPT_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct DataKeyIndex {
     data_keys: BTreeMap<[u8; 16], DataKeyEntry>,
     failed: HashMap<PublicKey, Error>,
-    /// Removed keys whose signing calls have not all ended, and batches of keys on their way to the
-    /// keyholder.
+    /// The number of background operations in progress: key removals that wait for signing calls,
+    /// and batches of keys that the keyholder has not acknowledged.
     pub(super) unfinished: usize,
-    /// The records of all keys, if they are in a keyholder: it needs them again after a restart.
+    /// With a keyholder, the sealed records of all keys, which must be sent again after the
+    /// keyholder restarts.
     pub(super) records: HashMap<PublicKey, Arc<SealedKey>>,
-    /// The number of keyholder connections that have ended. Anything opened during an earlier
-    /// connection is closed again.
+    /// The number of keyholder connections that have ended. The keyholder erases its keys when a
+    /// connection ends, so anything unwrapped under an earlier count is gone.
     pub(super) restarts: u64,
-    /// By kind. Entries are never removed, so that a gauge is not stuck at its last failure.
+    /// The last probe result of each sealer, by kind. Entries are never removed, so that a gauge is
+    /// not stuck at its last failure.
     sealers: BTreeMap<String, Probe>,
 }
 
-/// A data key that is open.
+/// A data key that has been unwrapped.
 #[derive(Clone)]
 pub(super) enum OpenDataKey {
     Here(Arc<PlainDataKey>),
@@ -52,16 +56,18 @@ struct Probe {
 struct DataKeyEntry {
     record: DataKey,
     open: Option<OpenDataKey>,
-    /// Whether the replicated state has it; a locally generated one may not be committed yet.
+    /// Whether the data key is in the replicated state. A locally generated one may not be
+    /// committed yet.
     in_state: bool,
     waiting: HashMap<PublicKey, Arc<SealedKey>>,
-    /// When to try to open it; `None` during an attempt, and when retrying is pointless.
+    /// When to next try to unwrap the data key. `None` during an attempt, and when retrying cannot
+    /// help.
     next_attempt: Option<Instant>,
     failures: u32,
     /// Why the last attempt failed.
     error: Option<String>,
     arrived: Instant,
-    /// Why the last probe could not unwrap it.
+    /// Why the last probe could not unwrap the data key.
     probe_error: Option<String>,
 }
 
@@ -96,8 +102,8 @@ impl DataKeyIndex {
         }
     }
 
-    /// Keeps the entries of unchanged data keys, and of local ones that are not committed yet.
-    /// Waiting keys are dropped.
+    /// Replaces all data keys with `records`. Entries survive if their record is unchanged, or if
+    /// they were generated locally and are not committed yet.
     pub(super) fn replace_data_keys(&mut self, records: Vec<DataKey>) {
         let mut previous = std::mem::take(&mut self.data_keys);
         self.failed.clear();
@@ -122,7 +128,7 @@ impl DataKeyIndex {
         self.data_keys.get(id)?.open.clone()
     }
 
-    /// The open data keys of the state that a sealer wrapped.
+    /// The committed, unwrapped data keys that belong to the sealer of this kind.
     pub(super) fn open_of(&self, kind: &str) -> Vec<DataKey> {
         let open = self
             .data_keys
@@ -133,7 +139,8 @@ impl DataKeyIndex {
             .collect()
     }
 
-    /// Records a probe. Returns its result if the sealer started or stopped failing.
+    /// Records the result of a probe. Returns `Some(Err)` if the sealer has just started failing,
+    /// `Some(Ok)` if it has just recovered, and `None` if nothing changed.
     pub(super) fn record_probe(
         &mut self,
         kind: &str,
@@ -175,7 +182,7 @@ impl DataKeyIndex {
         }
     }
 
-    /// Forgets that a key waits or has failed.
+    /// Removes a validator key from the waiting keys, the failed keys and the stored records.
     pub(super) fn forget(&mut self, public_key: &PublicKey) {
         self.failed.remove(public_key);
         self.records.remove(public_key);
@@ -205,12 +212,13 @@ impl DataKeyIndex {
             .collect()
     }
 
-    /// Open data keys for which keys still wait.
+    /// The unwrapped data keys that still have validator keys waiting to be unsealed.
     pub(super) fn to_drain(&self) -> Vec<[u8; 16]> {
-        let drains = |entry: &DataKeyEntry| entry.open.is_some() && !entry.waiting.is_empty();
+        let needs_draining =
+            |entry: &DataKeyEntry| entry.open.is_some() && !entry.waiting.is_empty();
         self.data_keys
             .iter()
-            .filter(|(_, entry)| drains(entry))
+            .filter(|(_, entry)| needs_draining(entry))
             .map(|(id, _)| *id)
             .collect()
     }
@@ -241,6 +249,8 @@ impl DataKeyIndex {
     }
 
     pub(super) fn opened(&mut self, id: &[u8; 16], open: OpenDataKey) {
+        // Ignore a result from an earlier keyholder connection: the keyholder no longer has that
+        // data key.
         let is_stale =
             matches!(open, OpenDataKey::InKeyholder(restarts) if restarts != self.restarts);
         if let Some(entry) = self.data_keys.get_mut(id).filter(|_| !is_stale) {
@@ -252,8 +262,8 @@ impl DataKeyIndex {
         self.data_keys.keys().copied().collect()
     }
 
-    /// Handles a keyholder that has lost its state: closes all data keys and makes all keys wait
-    /// again.
+    /// Called when the keyholder has lost its keys: marks all data keys as not unwrapped, and
+    /// queues every validator key to be loaded again.
     pub(super) fn close_all(&mut self) {
         self.restarts += 1;
         self.failed.clear();
@@ -265,7 +275,8 @@ impl DataKeyIndex {
         records.into_iter().for_each(|sealed| self.wait(sealed));
     }
 
-    /// Makes every closed data key due, as if it had just arrived.
+    /// Schedules an immediate attempt for every data key that is not unwrapped, and resets its
+    /// backoff.
     pub(super) fn retry(&mut self, now: Instant) {
         for entry in self
             .data_keys
@@ -296,6 +307,7 @@ impl DataKeyIndex {
         entry.next_attempt = max_pause
             .map(|longest| now + Backoff::new(RETRY_FIRST, longest).pause_after(entry.failures));
 
+        // Store the new error, and compare the previous one with it.
         entry.error.replace(error) != entry.error
     }
 
@@ -309,11 +321,11 @@ impl DataKeyIndex {
                 .any(|entry| !entry.waiting.is_empty() && can_open(entry))
     }
 
-    pub(super) fn status(&self, current: impl Fn(&DataKey) -> bool) -> KeyLoaderStatus {
+    pub(super) fn status(&self, is_current: impl Fn(&DataKey) -> bool) -> KeyLoaderStatus {
         let data_key_status = |entry: &DataKeyEntry| DataKeyStatus {
             id: entry.record.id,
             sealer: entry.record.sealer.clone(),
-            current: current(&entry.record),
+            current: is_current(&entry.record),
             open: entry.open.is_some(),
             waiting_keys: entry.waiting.len(),
             error: if entry.open.is_some() {

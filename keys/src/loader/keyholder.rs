@@ -1,7 +1,7 @@
 //! Key loading when the keys live in a keyholder.
 //!
-//! A key counts as held from the moment it is sent: requests keep their order, so no signature
-//! overtakes it.
+//! A key counts as loaded as soon as it is sent to the keyholder. Requests are processed in order,
+//! so a later sign request cannot arrive before the key.
 
 use super::index::{DataKeyIndex, OpenDataKey};
 use super::{KeyLoader, KeyLoaderError};
@@ -20,8 +20,8 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 impl KeyLoader {
-    /// Keeps the keys in the keyholder at the other end of `stream` until the connection ends, and
-    /// returns why it did. All keys are closed then.
+    /// Uses the keyholder at the other end of `stream` until the connection ends, and returns why
+    /// it ended. From then on, all keys count as not decrypted.
     pub async fn use_keyholder(
         &self,
         stream: impl AsyncRead + AsyncWrite,
@@ -35,7 +35,7 @@ impl KeyLoader {
         self.retry();
         let reason = tokio::select! {
             reason = connection => reason,
-            never = self.follow_silence(keyholder) => match never {},
+            never = self.watch_responsiveness(keyholder) => match never {},
         };
 
         let mut index = self.index();
@@ -50,8 +50,9 @@ impl KeyLoader {
         reason
     }
 
-    /// Wakes the tasks that depend on [`Self::keyholder_trouble`].
-    async fn follow_silence(&self, keyholder: &Keyholder) -> Infallible {
+    /// Logs when the keyholder stops or resumes responding, and wakes the tasks that depend on
+    /// [`Self::keyholder_trouble`].
+    async fn watch_responsiveness(&self, keyholder: &Keyholder) -> Infallible {
         loop {
             keyholder.until_silent_is(true).await;
             tracing::error!(why = %KeyholderError::Silent, "this node signs nothing until its keyholder answers");
@@ -63,7 +64,8 @@ impl KeyLoader {
         }
     }
 
-    /// Passes on a master key that was encrypted for the keyholder, and opens what waits for it.
+    /// Forwards a master key that was encrypted for the keyholder, then retries the data keys that
+    /// are not unwrapped yet.
     pub async fn unlock(&self, master_key: Parcel) -> Result<(), KeyholderError> {
         let keyholder = self.keyring.keyholder().ok_or(KeyholderError::Gone)?;
         keyholder.ask(Request::Unlock(master_key)).await?;
@@ -72,7 +74,7 @@ impl KeyLoader {
         Ok(())
     }
 
-    /// Forwards the secrets that another enclave has encrypted for this one.
+    /// Forwards to this node's keyholder the secrets that another enclave has encrypted for it.
     pub async fn take_over(
         &self,
         HandOver {
@@ -102,7 +104,8 @@ impl KeyLoader {
         Ok(())
     }
 
-    /// If there is a keyholder and it would refuse to seal under this open data key, the reason.
+    /// Why the keyholder would refuse to seal keys under this unwrapped data key. `None` if it
+    /// reports no objection or there is no keyholder.
     pub async fn refuses_to_seal(&self, data_key: [u8; 16]) -> Option<Refusal> {
         (self.ask(Request::MaySeal(data_key)).await == Ok(Answer::Whether(false)))
             .then_some(Refusal::ForeignMasterKey)
@@ -115,7 +118,7 @@ impl KeyLoader {
         public_key: PublicKey,
         secret: Parcel,
     ) -> Result<SealedKey, KeyLoaderError> {
-        self.sealed(Request::Seal(*data_key, public_key, secret))
+        self.request_sealed_key(Request::Seal(*data_key, public_key, secret))
     }
 
     pub(super) fn seal_in_keyholder(
@@ -144,11 +147,11 @@ impl KeyLoader {
         sealed: &SealedKey,
         to: &[u8; 16],
     ) -> Result<SealedKey, KeyLoaderError> {
-        self.sealed(Request::Reseal(*to, sealed.clone()))
+        self.request_sealed_key(Request::Reseal(*to, sealed.clone()))
     }
 
     /// Seals one key per request, so that signing requests can run in between.
-    fn sealed(&self, request: Request) -> Result<SealedKey, KeyLoaderError> {
+    fn request_sealed_key(&self, request: Request) -> Result<SealedKey, KeyLoaderError> {
         let Answer::Sealed(sealed) = Handle::current().block_on(self.ask(request))? else {
             return Err(KeyholderError::Unexpected.into());
         };
@@ -161,19 +164,20 @@ impl KeyLoader {
         self.keyring.keyholder()?.trouble()
     }
 
-    /// Keeps the record of a key for the keyholder's next start.
+    /// Keeps a key's sealed record, so that it can be sent again after the keyholder restarts.
     pub(super) fn remember(&self, index: &mut DataKeyIndex, sealed: &Arc<SealedKey>) {
         if self.keyring.keyholder().is_some() {
             index.records.insert(sealed.public_key, Arc::clone(sealed));
         }
     }
 
-    /// Has the keyholder close the data keys that the index does not have.
+    /// Tells the keyholder to erase the data keys that are no longer in the index, without waiting
+    /// for its reply.
     pub(super) fn close_removed(&self, index: &DataKeyIndex) {
         drop(self.ask(Request::KeepDataKeys(index.ids())));
     }
 
-    /// Sends keys whose data key is open in the keyholder.
+    /// Sends sealed keys to the keyholder, which must already have unwrapped their data key.
     pub(super) fn send(self: &Arc<Self>, index: &mut DataKeyIndex, keys: Vec<Arc<SealedKey>>) {
         let answer = self.ask(Request::Hold(
             keys.iter().map(|sealed| SealedKey::clone(sealed)).collect(),
@@ -196,7 +200,7 @@ impl KeyLoader {
                 let failed = keys
                     .iter()
                     .filter(|sealed| not_held.contains(&sealed.public_key));
-                failed.for_each(|sealed| loader.not_held(&mut index, sealed));
+                failed.for_each(|sealed| loader.record_load_failure(&mut index, sealed));
             }
 
             drop(index);
@@ -204,7 +208,7 @@ impl KeyLoader {
         });
     }
 
-    fn not_held(&self, index: &mut DataKeyIndex, sealed: &Arc<SealedKey>) {
+    fn record_load_failure(&self, index: &mut DataKeyIndex, sealed: &Arc<SealedKey>) {
         // If the record differs, the key was deleted or imported again in the meantime.
         if index.records.get(&sealed.public_key) == Some(sealed) {
             self.keyring.note_lost(&sealed.public_key);

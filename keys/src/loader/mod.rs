@@ -1,8 +1,8 @@
 //! Loads the sealed keys of the replicated state into the keyring, and seals new ones.
 //!
-//! Changes arrive synchronously and in log order. A sealer may be slow or down, so data keys are
-//! unwrapped by a background task while their keys wait. A key that is in the keyring stays there
-//! whatever happens to the sealer.
+//! Changes arrive synchronously and in log order. A sealer may be slow or down, so a background
+//! task unwraps the data keys, and validator keys wait until their data key is available. Once a
+//! key is in the keyring, a sealer failure does not remove it.
 
 mod index;
 mod keyholder;
@@ -25,16 +25,16 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
-/// Why a key or data key could not be made or opened.
+/// Why a key or data key could not be created or decrypted.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyLoaderError {
     /// This node's configuration has no sealer of that kind.
     #[error("no sealer of kind {kind:?} is configured on this node; set keys.sealer.{kind}")]
     NoSealer { kind: String },
-    /// The data key is unknown here or has not been opened.
+    /// The data key is unknown to this node or has not been unwrapped.
     #[error("data key {} is not open on this node", hex::encode(data_key))]
     NotOpen { data_key: [u8; 16] },
-    /// The sealer could not make or open a data key.
+    /// The sealer could not generate or unwrap a data key.
     #[error(transparent)]
     Sealer(#[from] SealerError),
     /// A key could not be sealed or unsealed.
@@ -61,11 +61,11 @@ pub struct KeyLoaderStatus {
     pub data_keys: Vec<DataKeyStatus>,
     /// Keys that are not in the keyring because their data key is not open yet.
     pub waiting_keys: usize,
-    /// Keys that are not in the keyring because their record does not open under its data key.
+    /// Keys that are not in the keyring because their data key failed to decrypt them.
     pub failed_keys: usize,
     /// One of the failures, as an example.
     pub failure: Option<String>,
-    /// Whether some waiting keys are about to open.
+    /// Whether some waiting keys are expected to be decrypted shortly.
     pub is_opening: bool,
     /// Every sealer that is configured or has wrapped a data key, by kind, with its latest error.
     pub sealers: BTreeMap<String, Option<String>>,
@@ -77,19 +77,20 @@ pub struct DataKeyStatus {
     pub id: [u8; 16],
     /// The kind of the sealer that wrapped it.
     pub sealer: String,
-    /// Whether it is wrapped under the sealer's current master key, as far as this node knows.
+    /// Whether the data key is wrapped under the sealer's current master key, as far as this node
+    /// knows.
     pub current: bool,
-    /// Whether it is open here.
+    /// Whether this node has unwrapped the data key.
     pub open: bool,
-    /// Keys that wait for it.
+    /// The number of validator keys that are waiting for this data key to be unwrapped.
     pub waiting_keys: usize,
-    /// Why the last attempt to unwrap it failed. If it is open nonetheless, it would not open after
-    /// a restart.
+    /// Why the last attempt to unwrap the data key failed. If `open` is also set, the node still
+    /// has the key in memory but could not unwrap it again after a restart.
     pub error: Option<String>,
 }
 
 impl KeyLoaderStatus {
-    /// Keys of the cluster that are not open on this node.
+    /// The number of the cluster's keys that this node has not decrypted.
     #[must_use]
     pub const fn closed_keys(&self) -> usize {
         self.waiting_keys + self.failed_keys
@@ -103,7 +104,7 @@ impl KeyLoaderStatus {
             .data_keys
             .iter()
             .find(|data_key| data_key.waiting_keys > 0);
-        let waiting = blocked.map(|data_key| {
+        let waiting_message = blocked.map(|data_key| {
             let id = hex::encode(data_key.id);
             let sealer = &data_key.sealer;
             let reason = data_key.error.as_deref().unwrap_or("being opened");
@@ -113,7 +114,7 @@ impl KeyLoaderStatus {
             )
         });
 
-        let failed = || {
+        let failed_message = || {
             let reason = self.failure.as_deref().unwrap_or("the log says why");
             (self.failed_keys > 0).then(|| {
                 format!(
@@ -123,7 +124,7 @@ impl KeyLoaderStatus {
             })
         };
 
-        waiting.or_else(failed)
+        waiting_message.or_else(failed_message)
     }
 }
 
@@ -140,7 +141,7 @@ pub struct KeyLoader {
 }
 
 impl KeyLoader {
-    /// Nothing is opened before [`Self::run`].
+    /// Creates the loader. It unwraps no data keys until [`Self::run`] is started.
     #[must_use]
     pub fn new(keyring: Arc<Keyring>, sealers: Sealers, cluster_id: ClusterId) -> Arc<Self> {
         let (changed, _) = watch::channel(());
@@ -154,8 +155,8 @@ impl KeyLoader {
         })
     }
 
-    /// Holds exactly these keys from now on; called when the whole state is replaced (start,
-    /// snapshot).
+    /// Replaces all loaded keys with these. Called when the whole state is replaced, at startup or
+    /// by a snapshot.
     ///
     /// Keys already in the keyring are not unsealed again: the same public key has the same secret.
     pub fn replace(self: &Arc<Self>, data_keys: Vec<DataKey>, keys: Vec<Arc<SealedKey>>) {
@@ -204,7 +205,8 @@ impl KeyLoader {
         self.changed.send_replace(());
     }
 
-    /// Registers a new data key of the state; [`Self::run`] opens it before it is needed.
+    /// Registers a data key that was added to the state, so that [`Self::run`] unwraps it before it
+    /// is needed.
     pub fn add_data_key(&self, data_key: &DataKey) {
         self.index().add_data_key(data_key, true);
         self.changed.send_replace(());
@@ -232,7 +234,8 @@ impl KeyLoader {
         }
     }
 
-    /// Returns once a key of the cluster is closed here, or the keyholder is not ready.
+    /// Returns once this node lacks a decrypted copy of one of the cluster's keys, or the keyholder
+    /// is not ready.
     pub async fn until_keys_are_missing(&self) {
         let key_is_closed = async {
             let mut changed = self.changed.subscribe();
@@ -248,8 +251,8 @@ impl KeyLoader {
         }
     }
 
-    /// Generates a data key with the sealer of this kind, or the one in use, and keeps it open. The
-    /// status omits it until the state has it.
+    /// Generates a data key with the sealer of this kind (by default, the sealer in use) and keeps
+    /// it unwrapped. [`Self::status`] omits the data key until it is committed.
     pub async fn generate_data_key(&self, kind: Option<&str>) -> Result<DataKey, KeyLoaderError> {
         let sealer = match kind {
             None => self.sealers.in_use(),
@@ -276,7 +279,7 @@ impl KeyLoader {
         self.close_removed(&index);
     }
 
-    /// Opens a data key of the state now, if it is not open yet.
+    /// Unwraps a data key of the replicated state now, unless it is already unwrapped.
     pub async fn open_data_key(&self, data_key: &DataKey) -> Result<(), KeyLoaderError> {
         if self.index().open(&data_key.id).is_some() {
             return Ok(());
@@ -321,13 +324,12 @@ impl KeyLoader {
         keys.iter().map(reseal_one).collect()
     }
 
-    /// Whether a data key is open here.
+    /// Whether this node has unwrapped the data key.
     #[must_use]
     pub fn is_open(&self, data_key: &[u8; 16]) -> bool {
         self.index().open(data_key).is_some()
     }
 
-    /// The configured sealers.
     #[must_use]
     pub const fn sealers(&self) -> &Sealers {
         &self.sealers
@@ -341,13 +343,13 @@ impl KeyLoader {
     /// Reports which keys are open and which are waiting.
     #[must_use]
     pub fn status(&self) -> KeyLoaderStatus {
-        let current = |data_key: &DataKey| {
+        let is_current = |data_key: &DataKey| {
             self.sealers
                 .get(&data_key.sealer)
                 .is_some_and(|sealer| sealer.is_current(data_key))
         };
 
-        let mut status = self.index().status(current);
+        let mut status = self.index().status(is_current);
         if let Some(reason) = self.keyholder_trouble() {
             status
                 .data_keys
@@ -362,19 +364,20 @@ impl KeyLoader {
         status
     }
 
-    /// Why this node should get no requests: its keys are about to open, or most of them are
-    /// closed. A minority of closed keys does not count, as they may be closed on every node.
+    /// Why this node should receive no requests: it is still decrypting keys, or most keys are not
+    /// decrypted. A minority of undecrypted keys is tolerated, because the same keys may fail on
+    /// every node.
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
         let status = self.status();
-        let is_unfit = status.is_opening
+        let should_report = status.is_opening
             || status.closed_keys() > self.keyring.len()
             || self.keyring.is_empty();
 
         self.keyring
             .keyholder()
             .and_then(|keyholder| keyholder.not_ready())
-            .or_else(|| status.trouble().filter(|_| is_unfit))
+            .or_else(|| status.trouble().filter(|_| should_report))
     }
 
     fn sealer(&self, kind: &str) -> Result<&Arc<dyn Sealer>, KeyLoaderError> {
@@ -385,7 +388,8 @@ impl KeyLoader {
             })
     }
 
-    /// Generates a data key. With a keyholder, it is returned unopened.
+    /// Generates a data key. With a keyholder, only the wrapped record is returned, and the caller
+    /// must unwrap it.
     async fn generate(
         &self,
         sealer: &Arc<dyn Sealer>,
@@ -430,14 +434,21 @@ impl KeyLoader {
                 let opened = unseal(&data_key, &self.cluster_id, &sealed);
                 self.hold(index, &sealed, opened);
             }
-            // It was resealed, and is in the keyring already.
+            // The key was resealed under a data key that is not unwrapped yet, but its secret is
+            // already in the keyring.
             None if self.keyring.is_usable(&sealed.public_key) => {}
             None => index.wait(sealed),
         }
     }
 
-    fn hold(&self, index: &mut DataKeyIndex, sealed: &SealedKey, opened: Result<SecretKey, Error>) {
-        match opened {
+    // Puts an unsealed secret into the keyring, or records that unsealing failed.
+    fn hold(
+        &self,
+        index: &mut DataKeyIndex,
+        sealed: &SealedKey,
+        unsealed: Result<SecretKey, Error>,
+    ) {
+        match unsealed {
             Ok(secret) => {
                 self.keyring.hold(sealed.public_key, &secret);
             }
@@ -451,8 +462,9 @@ impl KeyLoader {
         }
     }
 
-    /// The first poll makes the key unusable; the rest waits for signing calls in flight, whose
-    /// results are dropped.
+    /// Removes a key from the keyring. The removal is polled once here, which makes the key
+    /// unusable at once. If signing calls are in flight, a background task waits for them; their
+    /// signatures are dropped.
     fn release(self: &Arc<Self>, index: &mut DataKeyIndex, public_key: &PublicKey) {
         let keyring = Arc::clone(&self.keyring);
         let public_key = *public_key;

@@ -1,5 +1,5 @@
-//! Probes the sealers regularly. A node with open keys would otherwise not notice before a restart
-//! that it lost access.
+//! Probes the sealers regularly. Without this, a node that has already decrypted its keys would not
+//! notice that it has lost access to a sealer until its next restart.
 
 use super::{KeyLoader, KeyLoaderError};
 use crate::sealing::{LOCAL_SEALER, Sealer, SealerError};
@@ -9,14 +9,14 @@ use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A service that hangs takes another 20 s to count as failed, so every failure shows within a
-/// minute.
+/// The pause between probes. A hung service takes another 20 s to time out, so every failure is
+/// reported within a minute.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 
 impl KeyLoader {
-    /// Probes every sealer for ever. Open keys stay open whatever the result.
+    /// Probes every sealer in an endless loop. A failed probe does not unload any keys.
     pub async fn watch(self: Arc<Self>) {
-        // Separately, so that one that hangs does not delay another.
+        // One loop per sealer, so that a hung sealer does not delay the others.
         let watch = async |sealer| loop {
             let mut due = self.probe_due.subscribe();
             self.probe_sealer(sealer).await;
@@ -25,8 +25,9 @@ impl KeyLoader {
         join_all(self.sealers.iter().map(watch)).await;
     }
 
-    /// Rereads a sealer's files and has it unwrap its open data keys again; [`Self::status`]
-    /// reports the result. Closed data keys are left to [`Self::run`].
+    /// Checks that a sealer can still read its files and unwrap the data keys that are already in
+    /// memory. [`Self::status`] reports the result. Data keys that were never unwrapped are left to
+    /// [`Self::run`].
     pub async fn probe_sealer(&self, sealer: &Arc<dyn Sealer>) {
         if self.keyholder_trouble().is_some() {
             return;
@@ -35,9 +36,9 @@ impl KeyLoader {
         let kind = sealer.kind();
         let open_data_keys = self.index().open_of(kind);
         let probes = open_data_keys.iter().map(|record| async move {
-            let probe_error = match file_fault(sealer, Some(record.clone())).await {
+            let probe_error = match check_sealer_files(sealer, Some(record.clone())).await {
                 None if self.would_expose(sealer, record) => self
-                    .try_throwaway(sealer)
+                    .probe_with_throwaway_key(sealer)
                     .await
                     .err()
                     .map(|error| one_line(&error)),
@@ -52,14 +53,14 @@ impl KeyLoader {
         });
         let probe_errors = join_all(probes).await;
 
-        let current_fails = open_data_keys
+        let current_key_failed = open_data_keys
             .iter()
             .zip(&probe_errors)
-            .any(|(record, (_, why))| why.is_some() && sealer.is_current(record));
-        let mut fault = file_fault(sealer, None).await;
-        if fault.is_none() && !current_fails && kind == self.sealers.in_use().kind() {
+            .any(|(record, (_, reason))| reason.is_some() && sealer.is_current(record));
+        let mut fault = check_sealer_files(sealer, None).await;
+        if fault.is_none() && !current_key_failed && kind == self.sealers.in_use().kind() {
             fault = self
-                .try_master_key(sealer)
+                .probe_master_key(sealer)
                 .await
                 .err()
                 .map(|error| one_line(&error));
@@ -67,10 +68,10 @@ impl KeyLoader {
 
         let transition = self.index().record_probe(kind, fault, probe_errors);
         match transition {
-            Some(Err(why)) => {
+            Some(Err(reason)) => {
                 tracing::error!(
                     sealer = kind,
-                    why,
+                    why = reason,
                     "a sealer is failing: open keys keep signing, but fix it before restarting"
                 );
             }
@@ -99,25 +100,28 @@ impl KeyLoader {
         }
     }
 
-    /// Tests a master key that wraps nothing yet with a throwaway data key.
-    async fn try_master_key(&self, sealer: &Arc<dyn Sealer>) -> Result<(), KeyLoaderError> {
+    /// Tests the sealer's current master key. If no data key is wrapped under it yet, a throwaway
+    /// data key is used.
+    async fn probe_master_key(&self, sealer: &Arc<dyn Sealer>) -> Result<(), KeyLoaderError> {
         if self
             .status()
             .data_keys
             .iter()
             .any(|known| known.sealer == sealer.kind() && known.current)
         {
-            // Members compare their master keys, and an alias may move. A restart does not need
-            // this call, so ignore errors.
+            // Refresh which master key is current, because members compare their master keys and an
+            // alias may be pointed at another key. A restart does not depend on this call, so
+            // errors are ignored.
             let _ignored = self.refresh(sealer).await;
             return Ok(());
         }
 
-        self.try_throwaway(sealer).await
+        self.probe_with_throwaway_key(sealer).await
     }
 
-    /// Whether probing this data key would bring it from the keyholder into this process, although
-    /// a throwaway data key can be probed instead.
+    /// Whether to probe with a throwaway data key instead of `record`. That is the case if
+    /// unwrapping `record` would expose its plaintext to this process rather than only to the
+    /// keyholder, and a throwaway key would test the same master key.
     fn would_expose(&self, sealer: &Arc<dyn Sealer>, record: &DataKey) -> bool {
         let Some(keyholder) = self.keyring.keyholder() else {
             return false;
@@ -126,11 +130,16 @@ impl KeyLoader {
         let is_enclave = keyholder
             .identity()
             .is_ok_and(|identity| identity.document.is_some());
-        let passes_through = !is_enclave && sealer.kind() != LOCAL_SEALER;
-        passes_through && sealer.kind() == self.sealers.in_use().kind() && sealer.is_current(record)
+        let plaintext_passes_through_node = !is_enclave && sealer.kind() != LOCAL_SEALER;
+        plaintext_passes_through_node
+            && sealer.kind() == self.sealers.in_use().kind()
+            && sealer.is_current(record)
     }
 
-    async fn try_throwaway(&self, sealer: &Arc<dyn Sealer>) -> Result<(), KeyLoaderError> {
+    async fn probe_with_throwaway_key(
+        &self,
+        sealer: &Arc<dyn Sealer>,
+    ) -> Result<(), KeyLoaderError> {
         let (record, _) = self.generate(sealer).await?;
         let result = self.probe_data_key(&record).await;
         self.discard_data_key(&record.id);
@@ -138,7 +147,7 @@ impl KeyLoader {
     }
 }
 
-async fn file_fault(sealer: &Arc<dyn Sealer>, only_for: Option<DataKey>) -> Option<String> {
+async fn check_sealer_files(sealer: &Arc<dyn Sealer>, only_for: Option<DataKey>) -> Option<String> {
     let sealer = Arc::clone(sealer);
     let result = tokio::task::spawn_blocking(move || sealer.check_files(only_for.as_ref())).await;
     result.ok()?.err().map(|error| one_line(&error))

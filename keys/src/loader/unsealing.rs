@@ -1,6 +1,7 @@
 //! The task that unwraps data keys and unseals the keys that wait for them.
 //!
-//! It gives up only on a record that can never open: revoked access may be restored.
+//! Failed attempts are retried, because revoked access may be restored. The task gives up only on a
+//! record that can never be unwrapped.
 
 use super::index::OpenDataKey;
 use super::{KeyLoader, KeyLoaderError};
@@ -12,31 +13,32 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Keys unsealed per hold of the lock: about a millisecond, during which `apply` may have to wait.
+/// How many keys are unsealed each time the index is locked. That takes about a millisecond, during
+/// which `apply` may have to wait.
 const KEYS_PER_LOCK: usize = 256;
 
-/// Longest pause: access that was restored is noticed within half a minute.
+/// The longest pause between attempts, so that restored access is noticed within half a minute.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
 /// Longest pause after a refusal that another attempt is unlikely to change.
 const REFUSED_RETRY_MAX: Duration = Duration::from_secs(300);
 
 impl KeyLoader {
-    /// Opens waiting keys for ever. Data keys are unwrapped concurrently, so a slow sealer does not
-    /// delay another.
+    /// Unwraps data keys and loads the waiting keys, in an endless loop. Data keys are unwrapped
+    /// concurrently, so a slow sealer does not delay another.
     pub async fn run(self: Arc<Self>) {
         let mut changed = self.changed.subscribe();
         let mut in_flight = FuturesUnordered::new();
         loop {
             changed.mark_unchanged();
-            // Bounded by the data keys of the state: a handful.
+            // `in_flight` needs no limit, because the state has only a handful of data keys.
             let can_open = self.keyholder_trouble().is_none();
             if can_open {
                 in_flight.extend(
                     self.index()
                         .due(Instant::now())
                         .into_iter()
-                        .map(|record| self.attempt(record)),
+                        .map(|record| self.try_unwrap_data_key(record)),
                 );
             }
             self.drain().await;
@@ -57,7 +59,7 @@ impl KeyLoader {
         }
     }
 
-    async fn attempt(&self, record: DataKey) {
+    async fn try_unwrap_data_key(&self, record: DataKey) {
         let id = hex::encode(record.id);
         match self.unwrap(&record).await {
             Ok(open) => {
@@ -65,18 +67,20 @@ impl KeyLoader {
                 tracing::info!(data_key = id, sealer = record.sealer, "data key opened");
             }
             Err(error) => {
-                let again = max_retry_pause(&error);
-                let why = one_line(&error);
+                let max_pause = max_retry_pause(&error);
+                let reason = one_line(&error);
 
-                if self
-                    .index()
-                    .record_open_failure(&record.id, why.clone(), again, Instant::now())
-                {
-                    let again_s = again.map(|pause| pause.as_secs());
+                if self.index().record_open_failure(
+                    &record.id,
+                    reason.clone(),
+                    max_pause,
+                    Instant::now(),
+                ) {
+                    let again_s = max_pause.map(|pause| pause.as_secs());
                     tracing::error!(
                         data_key = id,
                         sealer = record.sealer,
-                        why,
+                        why = reason,
                         again_s,
                         "a data key does not open"
                     );
@@ -96,15 +100,15 @@ impl KeyLoader {
             }
 
             for id in ids {
-                self.drain_some(&id);
+                self.load_batch(&id);
                 self.changed.send_replace(());
-                // Lets other tasks run, and `apply` take the lock.
+                // Let other tasks run, and give `apply` an opportunity to take the lock.
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    fn drain_some(self: &Arc<Self>, id: &[u8; 16]) {
+    fn load_batch(self: &Arc<Self>, id: &[u8; 16]) {
         let mut index = self.index();
         let Some(data_key) = index.open(id) else {
             return;
@@ -117,8 +121,8 @@ impl KeyLoader {
 
         let cipher = data_key.cipher();
         for sealed in keys {
-            let opened = unseal_with(&cipher, &data_key, &self.cluster_id, &sealed);
-            self.hold(&mut index, &sealed, opened);
+            let unsealed = unseal_with(&cipher, &data_key, &self.cluster_id, &sealed);
+            self.hold(&mut index, &sealed, unsealed);
         }
     }
 }

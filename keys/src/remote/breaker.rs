@@ -4,8 +4,8 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Consecutive failures that open the circuit: more than the attempts of one call, so a single
-/// hiccup never opens it.
+/// The number of consecutive failures that opens the circuit. It exceeds the attempts of one call,
+/// so a single failed call never opens the circuit.
 pub(super) const FAILURES_MAX: u32 = 5;
 /// The first pause; doubled by each failed probe.
 pub(super) const PAUSE_MIN: Duration = Duration::from_secs(5);
@@ -52,7 +52,8 @@ impl Breaker {
         Ok(())
     }
 
-    /// Records the result of an admitted call; a refusal counts as `healthy`.
+    /// Records the result of an admitted call. A refusal counts as `healthy`, because it shows that
+    /// the service is up.
     pub(super) fn record(&mut self, now: Instant, healthy: bool) {
         if healthy {
             self.failures = 0;

@@ -1,7 +1,7 @@
 //! Deadlines, retries, the circuit breaker and metrics around every call to a key service.
 //!
-//! Throttling does not open the circuit: the service is up, and is left alone for as long as it
-//! asks.
+//! Throttling does not open the circuit breaker, because the service is up. Instead, no calls are
+//! made until its `Retry-After` has passed.
 
 use super::breaker::Breaker;
 use super::failure::{CallError, Failure};
@@ -17,22 +17,25 @@ use tokio::time::Instant;
 pub(crate) const ATTEMPT_DEADLINE: Duration = Duration::from_secs(5);
 /// Attempts of one call, the first included; throttled ones do not count.
 pub(super) const ATTEMPTS_MAX: u32 = 4;
-/// Upper bounds of the pauses, which are random below them so that nodes do not retry in step.
+/// The upper bounds of the retry pauses. Each actual pause is random below its bound, so that nodes
+/// do not retry in step.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
-/// The longest `Retry-After` that is obeyed: a wrong header must not keep a node from its keys for
-/// hours.
+/// The longest `Retry-After` that is obeyed, so that a wrong header cannot stop a node from loading
+/// its keys for hours.
 pub(super) const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
-/// How long a throttled call is repeated: quotas count per second unless they say otherwise.
+/// How long a throttled call is retried if there is no `Retry-After`. Quotas are assumed to be per
+/// second.
 pub(super) const THROTTLED_WAIT_MAX: Duration = Duration::from_secs(4);
-/// How long a call waits if the service says when to come back.
+/// How long a call is retried if the service sends `Retry-After`.
 pub(super) const RETRY_AFTER_WAIT_MAX: Duration = Duration::from_secs(15);
-/// How long a bulk read waits without any progress: longer than a quota per minute, or an election.
+/// How long a bulk read waits without any progress. This outlasts a per-minute quota, or a leader
+/// election in the service.
 pub(super) const BULK_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// A call, for errors and metrics.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Call<'a> {
-    /// The exact call, one of few: `kms:Decrypt`.
+    /// The name of the operation, from a small fixed set, such as `kms:Decrypt`.
     pub(crate) name: &'static str,
     /// The key or secret that it is about.
     pub(crate) key: &'a str,
@@ -65,7 +68,8 @@ pub(crate) enum Workload {
     /// The caller waits for one answer, and retries later by itself.
     #[cfg(any(test, feature = "aws", feature = "vault"))]
     Single,
-    /// Many secrets are read: waiting out a quota or an election beats failing all the rest.
+    /// Many secrets are read, so waiting out a quota or an election is better than failing all
+    /// remaining reads.
     Bulk,
 }
 
@@ -85,17 +89,18 @@ struct GuardState {
     last_failure: String,
     /// The end of the pause that the service asked for.
     paused_until: Option<Instant>,
-    /// Since when every attempt has been throttled or has hit an outage.
+    /// The start of the current run of attempts that were all throttled or hit an outage.
     stalled_since: Option<Instant>,
-    /// Whether the service was ever reached. A wrong address is not worth waiting for.
+    /// Whether the service was ever reached. If not, the address may be wrong, and waiting is
+    /// pointless.
     was_reached: bool,
     /// Whether it ever throttled; only the first time is logged.
     has_throttled: bool,
 }
 
 impl Guard {
-    /// `service` is the label of its metrics, `endpoint` its name in errors, `deadline` that of one
-    /// attempt.
+    /// `service` is the metric label, `endpoint` names the service in errors, and `deadline` limits
+    /// each attempt.
     pub(crate) fn new(
         service: &'static str,
         endpoint: impl Into<String>,
@@ -131,7 +136,7 @@ impl Guard {
     where
         F: Future<Output = Result<T, CallError>>,
     {
-        let began = Instant::now();
+        let started = Instant::now();
         let mut backoff = BACKOFF;
         let mut attempts = 0;
 
@@ -146,7 +151,7 @@ impl Guard {
             }
             let pause =
                 requested_pause(&error).unwrap_or_default() + full_jitter(backoff.next_pause());
-            if attempts == ATTEMPTS_MAX || !self.is_worth_waiting(&error, began, pause) {
+            if attempts == ATTEMPTS_MAX || !self.is_worth_waiting(&error, started, pause) {
                 return Err(error);
             }
 
@@ -154,8 +159,8 @@ impl Guard {
         }
     }
 
-    /// Whether a call that started at `began` should be retried after this pause.
-    fn is_worth_waiting(&self, error: &CallError, began: Instant, pause: Duration) -> bool {
+    /// Whether a call that started at `started` should be retried after this pause.
+    fn is_worth_waiting(&self, error: &CallError, started: Instant, pause: Duration) -> bool {
         let state = self.state();
         let is_within = |since: Instant, limit| since.elapsed() + pause <= limit;
         let is_held_back = error.failure == Failure::Throttled || state.breaker.is_open();
@@ -163,7 +168,8 @@ impl Guard {
         if !error.failure.is_retryable() && !matches!(error.failure, Failure::CircuitOpen(_)) {
             false
         } else if self.workload == Workload::Bulk && is_held_back {
-            // Measured across all calls, or each of thousands would wait in turn.
+            // Measure the wait across all calls. Otherwise each of thousands of calls would wait
+            // the full time in turn.
             state.was_reached
                 && is_within(
                     state.stalled_since.unwrap_or_else(Instant::now),
@@ -172,9 +178,9 @@ impl Guard {
         } else if state.breaker.is_open() {
             false
         } else if error.retry_after.is_some() {
-            is_within(began, RETRY_AFTER_WAIT_MAX)
+            is_within(started, RETRY_AFTER_WAIT_MAX)
         } else {
-            error.failure != Failure::Throttled || is_within(began, THROTTLED_WAIT_MAX)
+            error.failure != Failure::Throttled || is_within(started, THROTTLED_WAIT_MAX)
         }
     }
 
@@ -188,7 +194,7 @@ impl Guard {
     {
         self.admit(call)?;
 
-        let began = Instant::now();
+        let started = Instant::now();
         let result = match dial::timeout_without_lookups(self.deadline, Box::pin(attempt())).await {
             Some(result) => result,
             None => {
@@ -198,7 +204,7 @@ impl Guard {
         };
 
         metrics::histogram!("consigner_sealer_call_seconds", "sealer" => self.service, "call" => call.name)
-            .record(began.elapsed().as_secs_f64());
+            .record(started.elapsed().as_secs_f64());
         self.record(call, &result);
         result
     }
@@ -259,6 +265,7 @@ impl Guard {
         state.breaker.record(now, outage.is_none());
         let is_open = state.breaker.is_open();
         state.was_reached |= outage.is_none();
+        // An outage or throttling starts or continues a stall; any other result ends it.
         state.stalled_since = outage
             .or(throttled)
             .map(|_| state.stalled_since.unwrap_or(now));

@@ -1,9 +1,11 @@
-//! The AWS KMS sealer: data keys come from `GenerateDataKey` and are opened by `Decrypt`.
+//! The AWS KMS sealer: data keys come from `GenerateDataKey` and are unwrapped by `Decrypt`.
 //!
-//! The encryption context {`consigner:cluster-id`, `consigner:data-key-id`} keeps a record from
-//! opening in another cluster or as another data key, and lets a key policy name the cluster.
+//! The encryption context {`consigner:cluster-id`, `consigner:data-key-id`} prevents a record from
+//! being decrypted in another cluster or as another data key, and lets a key policy name the
+//! cluster.
 //!
-//! A key is called in the region of its ARN; a multi-Region key in this node's region first.
+//! Requests go to the region in the key's ARN. For a multi-Region key, this node's region is tried
+//! first.
 
 use super::PlainDataKey;
 use super::aws_kms_calls::{Calls, Decrypted, Enclave, GENERATE, Generated};
@@ -26,15 +28,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// Name of this sealer in [`DataKey::sealer`].
 pub const AWS_KMS_SEALER: &str = "aws-kms";
 
-/// Wraps and opens data keys under a KMS key.
+/// Generates and unwraps data keys under a KMS key.
 pub struct AwsKmsSealer {
     aws: AwsConfig,
     key_id: String,
-    /// KMS in the region of `key_id`.
+    /// The connection to KMS in the region of `key_id`.
     home: Arc<Connection<Client>>,
-    /// KMS in the other regions that data keys name.
+    /// Connections to other regions, for data keys that were wrapped there.
     other_regions: Mutex<HashMap<String, Arc<Connection<Client>>>>,
-    /// The ARN that KMS last reported for `key_id`; an alias can be moved at any time.
+    /// The key ARN that KMS last reported for `key_id`. It can change, because an alias can be
+    /// pointed at another key at any time.
     current: Mutex<Option<String>>,
 }
 
@@ -61,7 +64,8 @@ impl AwsKmsSealer {
         };
         aws.region.get_or_insert_with(|| region.clone());
 
-        // An alias has an ARN too, which is not that of its key.
+        // Only a key ARN identifies the current key. An alias ARN does not, so the key stays
+        // unknown until KMS reports it.
         let current = Mutex::new(
             (key_id.starts_with("arn:") && key_id.contains(":key/")).then(|| key_id.clone()),
         );
@@ -74,7 +78,7 @@ impl AwsKmsSealer {
         })
     }
 
-    fn kms_of(&self, region: &str) -> Arc<Connection<Client>> {
+    fn connection_for(&self, region: &str) -> Arc<Connection<Client>> {
         if region == self.home.region() {
             return Arc::clone(&self.home);
         }
@@ -90,7 +94,7 @@ impl AwsKmsSealer {
         )
     }
 
-    /// Makes a data key that opens here.
+    /// Generates a data key and returns both its wrapped record and its plaintext.
     async fn new_data_key(
         &self,
         cluster_id: ClusterId,
@@ -167,7 +171,7 @@ impl AwsKmsSealer {
         let decrypt_in_region = |region, key| {
             decrypt(
                 Calls {
-                    kms: self.kms_of(region),
+                    kms: self.connection_for(region),
                     key,
                     cluster_id,
                     id,
@@ -185,6 +189,8 @@ impl AwsKmsSealer {
                     Err(home_error) => {
                         let fallback = decrypt_in_region(arn.region, key).await;
                         fallback.map_err(|fallback_error| {
+                            // If there is no replica in this region, the other region's error is
+                            // the relevant one.
                             if home_error.failure == Failure::NotFound {
                                 fallback_error
                             } else {
@@ -223,7 +229,8 @@ impl Sealer for AwsKmsSealer {
         }
     }
 
-    /// The id alone: the replicas of a multi-Region key share it.
+    /// The bare key ID, without region or account, because the replicas of a multi-Region key share
+    /// the ID.
     fn master_id(&self) -> Option<String> {
         let current = self.current();
         let name = current.as_ref().unwrap_or(&self.key_id);
@@ -246,7 +253,8 @@ impl Sealer for AwsKmsSealer {
         }
     }
 
-    /// Generates a throwaway data key: unlike `kms:DescribeKey`, that needs no further permission.
+    /// Finds the current key by generating a throwaway data key. Unlike `kms:DescribeKey`, this
+    /// needs no additional IAM permission.
     fn refresh<'a>(&'a self, cluster_id: &'a ClusterId) -> BoxFuture<'a, Result<(), SealerError>> {
         Box::pin(async move { Ok(self.new_data_key(*cluster_id, [0; 16]).await.map(drop)?) })
     }

@@ -1,5 +1,5 @@
-//! The calls of the AWS KMS sealer. With an enclave's attestation document, KMS encrypts data keys
-//! for that enclave.
+//! The requests that the AWS KMS sealer sends. If a request carries an enclave's attestation
+//! document, KMS returns the data key in an envelope that only that enclave can decrypt.
 
 use crate::keyholder::kms::{KmsFault, encryption_context};
 use crate::keyholder::{Answer, DataKeySecret, Keyholder, KeyholderError, Refusal, Request};
@@ -25,7 +25,8 @@ const DECRYPT: &str = "kms:Decrypt";
 /// The outcome of `Decrypt`; `None` if the ciphertext does not belong to this key and context.
 pub(super) type Decrypted<T> = Result<Option<T>, CallError>;
 
-/// A keyholder in an enclave, with a fresh attestation document: KMS accepts one for five minutes.
+/// A keyholder in an enclave, with a fresh attestation document. KMS accepts a document for only
+/// five minutes.
 pub(super) struct Enclave<'a> {
     keyholder: &'a Keyholder,
     recipient: RecipientInfo,
@@ -55,14 +56,15 @@ impl<'a> Enclave<'a> {
     }
 }
 
-/// A data key as KMS made it.
+/// The result of `GenerateDataKey`: the new data key, its wrapped form, and the ARN of the KMS key
+/// that wrapped it.
 pub(super) struct Generated<T> {
     pub(super) secret: T,
     pub(super) ciphertext: Vec<u8>,
     pub(super) arn: String,
 }
 
-/// The calls about one data key, to one KMS key.
+/// Makes the KMS calls for the data key `id` under the KMS key `key`.
 pub(super) struct Calls {
     pub(super) kms: Arc<Connection<Client>>,
     pub(super) key: String,
@@ -72,23 +74,27 @@ pub(super) struct Calls {
 
 impl Calls {
     pub(super) async fn generate(&self) -> Result<Generated<Zeroizing<[u8; 32]>>, CallError> {
-        self.generated(None, |plaintext, _| self.secret_of(GENERATE, plaintext))
-            .await
+        self.generate_data_key(None, |plaintext, _| {
+            self.check_plaintext(GENERATE, plaintext)
+        })
+        .await
     }
 
-    /// Discards the envelope: an enclave seals only under data keys that it fetched from KMS
-    /// itself.
+    /// Generates a data key for an enclave and returns only its wrapped form. The envelope is
+    /// checked and then discarded, because an enclave seals only under data keys that it fetched
+    /// from KMS itself.
     pub(super) async fn generate_for(
         &self,
         enclave: &Enclave<'_>,
     ) -> Result<Generated<()>, CallError> {
-        let check = |plaintext, envelope| self.envelope_of(GENERATE, plaintext, envelope).map(drop);
-        self.generated(Some(&enclave.recipient), check)
+        let check =
+            |plaintext, envelope| self.check_envelope(GENERATE, plaintext, envelope).map(drop);
+        self.generate_data_key(Some(&enclave.recipient), check)
             .await
             .map_err(with_policy_hint)
     }
 
-    async fn generated<T>(
+    async fn generate_data_key<T>(
         &self,
         recipient: Option<&RecipientInfo>,
         secret: impl Fn(Option<Blob>, Option<Blob>) -> Result<T, CallError>,
@@ -105,7 +111,7 @@ impl Calls {
                 .send()
         };
 
-        let check = |output: GenerateDataKeyOutput| {
+        let parse_output = |output: GenerateDataKeyOutput| {
             let secret = secret(output.plaintext, output.ciphertext_for_recipient)?;
             let (Some(blob), Some(arn)) = (output.ciphertext_blob, output.key_id) else {
                 return Err(
@@ -120,7 +126,7 @@ impl Calls {
         };
 
         self.kms
-            .call_checked(self.call(GENERATE), request, check)
+            .call_checked(self.call(GENERATE), request, parse_output)
             .await
     }
 
@@ -129,7 +135,7 @@ impl Calls {
             let request = self.decrypt_request(&client, ciphertext);
             async {
                 match request.send().await {
-                    Err(error) if is_foreign(&error) => Ok(None),
+                    Err(error) if is_wrong_key_or_context(&error) => Ok(None),
                     result => result.map(Some),
                 }
             }
@@ -137,7 +143,7 @@ impl Calls {
 
         let check = |output: Option<DecryptOutput>| {
             output
-                .map(|it| self.secret_of(DECRYPT, it.plaintext))
+                .map(|response| self.check_plaintext(DECRYPT, response.plaintext))
                 .transpose()
         };
 
@@ -146,14 +152,14 @@ impl Calls {
             .await
     }
 
-    /// Opens the data key in the enclave. The inner error is the keyholder's, and says nothing
-    /// about KMS.
+    /// Decrypts the data key inside the enclave. The inner error comes from the keyholder and does
+    /// not mean that KMS failed.
     pub(super) async fn decrypt_in(
         self,
         enclave: &Enclave<'_>,
         ciphertext: &[u8],
     ) -> Decrypted<Result<(), KeyholderError>> {
-        let is_named = match enclave
+        let image_names_key = match enclave
             .keyholder
             .ask(Request::NamesKmsKey(self.key.clone()))
             .await
@@ -162,18 +168,20 @@ impl Calls {
             Err(error) => return Ok(Some(Err(error))),
         };
 
+        // The enclave can call KMS itself only for a KMS key that is named in its image.
         let decrypted = match KeyArn::parse(&self.key).and_then(|arn| arn.server_name()) {
-            Some(server_name) if is_named => {
-                self.decrypt_from(enclave, ciphertext, &server_name).await
+            Some(server_name) if image_names_key => {
+                self.decrypt_via_relay(enclave, ciphertext, &server_name)
+                    .await
             }
-            Some(_) | None => self.decrypt_for(enclave, ciphertext).await,
+            Some(_) | None => self.decrypt_via_node(enclave, ciphertext).await,
         };
         decrypted.map_err(with_policy_hint)
     }
 
-    /// The node calls KMS and forwards the envelope, so the enclave will not seal under this data
-    /// key.
-    async fn decrypt_for(
+    /// The node calls KMS and forwards the envelope to the enclave. The enclave cannot verify where
+    /// the envelope came from, so it will not seal new keys under this data key.
+    async fn decrypt_via_node(
         &self,
         enclave: &Enclave<'_>,
         ciphertext: &[u8],
@@ -184,7 +192,7 @@ impl Calls {
                 .recipient(enclave.recipient.clone());
             async {
                 match request.send().await {
-                    Err(error) if is_foreign(&error) => Ok(None),
+                    Err(error) if is_wrong_key_or_context(&error) => Ok(None),
                     result => result.map(Some),
                 }
             }
@@ -192,7 +200,13 @@ impl Calls {
 
         let check = |output: Option<DecryptOutput>| {
             output
-                .map(|it| self.envelope_of(DECRYPT, it.plaintext, it.ciphertext_for_recipient))
+                .map(|response| {
+                    self.check_envelope(
+                        DECRYPT,
+                        response.plaintext,
+                        response.ciphertext_for_recipient,
+                    )
+                })
                 .transpose()
         };
 
@@ -214,7 +228,7 @@ impl Calls {
     }
 
     /// The enclave calls KMS, and the node relays the TLS bytes.
-    async fn decrypt_from(
+    async fn decrypt_via_relay(
         &self,
         enclave: &Enclave<'_>,
         ciphertext: &[u8],
@@ -225,8 +239,8 @@ impl Calls {
                 .decrypt_request(&client, ciphertext)
                 .recipient(enclave.recipient.clone());
 
-            // The keyholder writes this host, wherever the endpoint is, and the signature must
-            // cover it.
+            // The keyholder always sends this `Host` header, whichever endpoint is configured, so
+            // the request signature must be computed over the same value.
             let host = server_name.to_owned();
             let request = request.customize().mutate_request(move |http| {
                 http.headers_mut().insert("host", host.clone());
@@ -239,7 +253,7 @@ impl Calls {
 
             async {
                 match relay::through(enclave.keyholder, self.cluster_id, self.id, send).await {
-                    Ok(Err(error)) if is_foreign(&error) => Ok(None),
+                    Ok(Err(error)) if is_wrong_key_or_context(&error) => Ok(None),
                     Ok(result) => result.map(|_| Some(Ok(()))),
                     Err(error) => Ok(Some(Err(error))),
                 }
@@ -266,28 +280,31 @@ impl Calls {
         request.set_encryption_context(Some(encryption_context(&self.cluster_id, &self.id)))
     }
 
-    /// The plaintext, if it has the length of a data key. The original is erased either way.
-    fn secret_of(
+    /// Returns the plaintext if it has the length of a data key. The SDK's buffer is zeroized
+    /// either way.
+    fn check_plaintext(
         &self,
-        name: &'static str,
+        action: &'static str,
         plaintext: Option<Blob>,
     ) -> Result<Zeroizing<[u8; 32]>, CallError> {
-        let secret = <[u8; 32]>::try_from(erased(plaintext).as_slice()).map(Zeroizing::new);
-        secret.map_err(|_| self.malformed(name, "the plaintext is not 32 bytes"))
+        let secret = <[u8; 32]>::try_from(into_zeroizing(plaintext).as_slice()).map(Zeroizing::new);
+        secret.map_err(|_| self.malformed(action, "the plaintext is not 32 bytes"))
     }
 
-    fn envelope_of(
+    // Returns the envelope for the enclave. A response that contains a plaintext is rejected,
+    // because it means that KMS ignored the attestation document.
+    fn check_envelope(
         &self,
-        name: &'static str,
+        action: &'static str,
         plaintext: Option<Blob>,
         envelope: Option<Blob>,
     ) -> Result<Vec<u8>, CallError> {
-        let has_plaintext = !erased(plaintext).is_empty();
+        let has_plaintext = !into_zeroizing(plaintext).is_empty();
         let envelope = envelope.filter(|_| !has_plaintext).map(Blob::into_inner);
-        envelope.ok_or_else(|| self.fault_error(name, KmsFault::NoEnvelope))
+        envelope.ok_or_else(|| self.fault_error(action, KmsFault::NoEnvelope))
     }
 
-    fn fault_error(&self, name: &'static str, fault: KmsFault) -> CallError {
+    fn fault_error(&self, action: &'static str, fault: KmsFault) -> CallError {
         let failure = match fault {
             KmsFault::Dropped | KmsFault::Untrusted | KmsFault::Tls => Failure::Unreachable,
             KmsFault::BadRequest => Failure::Refused,
@@ -297,12 +314,12 @@ impl Calls {
             | KmsFault::BadEnvelope => Failure::Malformed,
         };
 
-        self.call(name)
+        self.call(action)
             .failed(failure, self.kms.endpoint(), Some(fault.to_string()))
     }
 
-    pub(super) fn malformed(&self, name: &'static str, problem: &str) -> CallError {
-        self.call(name).failed(
+    pub(super) fn malformed(&self, action: &'static str, problem: &str) -> CallError {
+        self.call(action).failed(
             Failure::Malformed,
             self.kms.endpoint(),
             Some(problem.to_owned()),
@@ -317,17 +334,19 @@ impl Calls {
     }
 }
 
-fn erased(plaintext: Option<Blob>) -> Zeroizing<Vec<u8>> {
+fn into_zeroizing(plaintext: Option<Blob>) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(plaintext.map(Blob::into_inner).unwrap_or_default())
 }
 
-fn is_foreign(error: &SdkError<DecryptError, HttpResponse>) -> bool {
+fn is_wrong_key_or_context(error: &SdkError<DecryptError, HttpResponse>) -> bool {
     matches!(
         aws::code(error),
         Some("InvalidCiphertextException" | "IncorrectKeyException")
     )
 }
 
+// For an enclave, the key policy can also deny access because of the enclave's measurements, so add
+// those to the hint.
 fn with_policy_hint(mut error: CallError) -> CallError {
     if error.failure == Failure::Denied {
         error

@@ -6,7 +6,7 @@ use aes_gcm::{Aes256Gcm, Key, Nonce, Tag};
 use consigner_base::error::Error;
 use zeroize::Zeroizing;
 
-/// Encrypted secret (32) and authentication tag (16).
+/// The encrypted secret (32 bytes) and the authentication tag (16 bytes).
 pub(super) const CIPHERTEXT_BYTES: usize = 48;
 pub(super) const NONCE_BYTES: usize = 12;
 const SECRET_BYTES: usize = 32;
@@ -60,7 +60,8 @@ impl Cipher {
     }
 }
 
-/// Fills `target` with `parts` one after another; their lengths add up to its own.
+/// Fills `target` with `parts`, one after another. Their total length must equal the length of
+/// `target`.
 pub(super) fn concatenate(target: &mut [u8], parts: &[&[u8]]) {
     debug_assert_eq!(
         target.len(),

@@ -9,17 +9,17 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// 64 digits, `0x` and a line end fit, also in UTF-16; anything longer is not a key file and is not
-/// read into memory.
+/// The size limit of a key file. It leaves room for 64 hex digits, `0x` and a line end, even in
+/// UTF-16. A longer file is not a key file and is not read in full.
 const BYTES_MAX: usize = 256;
 
-/// Why a key file cannot be used. Never holds its content.
+/// Why a key file cannot be used. The error never contains the file's content.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
-    /// The file cannot be read; the cause tells a starting node whether a retry may help.
+    /// The file cannot be read. A starting node inspects the cause to decide whether to retry.
     #[error("cannot read the key file {}", .0.display())]
     Read(PathBuf, #[source] io::Error),
-    /// Stretching a passphrase would get the process killed.
+    /// Deriving a key from the passphrase would exceed the memory limit and get the process killed.
     #[error(transparent)]
     Memory(InsufficientMemory),
     /// Anything else.
@@ -41,7 +41,7 @@ impl KeyFileError {
 }
 
 pub(super) fn create(path: &Path) -> Result<(), KeyFileError> {
-    let failed = |cause| {
+    let create_error = |cause| {
         KeyFileError::Unusable(format!(
             "cannot create the key file {}: {cause}",
             path.display()
@@ -59,7 +59,7 @@ pub(super) fn create(path: &Path) -> Result<(), KeyFileError> {
         "{}\n",
         Zeroizing::new(hex::encode(key.as_slice())).as_str()
     ));
-    crate::file::create_private(path, text.as_bytes()).map_err(failed)
+    crate::file::create_private(path, text.as_bytes()).map_err(create_error)
 }
 
 pub(super) fn read(path: &Path) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {
@@ -78,43 +78,47 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {
     Ok(key)
 }
 
-/// Reads a file that no other user may access, truncated one byte after `bytes_max`.
+/// Reads a file that no other user may access. At most `bytes_max + 1` bytes are read, so that the
+/// caller can detect an oversized file.
 pub(super) fn read_private_file(
     path: &Path,
     bytes_max: usize,
 ) -> Result<Zeroizing<Vec<u8>>, KeyFileError> {
-    let failed = |cause| KeyFileError::Read(path.to_owned(), cause);
-    let (file, metadata) = crate::file::open(path).map_err(failed)?;
+    let read_error = |cause| KeyFileError::Read(path.to_owned(), cause);
+    let (file, metadata) = crate::file::open(path).map_err(read_error)?;
     if !metadata.is_file() {
         return Err(KeyFileError::invalid(path, "is not a regular file"));
     }
-    if let Some(mode) = reader(&metadata).loose_mode(path, &metadata) {
+    if let Some(mode) = presumed_reader(&metadata).loose_mode(path, &metadata) {
         let problem = format!("has mode {mode:03o}; only its owner may have access: chmod 600 it");
         return Err(KeyFileError::invalid(path, &problem));
     }
 
     let limit = bytes_max as u64 + 1;
-    consigner_base::file::read_stream(file.take(limit), limit).map_err(failed)
+    consigner_base::file::read_stream(file.take(limit), limit).map_err(read_error)
 }
 
-/// Root may be checking a configuration for a node's user, who reads through the file's group. The
-/// caller knows that user, and has judged the file for it.
-fn reader(metadata: &Metadata) -> FileUser {
-    let own = FileUser::this_process();
-    if own.uid == 0 && metadata.gid() != 0 {
+/// The user for whom the file's permissions are checked; normally this process's user.
+///
+/// Root may be checking a configuration on behalf of the node's user, who reads the file through
+/// its group. In that case, assume a member of the file's group: the caller knows the real user and
+/// has already checked the file for that user.
+fn presumed_reader(metadata: &Metadata) -> FileUser {
+    let current_user = FileUser::this_process();
+    if current_user.uid == 0 && metadata.gid() != 0 {
         FileUser {
             uid: u32::MAX,
             groups: vec![metadata.gid()],
         }
     } else {
-        own
+        current_user
     }
 }
 
 fn parse_key(content: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
     if let Ok(raw) = <[u8; 32]>::try_from(content) {
-        // 32 letters or digits are half of a key in hexadecimal, or a password: not 32 random
-        // bytes.
+        // 32 printable characters are half of a hexadecimal key, or a password, rather than 32
+        // random bytes, so reject them.
         let text = content.iter().all(u8::is_ascii_graphic);
         return (!text).then(|| Zeroizing::new(raw));
     }

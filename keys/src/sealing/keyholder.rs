@@ -1,8 +1,9 @@
-//! The local sealer of a node with a keyholder: the keyholder has the master keys, and wraps and
-//! unwraps.
+//! The local sealer of a node that has a keyholder. The keyholder holds the master keys, and wraps
+//! and unwraps the data keys.
 //!
-//! The node keeps only their fingerprints. If its configuration names the files, it reads them
-//! whenever the keyholder lacks a key, passes that on and erases it.
+//! The node keeps only the fingerprints of the master keys. If the node is configured with the key
+//! files, it reads them whenever the keyholder lacks a master key, forwards that key, and erases
+//! its own copy.
 
 use super::master_key::{Fingerprint, LOCAL_SEALER, MasterKey};
 use super::record::UnwrapError;
@@ -20,7 +21,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Reads the files of the local sealer. Blocks.
+/// Reads the files of the local sealer. The call blocks the thread.
 pub type ReadLocalSealer = Box<dyn Fn() -> Result<LocalSealer, Error> + Send + Sync>;
 
 /// Takes the place of the local sealer on a node with a keyholder.
@@ -32,15 +33,16 @@ pub struct KeyholderSealer {
 
 struct Files {
     read: ReadLocalSealer,
-    /// As at the start, the current one first.
+    /// The path and fingerprint of each master key as read at startup, the current key first.
     keys: Vec<(PathBuf, Fingerprint)>,
     master_id: Option<String>,
-    /// The keys that were found in the files, and whether in the current one. A passphrase may have
-    /// several variants.
+    /// The fingerprint of each master key derived from the files, and whether it came from the
+    /// current file. One passphrase file can yield several keys, one per variant.
     found: Mutex<BTreeMap<Fingerprint, bool>>,
-    /// Held while the files are read for the keyholder: stretching a passphrase takes much memory.
+    /// Serializes reading the files for the keyholder, because deriving a key from a passphrase
+    /// takes a lot of memory.
     reading: tokio::sync::Mutex<()>,
-    /// The files' stamps when they were last seen to hold these keys.
+    /// The files' stamps from the last time they were confirmed to contain `keys`.
     stamps: Mutex<Vec<Option<Stamp>>>,
 }
 
@@ -57,7 +59,8 @@ impl KeyholderSealer {
         }
     }
 
-    /// For a node that has the files: `local` is what `read` gives now.
+    /// For a node that is configured with the key files. `local` is the current result of calling
+    /// `read`.
     #[must_use]
     pub fn with_files(
         keyholder: Arc<Keyholder>,
@@ -93,8 +96,8 @@ impl KeyholderSealer {
         }
     }
 
-    /// Sends a request. If the keyholder lacks the master key, gives it the one for `data_key` (or
-    /// else the current one) and retries.
+    /// Sends a request. If the keyholder lacks the master key, sends it the key that wraps
+    /// `data_key` (by default, the current key) and retries.
     async fn ask(
         &self,
         request: Request,
@@ -105,10 +108,13 @@ impl KeyholderSealer {
         };
         let _reading = shared.reading.lock().await;
 
-        // The keyholder may still have a key whose file is no longer named, but would not after its
-        // restart.
-        let wanted = data_key.map(MasterKey::fingerprint_in).transpose()?;
-        if wanted.is_none_or(|wanted| lock(&shared.found).contains_key(&wanted)) {
+        // Ask directly only if the master key is known to be in the files. The keyholder may still
+        // hold a key whose file is no longer configured, but relying on that would hide a failure
+        // until the keyholder restarts.
+        let wanted_fingerprint = data_key.map(MasterKey::fingerprint_in).transpose()?;
+        if wanted_fingerprint
+            .is_none_or(|wanted_fingerprint| lock(&shared.found).contains_key(&wanted_fingerprint))
+        {
             match self.keyholder.ask(request.clone()).await {
                 Err(KeyholderError::Refused(Refusal::NoMasterKey)) => {}
                 result => return Ok(result?),
@@ -143,7 +149,8 @@ impl Files {
     ) -> Result<&'l MasterKey, SealerError> {
         let wanted = data_key.map(MasterKey::fingerprint_in).transpose()?;
         let Some(key) = local.key_for(wanted.as_ref()) else {
-            // Report a file that has changed since the start: it can still be restored.
+            // If a file has changed since startup, report that instead, since the operator can
+            // still restore the file.
             self.check()
                 .map_err(|error| SealerError::Config(error.into()))?;
             let data_key = data_key.map(|data_key| data_key.id).unwrap_or_default();
@@ -162,20 +169,22 @@ impl Files {
         Ok(key)
     }
 
-    /// Reads the files only if they were touched.
+    /// Checks that the files still contain the keys read at startup. They are reread only if their
+    /// stamps have changed.
     fn check(&self) -> Result<(), KeyFileError> {
-        let current = stamps(&self.keys);
-        if current == *lock(&self.stamps) {
+        let current_stamps = stamps(&self.keys);
+        if current_stamps == *lock(&self.stamps) {
             return Ok(());
         }
 
-        let found = scrubbed(|| (self.read)().map(|local| local.fingerprints()));
-        let found = found.map_err(|error| KeyFileError::Unusable(error.to_string()))?;
-        if let Some((path, _)) = self.keys.iter().find(|key| !found.contains(key)) {
+        let fingerprints = scrubbed(|| (self.read)().map(|local| local.fingerprints()));
+        let fingerprints =
+            fingerprints.map_err(|error| KeyFileError::Unusable(error.to_string()))?;
+        if let Some((path, _)) = self.keys.iter().find(|key| !fingerprints.contains(key)) {
             return Err(KeyFileError::changed(path));
         }
 
-        *lock(&self.stamps) = current;
+        *lock(&self.stamps) = current_stamps;
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The local sealer: wraps data keys under a key file or passphrase that the operator puts on every
 //! node.
 //!
-//! Previous files only unwrap.
+//! Files configured as previous are used only to unwrap existing data keys.
 
 use super::PlainDataKey;
 use super::key_file::{self, KeyFileError};
@@ -20,7 +20,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-/// Wraps and opens data keys under a key file or a passphrase.
+/// Wraps and unwraps data keys under a key file or a passphrase.
 pub struct LocalSealer {
     current: Arc<MasterFile>,
     previous: Vec<Arc<MasterFile>>,
@@ -28,7 +28,7 @@ pub struct LocalSealer {
 
 struct MasterFile {
     path: PathBuf,
-    /// The key that wraps.
+    /// The master key derived from the file as saved. Only this key wraps new data keys.
     key: MasterKey,
     passphrase: Option<DerivedKeys>,
 }
@@ -38,7 +38,8 @@ struct DerivedKeys {
     cluster_id: ClusterId,
     digest: Slot,
     is_plain: bool,
-    /// The keys of its other variants, derived when no known key fits a data key.
+    /// The master keys of the passphrase's other variants. They are derived lazily, when no known
+    /// key matches a data key.
     others: Vec<OnceLock<MasterKey>>,
 }
 
@@ -51,7 +52,7 @@ impl LocalSealer {
 
     /// Reads a key file: 32 raw bytes, or 64 hexadecimal digits with an optional `0x` and line end.
     pub fn from_key_file(path: &Path) -> Result<Self, KeyFileError> {
-        Ok(Self::of(path, MasterKey::from_key_file(path)?, None))
+        Ok(Self::new(path, MasterKey::from_key_file(path)?, None))
     }
 
     /// Reads a passphrase of at least 16 bytes (a line end does not count) and stretches it with
@@ -59,7 +60,7 @@ impl LocalSealer {
     /// calling thread.
     pub fn from_passphrase_file(path: &Path, cluster_id: &ClusterId) -> Result<Self, KeyFileError> {
         let passphrase = scrubbed(|| Passphrase::read(path))?;
-        let key = stretched(passphrase.variants.first(), cluster_id);
+        let key = derive_master_key(passphrase.variants.first(), cluster_id);
         let derived = DerivedKeys {
             cluster_id: *cluster_id,
             digest: scrubbed(|| Arena::new().store(&passphrase.digest())),
@@ -72,10 +73,10 @@ impl LocalSealer {
                 .collect(),
         };
 
-        Ok(Self::of(path, key, Some(derived)))
+        Ok(Self::new(path, key, Some(derived)))
     }
 
-    fn of(path: &Path, key: MasterKey, passphrase: Option<DerivedKeys>) -> Self {
+    fn new(path: &Path, key: MasterKey, passphrase: Option<DerivedKeys>) -> Self {
         let file = MasterFile {
             path: path.to_owned(),
             key,
@@ -100,8 +101,8 @@ impl LocalSealer {
         })
     }
 
-    /// Also opens what `older` can open; new data keys are wrapped under this sealer's own key
-    /// only.
+    /// Adds the keys of `older` as previous keys, which only unwrap. New data keys are still
+    /// wrapped under this sealer's own key.
     #[must_use]
     pub fn with_previous(mut self, older: Self) -> Self {
         self.previous.push(older.current);
@@ -115,12 +116,13 @@ impl LocalSealer {
         hex::encode(self.current.key.fingerprint())
     }
 
-    /// Makes a random data key for a cluster: wrapped for the replicated state, and open for use.
+    /// Generates a random data key for a cluster. Returns its wrapped record for the replicated
+    /// state, and its plaintext.
     pub fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), Error> {
         self.current.key.new_data_key(cluster_id)
     }
 
-    /// Opens a wrapped data key of a cluster.
+    /// Decrypts a wrapped data key of a cluster.
     pub fn unwrap_data_key(
         &self,
         data_key: &DataKey,
@@ -138,8 +140,8 @@ impl LocalSealer {
         master.unwrap(data_key, cluster_id)
     }
 
-    /// The master key that opens a data key, or the current one. Blocks while it tries variants of
-    /// a passphrase.
+    /// The master key with the `wanted` fingerprint, or the current key if none is given. May block
+    /// while deriving keys from other variants of a passphrase.
     pub(super) fn key_for(&self, wanted: Option<&Fingerprint>) -> Option<&MasterKey> {
         let Some(wanted) = wanted else {
             return Some(&self.current.key);
@@ -147,11 +149,11 @@ impl LocalSealer {
 
         self.files()
             .take_while(|_| self.master_key(wanted).is_none())
-            .for_each(|file| file.search(wanted));
+            .for_each(|file| file.try_variants(wanted));
         Some(self.master_key(wanted)?.1)
     }
 
-    /// Whether the current file has this master key, in any variant that is known.
+    /// Whether this master key comes from the current file, in any variant derived so far.
     pub(super) fn is_current_key(&self, fingerprint: &Fingerprint) -> bool {
         self.master_key(fingerprint)
             .is_some_and(|(file, _)| Arc::ptr_eq(file, &self.current))
@@ -168,19 +170,22 @@ impl LocalSealer {
         std::iter::once(&self.current).chain(&self.previous)
     }
 
-    /// Every file's own key comes before any variant, so that `rewrap` moves from a file with a
-    /// byte-order mark to a plain one.
+    /// Finds a master key and its file by fingerprint. The primary keys of all files are searched
+    /// before any variant. If a passphrase moves from a file with a byte-order mark to a plain one,
+    /// the old key is thus attributed to the previous file, and `rewrap` replaces it.
     fn master_key(&self, fingerprint: &Fingerprint) -> Option<(&Arc<MasterFile>, &MasterKey)> {
-        let own = self.files().map(|file| (file, &file.key));
-        let others = self
+        let primary_keys = self.files().map(|file| (file, &file.key));
+        let variant_keys = self
             .files()
-            .flat_map(|file| file.other_keys().map(move |key| (file, key)));
-        own.chain(others)
+            .flat_map(|file| file.variant_keys().map(move |key| (file, key)));
+        primary_keys
+            .chain(variant_keys)
             .find(|(_, key)| key.fingerprint() == *fingerprint)
     }
 
-    /// Tries the other variants of the passphrases for a data key that no known master key fits.
-    async fn search(&self, data_key: &DataKey) {
+    /// If no known master key matches the data key, derives keys from the other variants of the
+    /// passphrases.
+    async fn try_variants(&self, data_key: &DataKey) {
         let Ok(fingerprint) = MasterKey::fingerprint_in(data_key) else {
             return;
         };
@@ -188,13 +193,14 @@ impl LocalSealer {
         for file in self.files().filter(|file| file.passphrase.is_some()) {
             if self.master_key(&fingerprint).is_none() {
                 let file = Arc::clone(file);
-                let _ignored = tokio::task::spawn_blocking(move || file.search(&fingerprint)).await;
+                let _ignored =
+                    tokio::task::spawn_blocking(move || file.try_variants(&fingerprint)).await;
             }
         }
     }
 }
 
-fn stretched(passphrase: &[u8], cluster_id: &ClusterId) -> MasterKey {
+fn derive_master_key(passphrase: &[u8], cluster_id: &ClusterId) -> MasterKey {
     scrubbed(|| MasterKey::new(&passphrase::key_of(passphrase, cluster_id)))
 }
 
@@ -205,16 +211,16 @@ impl MasterFile {
             .is_none_or(|derived| derived.is_plain)
     }
 
-    fn other_keys(&self) -> impl Iterator<Item = &MasterKey> {
+    fn variant_keys(&self) -> impl Iterator<Item = &MasterKey> {
         self.passphrase
             .iter()
             .flat_map(|derived| &derived.others)
             .filter_map(OnceLock::get)
     }
 
-    /// Stretches one variant after the other until one fits, each at most once in the life of the
-    /// process.
-    fn search(&self, fingerprint: &Fingerprint) {
+    /// Derives keys from the passphrase's other variants until one has this fingerprint. Each
+    /// variant is derived at most once per process.
+    fn try_variants(&self, fingerprint: &Fingerprint) {
         let Some(DerivedKeys {
             cluster_id,
             digest,
@@ -245,7 +251,7 @@ impl MasterFile {
 
         for ((variant, bytes), other) in passphrase.variants.iter().skip(1).zip(others) {
             if other
-                .get_or_init(|| stretched(bytes, cluster_id))
+                .get_or_init(|| derive_master_key(bytes, cluster_id))
                 .fingerprint()
                 == *fingerprint
             {
@@ -280,8 +286,9 @@ impl Sealer for LocalSealer {
         self.fingerprint()
     }
 
-    /// Another node may have saved the same passphrase as different bytes, so members are compared
-    /// by what they can open.
+    /// `None` for a passphrase file that is not plain: another node may have saved the same
+    /// passphrase as different bytes. Such members are compared by the data keys that they can
+    /// unwrap instead.
     fn master_id(&self) -> Option<String> {
         self.current.is_plain().then(|| self.fingerprint())
     }
@@ -316,7 +323,7 @@ impl Sealer for LocalSealer {
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<PlainDataKey, SealerError>> {
         Box::pin(async move {
-            self.search(data_key).await;
+            self.try_variants(data_key).await;
             Ok(self.unwrap_data_key(data_key, cluster_id)?)
         })
     }

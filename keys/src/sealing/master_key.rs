@@ -1,8 +1,9 @@
 //! The key of a key file or passphrase, and the data keys that it wraps.
 //!
 //! Wrapped form, version 1, 85 bytes: version (1), fingerprint of the key file (8), cluster id
-//! (16), nonce (12), encrypted data key (32), tag (16). Fingerprint and cluster id are
-//! authenticated but not encrypted, to tell a wrong file or cluster from damage.
+//! (16), nonce (12), encrypted data key (32), tag (16). The fingerprint and cluster id are
+//! authenticated but not encrypted, so that a wrong key file or cluster can be distinguished from a
+//! damaged record.
 
 use super::PlainDataKey;
 use super::cipher::{self, CIPHERTEXT_BYTES, Cipher, NONCE_BYTES};
@@ -73,7 +74,8 @@ impl MasterKey {
         Ok(Wrapped::parse(data_key)?.fingerprint)
     }
 
-    /// Makes a random data key for a cluster: wrapped for the replicated state, and open for use.
+    /// Generates a random data key for a cluster. Returns its wrapped record for the replicated
+    /// state, and its plaintext.
     pub fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), Error> {
         let id: [u8; 16] = random()?;
         let secret = Zeroizing::new(random::<32>()?);
@@ -101,7 +103,7 @@ impl MasterKey {
         Ok((data_key, PlainDataKey::new(id, *cluster_id, &secret)))
     }
 
-    /// Opens a data key that it wrapped for a cluster.
+    /// Decrypts a data key that this master key wrapped for the cluster.
     pub fn unwrap(
         &self,
         data_key: &DataKey,
@@ -172,7 +174,7 @@ impl Wrapped {
     }
 }
 
-/// One-way and short: eight bytes of a hash of 32 random bytes reveal nothing about them.
+/// The first eight bytes of a hash of the key. They reveal nothing about a random 32-byte key.
 pub(super) fn fingerprint(key: &[u8; 32]) -> Fingerprint {
     let mut hash: [u8; 32] = Sha256::new()
         .chain_update(b"consigner key file fingerprint")

@@ -45,20 +45,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub use vault_transit::{VAULT_TRANSIT_SEALER, VaultTransitSealer};
 use zeroize::Zeroizing;
 
-/// Layout of associated data and ciphertext that this version writes and the only one that it
-/// reads.
+/// The version of the layout of associated data and ciphertext. This release writes and reads only
+/// this version.
 pub const SEALED_KEY_FORMAT: u8 = 1;
 
-/// The most keys that one opened data key may seal.
+/// The most keys that a data key may seal each time it is unwrapped.
 //= NIST SP 800-38D section 8.3: at most 2^32 invocations per key with random nonces of 96 bits.
-// Counted per opening, so 2^20 leaves room for 4,096 openings (restarts times nodes) of one data
-// key.
+// The count restarts whenever a node unwraps the data key, so 2^20 leaves room for 4,096 unwraps
+// (restarts times nodes).
 pub const SEALS_PER_DATA_KEY_MAX: u64 = 1 << 20;
 
 const SEALED_KEY_LABEL: &[u8; 20] = b"consigner sealed key";
 const SEALED_KEY_CONTEXT_BYTES: usize = 20 + 1 + ClusterId::LENGTH + PublicKey::LENGTH + 16;
 
-/// An opened data key, in locked memory, bound to its cluster.
+/// An unwrapped data key, in locked memory, bound to its cluster.
 pub struct PlainDataKey {
     id: [u8; 16],
     cluster_id: ClusterId,
@@ -78,13 +78,11 @@ impl PlainDataKey {
         }
     }
 
-    /// Its id in the replicated state.
     #[must_use]
     pub const fn id(&self) -> &[u8; 16] {
         &self.id
     }
 
-    /// The cluster for which it was made.
     #[must_use]
     pub const fn cluster_id(&self) -> &ClusterId {
         &self.cluster_id
@@ -94,7 +92,8 @@ impl PlainDataKey {
         self.secret.read()
     }
 
-    /// Expands the key once; worth keeping while many records are opened, and erased when dropped.
+    /// Expands the AES key schedule. Keep the result when unsealing many records; it is erased when
+    /// dropped.
     pub(crate) fn cipher(&self) -> Cipher {
         Cipher::new(&self.secret.read())
     }
@@ -130,8 +129,8 @@ pub fn seal(
     seal_as(secret.public_key(), data_key, secret)
 }
 
-/// Seals under a given public key; tests use it for a mismatched record, which [`seal`] never
-/// makes.
+/// Seals a secret under the given public key without checking that they match. Tests use this to
+/// build a mismatched record, which [`seal`] never produces.
 fn seal_as(
     public_key: PublicKey,
     data_key: &PlainDataKey,
@@ -150,8 +149,8 @@ fn seal_as(
     })
 }
 
-/// Opens a sealed key. Does not derive the public key (113 us): the keyring compares it before the
-/// first signature.
+/// Decrypts a sealed key. The public key is not derived here, which saves 113 us; the keyring
+/// checks it before the first signature.
 pub fn unseal(
     data_key: &PlainDataKey,
     cluster_id: &ClusterId,
@@ -211,8 +210,8 @@ pub(crate) fn missing_data_key(sealed: &SealedKey) -> Error {
     ))
 }
 
-/// Moves a key to another data key, each in its own cluster. The new record is verified, as the old
-/// one will be lost.
+/// Re-encrypts a key under another data key, which may belong to another cluster. The new record is
+/// verified by unsealing it, because the old one will be discarded.
 pub fn reseal(
     sealed: &SealedKey,
     from: &PlainDataKey,
@@ -232,8 +231,8 @@ pub fn reseal(
     Ok(resealed)
 }
 
-/// The master key that a data key needs: a fingerprint, a KMS key or a key in Vault. `None` if this
-/// build cannot tell.
+/// The master key needed to unwrap a data key: a fingerprint, a KMS key or a key in Vault. `None`
+/// if this build cannot parse the record.
 #[must_use]
 pub fn master_key_of(data_key: &DataKey) -> Option<String> {
     #[cfg(feature = "aws")]
@@ -248,8 +247,8 @@ pub fn master_key_of(data_key: &DataKey) -> Option<String> {
     MasterKey::fingerprint_in(data_key).ok().map(hex::encode)
 }
 
-/// Associated data of a sealed key; all parts have fixed lengths, so no two contexts share their
-/// bytes.
+/// The associated data of a sealed key. All parts have fixed lengths, so different inputs never
+/// produce the same bytes.
 fn sealed_key_context(
     format: u8,
     cluster_id: &ClusterId,

@@ -1,7 +1,7 @@
 //! A passphrase instead of a key file, stretched with scrypt.
 //!
-//! The salt is the cluster id: every node must derive the same key without having met another, and
-//! no two clusters share a salt.
+//! The salt is the cluster id, because every node must derive the same key without contacting
+//! another, and no two clusters may share a salt.
 
 use super::key_file::{self, KeyFileError};
 use crate::secret_file::{SecretFile, Variants};
@@ -10,8 +10,8 @@ use sha2::{Digest as _, Sha256};
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// The cost of each passphrase guess, which we pay once per start: 128 MiB and about 0.4 s on one
-/// core.
+/// The scrypt parameters: 128 MiB and about 0.4 s on one core. An attacker pays this for each
+/// guess, and a node once at startup.
 //= OWASP Password Storage Cheat Sheet: scrypt with N=2^17, r=8, p=1
 const LOG_N: u8 = 17;
 const R: u32 = 8;
@@ -27,9 +27,9 @@ const PASSPHRASE_BYTES_MAX: usize = 1024;
 
 const SALT_LABEL: &[u8; 29] = b"consigner passphrase, scrypt:";
 
-/// A passphrase file. Its master key derives from the bytes as saved, including whatever an editor
-/// added: a node of an earlier version knows no other variant, and must open what this one wraps.
-/// The other variants only unwrap.
+/// A passphrase file. Its master key is derived from the bytes as saved, including anything an
+/// editor added, because nodes of earlier releases know no other variant and must be able to unwrap
+/// what this node wraps. The other variants are used only to unwrap.
 pub(super) struct Passphrase {
     pub(super) variants: Variants,
     /// Whether the file is exactly one line of text, or is not text at all.
@@ -56,7 +56,8 @@ impl Passphrase {
         })
     }
 
-    /// Detects a changed passphrase without the cost of stretching it. As secret as the passphrase.
+    /// A fast hash for detecting a changed passphrase without running scrypt. It must be kept as
+    /// secret as the passphrase.
     pub(super) fn digest(&self) -> Zeroizing<[u8; 32]> {
         Zeroizing::new(Sha256::digest(self.variants.first()).into())
     }

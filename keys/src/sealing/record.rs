@@ -3,10 +3,10 @@
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
 
-/// Why a wrapped data key does not open here. Retrying does not help.
+/// Why this node cannot unwrap a data key. Retrying does not help.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnwrapError {
-    /// Another kind of sealer wrapped it.
+    /// The data key was wrapped by another kind of sealer.
     #[error(
         "data key {} was wrapped by the sealer {sealer:?}, not by {own:?}",
         hex::encode(data_key)
@@ -16,7 +16,7 @@ pub enum UnwrapError {
         data_key: [u8; 16],
         /// The sealer that wrapped it.
         sealer: String,
-        /// The sealer that was asked to open it.
+        /// The sealer that was asked to unwrap the data key.
         own: &'static str,
     },
     /// Truncated or padded.
@@ -30,7 +30,7 @@ pub enum UnwrapError {
         /// Bytes found.
         got: usize,
     },
-    /// Written by a later version.
+    /// The record was written by a newer release.
     #[error(
         "data key {} has format {format}; this version reads {own}",
         hex::encode(data_key)
@@ -43,7 +43,7 @@ pub enum UnwrapError {
         /// The format that this version reads.
         own: u8,
     },
-    /// This node has another key file or passphrase than the one that wrapped it.
+    /// This node's key file or passphrase differs from the one that wrapped the data key.
     #[error(
         "data key {} was wrapped under the key file with fingerprint {wrapped}, this node's has {own}: \
          place the same key file or passphrase on every node, and name older ones as previous",
@@ -81,22 +81,23 @@ pub enum UnwrapError {
     },
 }
 
-/// The wrapped bytes after the version, if the record is one of this kind and version.
+/// Checks that the record has the expected sealer kind and version, and returns the bytes after the
+/// version.
 pub(super) fn body<'a>(
     data_key: &'a DataKey,
-    own: &'static str,
+    expected_sealer: &'static str,
     version: u8,
 ) -> Result<&'a [u8], UnwrapError> {
     let id = data_key.id;
-    if data_key.sealer != own {
+    if data_key.sealer != expected_sealer {
         return Err(UnwrapError::OtherSealer {
             data_key: id,
             sealer: data_key.sealer.clone(),
-            own,
+            own: expected_sealer,
         });
     }
 
-    // Check the version before the length: a later version may have a different one.
+    // Check the version before the length, because a newer format may have a different length.
     match data_key.wrapped.split_first() {
         None => Err(malformed(data_key)),
         Some((format, body)) if *format == version => Ok(body),
@@ -111,8 +112,8 @@ pub(super) fn body<'a>(
 /// A data key that KMS or Vault wrapped: version (1), cluster id (16), length of the master key's
 /// name (2, big endian), that name, and the service's ciphertext.
 ///
-/// The name says which master key opens the record, whatever is configured by now. The cluster id
-/// tells a foreign record from a damaged one.
+/// The name identifies the master key that can unwrap the record, even if the configuration has
+/// changed since. The cluster id distinguishes another cluster's record from a damaged one.
 #[cfg(any(feature = "aws", feature = "vault"))]
 pub(super) struct RemoteRecord<'a> {
     pub(super) cluster_id: ClusterId,

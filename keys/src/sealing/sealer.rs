@@ -1,7 +1,7 @@
 //! The interface of all sealers: wrap new data keys and unwrap existing ones.
 //!
-//! All configured sealers unwrap; only the one in use wraps. A wrapped data key is bound to its
-//! cluster and its own id.
+//! Any configured sealer can unwrap data keys, but only the sealer in use wraps new ones. A wrapped
+//! data key is bound to its cluster and its own id.
 
 use super::{KeyFileError, PlainDataKey, UnwrapError};
 use crate::keyholder::{DataKeySecret, Keyholder, KeyholderError, Parcel};
@@ -14,23 +14,23 @@ use futures::future::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
 
-/// Wraps and opens data keys under a master key that is stored elsewhere.
+/// Wraps and unwraps data keys under a master key that is stored elsewhere.
 pub trait Sealer: Send + Sync {
     /// `local`, `aws-kms` or `vault-transit`, as in [`DataKey::sealer`].
     fn kind(&self) -> &'static str;
 
-    /// The current master key, for display: a fingerprint, the id of a KMS key, a path in Vault. No
-    /// secret.
+    /// The current master key, for display: a fingerprint, the ID of a KMS key, or a path in Vault.
+    /// It contains no secret.
     fn master(&self) -> String;
 
-    /// The current master key as every node names it, however its configuration spells it; `None`
-    /// while it is not known.
+    /// An identifier of the current master key that is the same on every node, however each node's
+    /// configuration refers to the key. `None` while it is not known.
     fn master_id(&self) -> Option<String> {
         Some(self.master())
     }
 
-    /// Checks that the files read at the start are unchanged, or only the file that opens the given
-    /// data key. Blocks on the file system.
+    /// Checks that the files read at startup are unchanged. With a data key, checks only the file
+    /// that unwraps it. Blocks on the file system.
     fn check_files(&self, _only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
         Ok(())
     }
@@ -40,24 +40,24 @@ pub trait Sealer: Send + Sync {
         false
     }
 
-    /// Whether a data key is wrapped under the current master key; if not, `rewrap` has something
-    /// to do.
+    /// Whether a data key is wrapped under the current master key. If not, `rewrap` replaces it.
     fn is_current(&self, data_key: &DataKey) -> bool;
 
-    /// Asks the service which master key is current, for [`is_current`](Self::is_current): an alias
-    /// may have been moved, a key rotated. To be called before `rewrap` decides; a local sealer has
-    /// nothing to ask.
+    /// Asks the service which master key is current, since an alias may have been moved or a key
+    /// rotated. Call this before `rewrap` relies on [`is_current`](Self::is_current). It does
+    /// nothing for the local sealer.
     fn refresh<'a>(&'a self, _cluster_id: &'a ClusterId) -> BoxFuture<'a, Result<(), SealerError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// Makes a random data key for a cluster: wrapped for the replicated state, and open for use.
+    /// Generates a random data key for a cluster. Returns its wrapped record for the replicated
+    /// state, and its plaintext.
     fn generate<'a>(
         &'a self,
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<(DataKey, PlainDataKey), SealerError>>;
 
-    /// Opens a wrapped data key of a cluster.
+    /// Decrypts a wrapped data key of a cluster.
     fn unwrap<'a>(
         &'a self,
         data_key: &'a DataKey,
@@ -73,7 +73,8 @@ pub trait Sealer: Send + Sync {
         self.refresh(cluster_id)
     }
 
-    /// Makes a data key that [`open_in`](Self::open_in) opens.
+    /// Generates a data key on a node with a keyholder. Only the wrapped record is returned; unwrap
+    /// it with [`open_in`](Self::open_in).
     fn generate_for<'a>(
         &'a self,
         _keyholder: &'a Keyholder,
@@ -82,8 +83,8 @@ pub trait Sealer: Send + Sync {
         Box::pin(async move { Ok(self.generate(cluster_id).await?.0) })
     }
 
-    /// Opens a data key in a keyholder. Unless the sealer has a better way, it passes through this
-    /// process.
+    /// Makes a data key available in the keyholder. By default it is unwrapped in this process and
+    /// forwarded; a sealer can override this to keep the plaintext out of the node.
     fn open_in<'a>(
         &'a self,
         keyholder: &'a Keyholder,
@@ -94,7 +95,7 @@ pub trait Sealer: Send + Sync {
     }
 }
 
-/// Opens a data key in the keyholder, and erases it here.
+/// Sends an unwrapped data key to the keyholder, and erases this process's copy.
 pub(super) async fn pass_on(plain: PlainDataKey, keyholder: &Keyholder) -> Result<(), SealerError> {
     let cluster_id = *plain.cluster_id();
     let id = *plain.id();
@@ -107,11 +108,10 @@ pub(super) async fn pass_on(plain: PlainDataKey, keyholder: &Keyholder) -> Resul
         .await?)
 }
 
-/// Why a data key could not be made or opened. Names calls and keys, never secrets.
+/// Why a data key could not be generated or unwrapped. Messages name calls and keys, never secrets.
 #[derive(Debug, thiserror::Error)]
 pub enum SealerError {
-    /// The record does not open here: damaged, another cluster's, another master key's, another
-    /// sealer's.
+    /// The record is damaged, or belongs to another cluster, master key or sealer.
     #[error(transparent)]
     Record(#[from] UnwrapError),
     /// The system gave no randomness for a new data key.
@@ -123,7 +123,7 @@ pub enum SealerError {
     /// A call to the service failed.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// The keyholder is gone, or refuses.
+    /// The keyholder is unavailable or refused the request.
     #[error(transparent)]
     Keyholder(#[from] KeyholderError),
 }
@@ -145,13 +145,13 @@ impl SealerError {
 /// The configured sealers, one of each kind, and which of them is in use.
 #[derive(Clone)]
 pub struct Sealers {
-    /// The first is in use.
+    /// The first entry is the sealer in use.
     all: Vec<Arc<dyn Sealer>>,
 }
 
 impl Sealers {
-    /// `in_use` wraps new data keys; `others` only open. Of several sealers of one kind the first
-    /// counts.
+    /// `in_use` wraps new data keys; `others` only unwrap. If several sealers have the same kind,
+    /// the first is used.
     #[must_use]
     pub fn new(in_use: Arc<dyn Sealer>, others: Vec<Arc<dyn Sealer>>) -> Self {
         let mut all = vec![in_use];
@@ -171,7 +171,7 @@ impl Sealers {
         self.all.iter().find(|sealer| sealer.kind() == kind)
     }
 
-    /// All of them, the one in use first.
+    /// All sealers, starting with the one in use.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<dyn Sealer>> {
         self.all.iter()
     }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-/// Keystores in a directory (or one keystore file), with the place of their passwords.
+/// A directory of keystores (or one keystore file), and where to find their passwords.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirectorySource {
     /// The directory; the client's layout is recognised.
@@ -27,8 +27,8 @@ impl DirectorySource {
     #[must_use]
     pub fn password_paths(&self) -> Vec<PathBuf> {
         match &self.passwords {
-            // Clients keep passwords beside the keystores. Those below the keystores' own path are
-            // scanned with it.
+            // Clients keep password folders next to the keystore directory. Folders inside that
+            // directory need not be listed, because they are scanned with it.
             Passwords::Beside => {
                 let beside = match self.keystores.parent() {
                     Some(parent) if self.keystores.file_name().is_some() => parent.to_owned(),
@@ -43,7 +43,7 @@ impl DirectorySource {
         }
     }
 
-    /// As [`Self::read_with`], with a warning for files that other users can read: for an
+    /// Like [`Self::read_with`], but only warns about files that other users can read. Meant for an
     /// operator's own machine.
     pub fn read(&self) -> Result<Vec<Candidate>, SourceError> {
         self.read_with(LoosePermissions::Warn)
@@ -61,7 +61,7 @@ impl DirectorySource {
         let mut scan = Scan {
             finder: self.passwords.finder(&roots, loose)?,
             definitions: Definitions::read(&roots)?,
-            is_named: self.keystores.is_file(),
+            is_single_file: self.keystores.is_file(),
             loose,
             loose_keystores: Vec::new(),
         };
@@ -79,7 +79,7 @@ impl DirectorySource {
 
         refuse_copies_in_use(&mut candidates);
         if matches!(scan.finder, PasswordFinder::One(_)) {
-            // One file serves all: warn about it once.
+            // All keystores share one password file, so warn about it only once.
             let warned = candidates
                 .iter_mut()
                 .filter(|candidate| !candidate.warnings.is_empty());
@@ -109,7 +109,7 @@ fn roots(file: &KeystoreFile) -> impl Iterator<Item = &Path> {
     std::iter::once(file.root.as_path()).chain(above)
 }
 
-/// A key that another signer has locked is not read from a copy of its keystore either.
+/// If another signer has locked a key's keystore, also refuses all other copies of that key.
 fn refuse_copies_in_use(candidates: &mut [Candidate]) {
     let mut in_use = HashMap::new();
     for candidate in candidates.iter() {
@@ -134,9 +134,9 @@ fn refuse_copies_in_use(candidates: &mut [Candidate]) {
 struct Scan {
     finder: PasswordFinder,
     definitions: Definitions,
-    /// Whether the source is one keystore, not a directory where it was found: it is then taken
-    /// even if disabled.
-    is_named: bool,
+    /// Whether the source is a single keystore file rather than a directory. Such a keystore is
+    /// imported even if it is disabled.
+    is_single_file: bool,
     loose: LoosePermissions,
     /// Keystores that others can read, with their modes; they get one warning together.
     loose_keystores: Vec<(PathBuf, u32)>,
@@ -193,7 +193,7 @@ impl Scan {
     ) -> Result<Option<Keystore>, SourceError> {
         let content = match files::read(path, bytes_max as u64) {
             Err(SourceError::TooLarge(..))
-                if files::head(path).is_some_and(|head| begins_something_else(&head)) =>
+                if files::head(path).is_some_and(|head| starts_like_other_document(&head)) =>
             {
                 return Ok(None);
             }
@@ -204,7 +204,7 @@ impl Scan {
             Err(KeystoreError::Structure(_))
                 if content
                     .text(path)
-                    .is_ok_and(|json| is_something_else(&json)) =>
+                    .is_ok_and(|json| is_other_document(&json)) =>
             {
                 return Ok(None);
             }
@@ -223,7 +223,7 @@ impl Scan {
         file: &KeystoreFile,
         public_key: Option<&PublicKey>,
     ) -> Result<passwords::FoundPassword, SourceError> {
-        if !self.is_named {
+        if !self.is_single_file {
             self.definitions.check(file, public_key)?;
         }
         lock::check(&file.path)?;
@@ -237,9 +237,9 @@ impl Scan {
     }
 }
 
-/// A JSON list (public keys, deposit data), an interchange, or an answer of a key manager:
-/// operators keep them beside their keystores.
-fn is_something_else(json: &str) -> bool {
+/// Whether the JSON is a document that operators often keep next to their keystores: a list (public
+/// keys, deposit data), an interchange file, or a key manager API response.
+fn is_other_document(json: &str) -> bool {
     serde_json::from_str::<Value>(json).is_ok_and(|document| {
         let interchange = document
             .pointer("/metadata/interchange_format_version")
@@ -249,9 +249,9 @@ fn is_something_else(json: &str) -> bool {
     })
 }
 
-/// Like [`is_something_else`], for the start of a file too large to be a keystore, such as a
+/// Like [`is_other_document`], for the start of a file too large to be a keystore, such as a
 /// history.
-fn begins_something_else(head: &str) -> bool {
+fn starts_like_other_document(head: &str) -> bool {
     let fields = ["\"interchange_format_version\"", "\"data\""];
     head.trim_start().starts_with('[')
         || fields.iter().any(|field| head.contains(field)) && !head.contains("\"crypto\"")

@@ -1,6 +1,7 @@
 //! Finds what looks like a key or a history in the directories of the sources, but was not read.
 //!
-//! Such files are named and never imported: their keys may be retired, or sign elsewhere.
+//! Such files are reported but never imported, because their keys may be retired or in use by
+//! another signer.
 
 use super::definitions::{self, Definitions};
 use super::layout::{
@@ -16,15 +17,15 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// Bounds the search of a source that lies above much else. A key may have a folder, a keystore, a
-/// password and a lock.
+/// Limits the search when a source directory contains many unrelated files. Each key may have four
+/// entries: a folder, a keystore, a password and a lock.
 const ENTRIES_MAX: usize = 4 * KEYSTORES_MAX;
 
 /// Smaller files cannot hold a key configuration. Skipping them also avoids opening most password
 /// files.
 const FILE_BYTES_MIN: u64 = 70;
 
-/// Every type of key configuration has one of these.
+/// Every type of key configuration contains one of these fields.
 const CONFIGURATION_FIELDS: &[&str] = &["privateKey", "keystoreFile", "keyPath", "secretName"];
 
 /// What a file that was not read appears to be.
@@ -32,7 +33,7 @@ const CONFIGURATION_FIELDS: &[&str] = &["privateKey", "keystoreFile", "keyPath",
 pub enum LeftoverKind {
     /// A keystore.
     Keystore,
-    /// A keystore that Lighthouse's definitions name, wherever it is.
+    /// A keystore listed in Lighthouse's `validator_definitions.yml`, wherever it is stored.
     Defined,
     /// A key configuration of Web3Signer.
     Configuration,
@@ -40,7 +41,7 @@ pub enum LeftoverKind {
     History,
     /// An archive.
     Archive,
-    /// A file or directory that was not looked into.
+    /// A file or directory that could not be searched.
     Unsearched,
 }
 
@@ -127,7 +128,8 @@ impl LeftoverSearch {
                 .extend(KeyConfigSource { directory }.named_files());
         }
 
-        // Links, and sources within each other, lead to one file by several paths.
+        // Compare canonical paths: symlinks and nested sources can lead to one file by several
+        // paths.
         let mut seen: HashSet<PathBuf> = self
             .known_files
             .iter()

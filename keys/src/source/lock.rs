@@ -19,7 +19,7 @@ use std::time::Duration;
 /// Lodestar's library treats a lock as abandoned when it has not been touched for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 
-/// Refuses a keystore that another signer is using: both would sign.
+/// Refuses a keystore that another signer is using, because two signers with one key risk slashing.
 pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
     if is_locked(keystore) {
         return Err(SourceError::InUse {
@@ -45,7 +45,7 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
         })
     };
     if metadata.is_dir() {
-        // A time in the future comes from another machine's clock.
+        // A modification time in the future is due to another machine's clock and counts as fresh.
         let age = metadata
             .modified()
             .map_err(unreadable)?
@@ -59,8 +59,8 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
     }
 
     if metadata.len() > 0 {
-        // The process may run on another machine or in a container: whether its id exists here says
-        // nothing.
+        // The file holds a process ID. That process may run on another machine or in a container,
+        // so checking whether the ID exists here would prove nothing.
         return in_use("; if it was killed and is not running anywhere, delete the lock");
     }
 

@@ -18,7 +18,7 @@ pub enum Passwords {
     /// A directory with one file for each keystore: `<name>.txt` (Teku, Web3Signer) or named after
     /// the public key (Lighthouse, Nimbus, Lodestar).
     Directory(PathBuf),
-    /// One file for all.
+    /// One password file for all keystores.
     File(PathBuf),
     /// Where the client's own layout has them: `<name>.txt` beside the keystore, or a folder
     /// `secrets` or `passwords` in or beside the directory of keystores.
@@ -42,7 +42,7 @@ pub(super) struct FoundPassword {
 }
 
 impl Passwords {
-    /// Prepares the search for keystores of `roots`, the nearest first.
+    /// Prepares the password search for keystores found in the directories `roots`, nearest first.
     pub(super) fn finder(
         &self,
         roots: &[&Path],
@@ -75,8 +75,8 @@ impl PasswordFinder {
         match self {
             Self::One(found) => Ok(Some(found.clone())),
             Self::Each(_, loose) => {
-                // The key's own folder is named like a password file; a dangling link is an error
-                // worth seeing.
+                // Skip directories, because a key's own folder has the same name as its password
+                // file. Accept a dangling symlink, so that reading it reports an error.
                 let exists = |path: &PathBuf| path.symlink_metadata().is_ok() && !path.is_dir();
                 self.paths(file, public_key)
                     .into_iter()
@@ -154,8 +154,8 @@ pub(super) fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
     distinct
 }
 
-/// `lines` says what is tried first. EIP-2335 strips control codes, so a final line break does no
-/// harm.
+/// Reads a password file. `lines` selects whether the first line or all lines are tried first. A
+/// final line break does no harm, because EIP-2335 strips control codes.
 pub(super) fn read(
     path: &Path,
     loose: LoosePermissions,
@@ -164,7 +164,7 @@ pub(super) fn read(
     let content = files::read(path, PASSWORD_BYTES_MAX)?;
     let mut warnings: Vec<Warning> = loose.check(path, content.loose_mode)?.into_iter().collect();
     let file = SecretFile::new(content.bytes);
-    let shown = path.display();
+    let display_path = path.display();
 
     if lines == Lines::First
         && file
@@ -172,18 +172,18 @@ pub(super) fn read(
             .is_ok_and(|text| first_line(text).trim().is_empty())
     {
         return Err(SourceError::Invalid(format!(
-            "the first line of the password file {shown} is blank"
+            "the first line of the password file {display_path} is blank"
         )));
     }
 
     let password = Password::of_file(&file, lines).map_err(|error| files::not_text(path, error))?;
     if password.is_empty() {
         warnings.push(Warning::Other(format!(
-            "the password file {shown} is blank"
+            "the password file {display_path} is blank"
         )));
     } else if file.text().is_err() && !file.bytes().contains(&0) {
         warnings.push(Warning::Other(format!(
-            "the password file {shown} is read as Windows-1252: save it as UTF-8"
+            "the password file {display_path} is read as Windows-1252: save it as UTF-8"
         )));
     }
 

@@ -1,4 +1,4 @@
-//! The logins of Microsoft Entra ID: a client secret, a managed identity, a workload identity.
+//! Logins to Microsoft Entra ID with a client secret, a managed identity or a workload identity.
 
 use super::request::{self, Variables};
 use super::session::{AZURE_METADATA_HEADER, Credential, Login, MakeSecret, Service};
@@ -11,8 +11,8 @@ use std::path::PathBuf;
 const AUTHORITY: &str = "https://login.microsoftonline.com";
 /// The Instance Metadata Service of a virtual machine.
 const METADATA_SERVICE: &str = "http://169.254.169.254";
-/// The domains of vaults, the public cloud first. They are also the resources that tokens are
-/// requested for.
+/// The Key Vault domain of each Azure cloud, the public cloud first. The domain is also the OAuth
+/// resource for which a token is requested.
 pub(crate) const DOMAINS: [&str; 3] = [
     "vault.azure.net",
     "vault.azure.cn",
@@ -20,7 +20,8 @@ pub(crate) const DOMAINS: [&str; 3] = [
 ];
 const TOKEN_FILE: &str = "AZURE_FEDERATED_TOKEN_FILE";
 
-/// Describes the vault and its login. Reads the login's files, but makes no request.
+/// Works out the vault's address and how to log in to it. Reads credential files, but sends no
+/// request.
 pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Service, Error> {
     let default_endpoint = format!(
         "https://{}.{}",
@@ -44,19 +45,19 @@ pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Se
     };
 
     let login = match vault.auth_mode {
-        AzureAuthMode::ClientSecret => identity.by_client_secret(),
-        AzureAuthMode::WorkloadIdentity => identity.of_workload(),
+        AzureAuthMode::ClientSecret => identity.client_secret_login(),
+        AzureAuthMode::WorkloadIdentity => identity.workload_identity_login(),
         // As in Azure's SDKs, and therefore in Web3Signer, a pod's workload identity serves as its
         // managed identity.
         AzureAuthMode::SystemAssignedManagedIdentity
         | AzureAuthMode::UserAssignedManagedIdentity
             if variables(TOKEN_FILE).is_some() =>
         {
-            identity.of_workload()
+            identity.workload_identity_login()
         }
-        AzureAuthMode::SystemAssignedManagedIdentity => identity.managed(None),
+        AzureAuthMode::SystemAssignedManagedIdentity => identity.managed_identity_login(None),
         AzureAuthMode::UserAssignedManagedIdentity => {
-            identity.managed(Some(&identity.client_id()?))
+            identity.managed_identity_login(Some(&identity.client_id()?))
         }
     };
 
@@ -70,6 +71,8 @@ pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Se
     })
 }
 
+// The inputs from which a login is built. Settings of the vault take precedence over environment
+// variables.
 struct Identity<'a> {
     vault: &'a AzureVault,
     variables: Variables<'a>,
@@ -77,43 +80,44 @@ struct Identity<'a> {
 }
 
 impl Identity<'_> {
-    fn by_client_secret(&self) -> Result<Login, Error> {
+    fn client_secret_login(&self) -> Result<Login, Error> {
         let from_env =
             || (self.variables)("AZURE_CLIENT_SECRET").map(|text| ClientSecret::Text(text.into()));
         let secret = self.vault.client_secret.clone().or_else(from_env);
-        let options = "client-secret-file (clientSecret in a key file) or AZURE_CLIENT_SECRET, or another auth-mode";
-        let secret: MakeSecret = match secret.ok_or_else(|| missing("client secret", options))? {
-            ClientSecret::Text(text) => Box::new(move || Ok(text.clone())),
-            ClientSecret::File(path) => from_file("client secret file", path)?,
-        };
+        let settings_to_set = "client-secret-file (clientSecret in a key file) or AZURE_CLIENT_SECRET, or another auth-mode";
+        let secret: MakeSecret =
+            match secret.ok_or_else(|| missing("client secret", settings_to_set))? {
+                ClientSecret::Text(text) => Box::new(move || Ok(text.clone())),
+                ClientSecret::File(path) => secret_from_file("client secret file", path)?,
+            };
 
         let hint = "check tenant id and client id, and that the client secret is the secret's value and has not expired";
-        self.at_authority(Vec::new(), ("client_secret", secret), hint)
+        self.client_credentials_login(Vec::new(), ("client_secret", secret), hint)
     }
 
-    fn of_workload(&self) -> Result<Login, Error> {
-        let options =
+    fn workload_identity_login(&self) -> Result<Login, Error> {
+        let settings_to_set =
             format!("{TOKEN_FILE}, as the label azure.workload.identity/use of a pod does");
-        let path =
-            (self.variables)(TOKEN_FILE).ok_or_else(|| missing("federated token", &options))?;
+        let path = (self.variables)(TOKEN_FILE)
+            .ok_or_else(|| missing("federated token", &settings_to_set))?;
 
-        let kind = (
+        let assertion_type = (
             "client_assertion_type",
             "urn:ietf:params:oauth:client-assertion-type:jwt-bearer".to_owned(),
         );
         let hint = "the identity needs a federated credential for the issuer and service account of this pod";
-        self.at_authority(
-            vec![kind],
+        self.client_credentials_login(
+            vec![assertion_type],
             (
                 "client_assertion",
-                from_file("federated token file", path.into())?,
+                secret_from_file("federated token file", path.into())?,
             ),
             hint,
         )
     }
 
     //= Microsoft identity platform, "OAuth 2.0 client credentials flow".
-    fn at_authority(
+    fn client_credentials_login(
         &self,
         mut fields: Vec<(&'static str, String)>,
         (secret_field, secret): (&'static str, MakeSecret),
@@ -137,7 +141,7 @@ impl Identity<'_> {
             .clone()
             .or_else(|| (self.variables)("AZURE_AUTHORITY_HOST"));
         let authority = authority.unwrap_or_else(|| AUTHORITY.to_owned());
-        // Some of Azure's SDKs take a bare host.
+        // Some Azure SDKs accept a host name without a scheme, so accept that too.
         let authority = if authority.contains("://") {
             authority
         } else {
@@ -173,8 +177,8 @@ impl Identity<'_> {
     }
 
     //= Azure, "Use managed identities on a virtual machine to acquire an access token", and the same for App Service.
-    fn managed(&self, client_id: Option<&str>) -> Result<Login, Error> {
-        let url = |base: Url, path: &[&str], version| {
+    fn managed_identity_login(&self, client_id: Option<&str>) -> Result<Login, Error> {
+        let token_url = |base: Url, path: &[&str], version| {
             let mut query = vec![
                 ("api-version", version),
                 ("resource", self.resource.as_str()),
@@ -188,8 +192,9 @@ impl Identity<'_> {
             (self.variables)("IDENTITY_ENDPOINT"),
             (self.variables)("IDENTITY_HEADER"),
         ) {
+            // App Service provides its own token endpoint, and a secret header to send to it.
             (Some(endpoint), Some(header)) => (
-                url(
+                token_url(
                     request::metadata_address("IDENTITY_ENDPOINT", &endpoint)?,
                     &[],
                     "2019-08-01",
@@ -206,12 +211,14 @@ impl Identity<'_> {
                     "it beside IDENTITY_ENDPOINT; Azure Arc is not supported",
                 ));
             }
+            // Otherwise, ask the Instance Metadata Service.
             (None, _) => {
-                let what = "AZURE_POD_IDENTITY_AUTHORITY_HOST";
-                let host = (self.variables)(what).unwrap_or_else(|| METADATA_SERVICE.to_owned());
+                let host_variable = "AZURE_POD_IDENTITY_AUTHORITY_HOST";
+                let host =
+                    (self.variables)(host_variable).unwrap_or_else(|| METADATA_SERVICE.to_owned());
                 (
-                    url(
-                        request::metadata_address(what, &host)?,
+                    token_url(
+                        request::metadata_address(host_variable, &host)?,
                         &["metadata", "identity", "oauth2", "token"],
                         "2018-02-01",
                     ),
@@ -246,21 +253,23 @@ impl Identity<'_> {
     }
 }
 
-fn from_file(what: &'static str, path: PathBuf) -> Result<MakeSecret, Error> {
+// Returns a closure that rereads the secret from the file on each call. The file is also read once
+// now, so that an unusable file is reported early.
+fn secret_from_file(what: &'static str, path: PathBuf) -> Result<MakeSecret, Error> {
     let read = move || files::text(what, &path).map(SecretText);
     read()?;
     Ok(Box::new(read))
 }
 
-fn missing(what: &'static str, options: &str) -> Error {
-    Error::new(format!("{what}: missing; set {options}"))
+fn missing(what: &'static str, settings_to_set: &str) -> Error {
+    Error::new(format!("{what}: missing; set {settings_to_set}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The addresses of vault and login as text, or the error.
+    /// The vault's address and the login URL as text, or the error message.
     fn addresses(
         auth_mode: AzureAuthMode,
         endpoint: Option<&str>,
@@ -286,7 +295,7 @@ mod tests {
 
         service(&vault, &variable).map_or_else(
             |error| error.to_string(),
-            |it| format!("{} {}", it.address, it.login.url),
+            |resolved| format!("{} {}", resolved.address, resolved.login.url),
         )
     }
 

@@ -1,4 +1,4 @@
-//! A client of one cloud service, whose connections and access token serve all calls.
+//! A client of one cloud service. All calls share its connections and its access token.
 
 use super::request;
 use crate::remote::SecretText;
@@ -22,9 +22,11 @@ use tokio::time::Instant;
 
 /// A token is renewed this long before it expires, or after half of its lifetime if that is later.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
-/// Also assumed for a token that states no lifetime.
+/// The longest that a token is assumed to be valid, and the default for a token that states no
+/// lifetime.
 const LIFETIME_MAX: Duration = Duration::from_secs(3600);
-/// How long a refused login is not repeated, so that a wrong secret is not tried once for each key.
+/// How long to wait before retrying a refused login, so that a wrong secret is not tried once for
+/// every key.
 const LOGIN_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The header that Azure's Instance Metadata Service asks for.
 pub(super) const AZURE_METADATA_HEADER: &str = "metadata";
@@ -37,7 +39,8 @@ pub(crate) struct Login {
     pub(super) hint: String,
 }
 
-/// Makes the secret of a form. Called for each login: files are rotated, and assertions expire.
+/// Produces the secret for a login form. It is called for each login, because files are rotated and
+/// assertions expire.
 pub(super) type MakeSecret = Box<dyn Fn() -> Result<SecretText, Error> + Send + Sync>;
 
 /// The credential that a login presents.
@@ -60,8 +63,9 @@ impl Credential {
     /// Reinterprets a failure that occurred during login.
     fn interpret(&self, failure: Failure) -> Failure {
         match (self, failure) {
-            // A metadata service fails for a minute while it starts or is updated, and Azure's
-            // answers 404 until a new identity has reached it. Both are waited out like a quota.
+            // A metadata service fails for about a minute while it starts or is updated, and
+            // Azure's returns 404 until a new identity has propagated. Treat both as throttling, so
+            // that the call waits and retries.
             (Self::Header { .. }, Failure::Service)
             | (
                 Self::Header {
@@ -102,7 +106,7 @@ pub(crate) struct Session {
     client: Transport,
     login_client: Transport,
     guard: Guard,
-    /// Held during a login, so that many calls wait for one.
+    /// Locked during a login, so that concurrent calls share one login.
     state: tokio::sync::Mutex<LoginState>,
 }
 
@@ -116,13 +120,13 @@ struct Token {
     text: SecretText,
     header: HeaderValue,
     renew_at: Instant,
-    /// Set while the replacement for a rejected token has not been accepted yet. Fetching a third
-    /// token would not help.
+    /// Set if this token replaces a rejected one and the service has not accepted it yet. If it is
+    /// rejected too, fetching a third token would not help.
     is_unverified: AtomicBool,
 }
 
 impl Session {
-    /// Makes no request yet.
+    /// Builds the HTTP clients without sending a request.
     pub(crate) fn new(service: Service) -> Result<Self, Error> {
         let client = request::client(&service.address, service.ca.clone())?;
         let login_client = request::client(&service.login.url, service.ca.clone())?;
@@ -142,7 +146,8 @@ impl Session {
     }
 
     /// Refuses to send this machine's token anywhere but to the vendor's `domains` or to loopback.
-    /// Whoever can add one key file must not gain access to all other keys.
+    /// Otherwise, anyone who can add one key configuration file could capture the token and read
+    /// all other keys.
     pub(crate) fn check_vendor(&self, domains: &[&str]) -> Result<(), Error> {
         let host = self.address().host_str().unwrap_or_default();
         if http::is_loopback(self.address())
@@ -170,10 +175,10 @@ impl Session {
         &self,
         call: Call<'_>,
         url: &Url,
-        remedies: &Hints<'_>,
+        caller_hints: &Hints<'_>,
     ) -> Result<T, CallError> {
         self.guard
-            .call(call, || self.attempt(call, url, remedies))
+            .call(call, || self.attempt(call, url, caller_hints))
             .await
     }
 
@@ -181,7 +186,7 @@ impl Session {
         &self,
         call: Call<'_>,
         url: &Url,
-        remedies: &Hints<'_>,
+        caller_hints: &Hints<'_>,
     ) -> Result<T, CallError> {
         let token = self.token(call, None).await?;
         let mut result = self.send(url, &token).await;
@@ -196,8 +201,8 @@ impl Session {
                     Failure::Unauthenticated,
                     "a new token is refused too: is the identity of the right tenant or cloud?",
                 ),
-                (Failure::Denied, remedies.denied),
-                (Failure::NotFound, remedies.not_found),
+                (Failure::Denied, caller_hints.denied),
+                (Failure::NotFound, caller_hints.not_found),
                 (
                     Failure::Disabled,
                     "enable its latest version, or leave the secret out",
@@ -261,9 +266,9 @@ impl Session {
             hint,
         } = &self.service.login;
         // If no metadata service answers, the login method is probably wrong, so the hint applies.
-        let is_helpful =
+        let hint_applies =
             !error.failure.is_retryable() || matches!(credential, Credential::Header { .. });
-        let error = call_error(error, call, url, if is_helpful { hint } else { "" });
+        let error = call_error(error, call, url, if hint_applies { hint } else { "" });
         Err(CallError {
             call: format!(
                 "login at {}: {}",
@@ -276,12 +281,12 @@ impl Session {
 
     async fn log_in(&self, is_unverified: bool) -> Result<Arc<Token>, RequestError> {
         let began = Instant::now();
-        let response = self.ask_for_token().await.map_err(|mut error| {
+        let response = self.request_token().await.map_err(|mut error| {
             error.failure = self.service.login.credential.interpret(error.failure);
             error
         })?;
 
-        let renew_at = began + response.useful_life(now_secs());
+        let renew_at = began + response.time_until_renewal(now_secs());
         let text = response.access_token;
         let header = request::secret_header(&["Bearer ", &text.0]).filter(|_| !text.0.is_empty());
         let header = header.ok_or_else(|| {
@@ -296,7 +301,7 @@ impl Session {
         }))
     }
 
-    async fn ask_for_token(&self) -> Result<TokenResponse, RequestError> {
+    async fn request_token(&self) -> Result<TokenResponse, RequestError> {
         let Login {
             url, credential, ..
         } = &self.service.login;
@@ -345,7 +350,8 @@ impl Session {
     }
 }
 
-/// `hint` is the remedy where only the caller knows one.
+/// Converts a request error into a call error. Malformed responses get a generic hint, as does an
+/// unreachable server if `hint` is empty; otherwise `hint` is used.
 fn call_error(error: RequestError, call: Call<'_>, server: &Url, hint: &str) -> CallError {
     let server = server.origin().ascii_serialization();
     let hint = if error.failure == Failure::Unreachable && hint.is_empty() {
@@ -379,14 +385,14 @@ struct TokenResponse {
     access_token: SecretText,
     #[serde(default)]
     expires_in: Value,
-    /// Azure App Service sends only this.
+    /// The expiry as a Unix time. Azure App Service sends this instead of `expires_in`.
     #[serde(default)]
     expires_on: Value,
 }
 
 impl TokenResponse {
-    /// How long the token is used.
-    fn useful_life(&self, now: u64) -> Duration {
+    /// How long the token can be used before it should be renewed.
+    fn time_until_renewal(&self, now: u64) -> Duration {
         let seconds = number(&self.expires_in)
             .or_else(|| Some(number(&self.expires_on)?.saturating_sub(now)));
         let life = seconds
@@ -442,7 +448,10 @@ mod tests {
                 expires_in,
                 expires_on,
             };
-            assert_eq!(response.useful_life(1000), Duration::from_secs(seconds));
+            assert_eq!(
+                response.time_until_renewal(1000),
+                Duration::from_secs(seconds)
+            );
         }
     }
 }

@@ -1,8 +1,8 @@
 //! A login at a Vault server that is kept alive.
 //!
 //! A token is renewed after two thirds of its lease, and replaced when it expires or is refused. A
-//! background task does this while nobody calls. Opening a session waits for no request, so that a
-//! node starts while Vault is down.
+//! background task does this even when there are no calls. Opening a session does not wait for
+//! Vault, so that a node can start while Vault is down.
 
 use super::client::{self, Client, Data, Permission};
 use super::login::{CertificateLogin, Grant, GrantedToken, Lease, Login, Lookup};
@@ -72,8 +72,8 @@ impl Session {
         &self.config
     }
 
-    /// The `data` of the response; `None` for a refusal that `is_absent` accepts as an answer.
-    /// `request` makes the request of each attempt.
+    /// Makes a call and returns the `data` of the response, or `None` for an error response that
+    /// `is_absent` accepts. `request` builds the request for each attempt.
     pub(crate) async fn call<T: DeserializeOwned, E: Endpoint>(
         &self,
         call: Call<'_>,
@@ -96,11 +96,13 @@ impl Session {
             .call(call, || attempt(Arc::clone(&login.client)))
             .await
         {
-            // Vault answers a revoked token and a missing permission alike.
+            // Vault returns the same error for a revoked token as for a missing permission, so log
+            // in again and retry once.
             Err(error) if error.failure == Failure::Denied && login.may_be_revoked() => {}
             result => return result,
         }
 
+        // Discard the login, unless another call has already replaced it.
         self.login
             .lock()
             .await
@@ -167,8 +169,8 @@ impl Session {
 
         match self.guard.call(call, attempt).await {
             Ok(auth) => {
-                // Near its maximum TTL a token gets ever shorter leases; a new login is better
-                // then.
+                // Near its maximum TTL, a token gets shorter and shorter leases. Once a lease is
+                // less than half of the previous one, log in again instead of renewing.
                 let renewable = Duration::from_secs(auth.lease_duration) >= previous.duration / 2;
                 login.lease = Lease::new(auth.lease_duration, renewable);
                 self.changed.send_replace(());
@@ -356,7 +358,7 @@ async fn grant(
     Ok(auth)
 }
 
-/// Whether a token fits into a header.
+/// Whether a token is valid as an HTTP header value.
 fn is_printable(token: &str) -> bool {
     token.bytes().all(|byte| byte.is_ascii_graphic())
 }
