@@ -1,5 +1,5 @@
-//! The first and only process of an enclave: mounts, modules, randomness and the heartbeat, then
-//! the keyholder.
+//! The init process of an enclave, and its only process. It mounts the file systems, loads kernel
+//! modules, seeds the random number generator and sends the heartbeat, then runs the keyholder.
 
 use crate::image::{MODULES, SETTINGS};
 use crate::nsm::Nsm;
@@ -28,7 +28,8 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 const NSM_GENERATOR: &str = "nsm-hwrng";
 const CURRENT_GENERATOR: &str = "sys/class/misc/hw_random/rng_current";
 
-/// Brings the enclave up and serves. Only the console of a debug enclave shows why it ends.
+/// Boots the enclave and runs the keyholder. An error is visible only on the console of a debug
+/// enclave.
 pub fn run() -> Result<()> {
     if std::process::id() != 1 {
         bail!(
@@ -37,7 +38,8 @@ pub fn run() -> Result<()> {
     }
 
     let parts = boot().and_then(|()| open_parts());
-    // Also after a failure: nitro-cli attaches the console only to an enclave that has started.
+    // Send the heartbeat even if booting failed: nitro-cli attaches the console, where the error
+    // appears, only to an enclave that has started.
     if let Err(error) = send_heartbeat() {
         consigner_base::output::line(&format!(
             "consigner-enclave: the parent does not answer the heartbeat: {error}"
@@ -89,7 +91,8 @@ fn open_parts() -> Result<Parts> {
     })
 }
 
-/// Tells the parent that the enclave has started. Without this, nitro-cli ends it.
+/// Notifies the parent instance that the enclave has started. Without this, nitro-cli terminates
+/// the enclave.
 fn send_heartbeat() -> Result<()> {
     let mut parent = Socket::new(Domain::VSOCK, Type::STREAM, None)?;
     parent.set_read_timeout(Some(HEARTBEAT_TIMEOUT))?;
@@ -142,8 +145,9 @@ fn cpu_has_generator() -> bool {
     false
 }
 
-/// Adds the NSM's randomness to the kernel's. Without it or the CPU's, the only entropy is timing,
-/// which the parent can influence.
+/// Mixes randomness from the Nitro Secure Module (NSM) into the kernel's pool. Fails if neither the
+/// NSM nor the CPU provides any, because the only entropy left would be timing, which the parent
+/// instance can influence.
 fn seed(root: &Path, cpu_has_generator: bool) -> Result<()> {
     if fs::read_to_string(root.join(CURRENT_GENERATOR))
         .is_ok_and(|name| name.trim() == NSM_GENERATOR)

@@ -11,7 +11,7 @@ use consigner_keys::keyholder::{Identity, ParcelKey, Recipient, Refusal};
 use consigner_rules::Root;
 use consigner_rules::primitives::decode_fixed;
 
-/// The keys that a keyholder makes at its start.
+/// The keys that a keyholder generates at startup.
 pub(crate) struct OwnKeys {
     pub(crate) tls: TlsKey,
     pub(crate) parcels: ParcelKey,
@@ -19,14 +19,15 @@ pub(crate) struct OwnKeys {
     settings: Root,
 }
 
-/// What only an enclave has.
+/// The additional state of a keyholder that runs in an enclave.
 pub(crate) struct Enclave {
     nsm: Nsm,
-    /// What KMS encrypts to.
+    /// The key to which KMS encrypts data keys for this enclave.
     pub(crate) kms: RecipientKey,
-    /// The root of attestation documents, DER.
+    /// The root CA certificate for verifying attestation documents, in DER.
     root: Vec<u8>,
-    /// PCR3 of the only hosts on which it serves.
+    /// The expected PCR3, which measures the host's IAM role. If set, the enclave refuses to attest
+    /// itself under any other role.
     host_role: Option<Pcr>,
 }
 
@@ -53,7 +54,8 @@ impl OwnKeys {
         })
     }
 
-    /// Blocks on the security module.
+    /// Returns this keyholder's identity, with an attestation document if it is an enclave. Blocks
+    /// on the security module.
     pub(crate) fn attest(
         &self,
         nonce: &Root,
@@ -74,8 +76,9 @@ impl OwnKeys {
 }
 
 impl Enclave {
-    /// Without a document, nobody encrypts a secret to this enclave: no operator, no sibling, and
-    /// not KMS.
+    /// Returns a signed attestation document, unless the host has the wrong IAM role. Withholding
+    /// the document keeps all secrets from this enclave: operators, other enclaves and KMS all
+    /// require one before they encrypt to it.
     fn attest(&self, nonce: &[u8], user_data: &[u8]) -> std::result::Result<Vec<u8>, Refusal> {
         let signed = self
             .nsm
@@ -85,15 +88,17 @@ impl Enclave {
             return Ok(signed);
         };
 
-        let own = attestation::read_unverified(&signed).map_err(|_| Refusal::NoAttestation)?;
-        match own.pcr0 {
-            _ if own.pcr3 == host_role => Ok(signed),
+        let own_document =
+            attestation::read_unverified(&signed).map_err(|_| Refusal::NoAttestation)?;
+        match own_document.pcr0 {
+            _ if own_document.pcr3 == host_role => Ok(signed),
             attestation::UNMEASURED => Err(Refusal::DebugEnclave),
             _ => Err(Refusal::OtherRole),
         }
     }
 
-    /// Its measurements, and a time that the host cannot set. Blocks on the security module.
+    /// This enclave's own attestation document, which provides its measurements and a timestamp
+    /// that the host cannot manipulate. Blocks on the security module.
     pub(crate) fn own_document(&self) -> std::result::Result<Document, Refusal> {
         let signed = self.attest(&[0; 32], &[0])?;
         attestation::read_unverified(&signed).map_err(|_| Refusal::NoAttestation)
@@ -103,8 +108,9 @@ impl Enclave {
     /// signer named in the settings or, if there is none, the same image. Blocks on the security
     /// module.
     ///
-    /// It must have the same settings too. An image that the signer made for another master key,
-    /// such as one that has leaked, would reseal the keys under that.
+    /// The other enclave must also have the same settings. Otherwise, an image that the signer
+    /// built for another master key, such as a leaked one, could reseal the keys under that master
+    /// key.
     pub(crate) fn sibling(
         &self,
         signed: &[u8],
@@ -134,7 +140,8 @@ impl Enclave {
         };
         let document = document.map_err(refusal_for)?;
 
-        // Whoever has the image could start it in an account of their own, and sign there for ever.
+        // Require the same IAM role. Otherwise, anyone who has the image could start it in their
+        // own AWS account, receive the keys, and sign there indefinitely.
         if document.pcr3 != own.pcr3 {
             return Err(Refusal::OtherRole);
         }
@@ -167,13 +174,13 @@ const fn refusal_for(error: AttestationError) -> Refusal {
 /// Why a keyholder is not trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Distrust {
-    /// It shows no document.
+    /// The keyholder presented no attestation document.
     #[error("the keyholder shows no attestation document: it does not run in an enclave")]
     NotAttested,
-    /// Its document is not accepted.
+    /// The attestation document failed verification.
     #[error(transparent)]
     Document(#[from] AttestationError),
-    /// The document is that of another keyholder or connection.
+    /// The document was issued for another keyholder or connection.
     #[error(
         "the keys in the attestation document do not match the keyholder's; check what relays \
          the connection"
@@ -182,7 +189,7 @@ pub enum Distrust {
 }
 
 impl Distrust {
-    /// Its name in metrics.
+    /// The label value for this error in metrics.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -193,7 +200,8 @@ impl Distrust {
     }
 }
 
-/// Verifies that an expected enclave has attested these very keys, just now, for this nonce.
+/// Verifies that `identity` carries a fresh attestation document from an expected enclave, and that
+/// the document covers this nonce and the keys in `identity`.
 pub fn verify(
     identity: &Identity,
     expected: &Expected,

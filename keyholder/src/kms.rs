@@ -1,9 +1,10 @@
-//! Calls `kms:Decrypt` over a TLS connection of the keyholder's own, whose bytes the node relays.
+//! Calls `kms:Decrypt` over a TLS connection that terminates in the keyholder. The node only relays
+//! the bytes.
 //!
-//! Anybody can make an envelope, so only one that came from KMS itself holds a data key that the
-//! host does not know. The host signs the request but cannot alter its meaning: the keyholder
-//! writes the request line, the operation and the framing, sends one request per connection, and
-//! reads one response.
+//! Anybody can create an envelope, so the keyholder can be sure that the host does not know a data
+//! key only if the envelope came directly from KMS. The host signs the request but cannot alter its
+//! meaning: the keyholder writes the request line, the operation and the framing, sends one request
+//! per connection, and reads one response.
 
 use crate::envelope::RecipientKey;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -28,14 +29,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
-/// A request has an attestation document of 7 KB and a session token of 1 to 4.
+/// A typical request has an attestation document of 7 KB and a session token of 1 to 4 KB.
 const REQUEST_BYTES_MAX: usize = 48 * 1024;
-/// Handshake and response together have about 8 KB.
+/// The TLS handshake and the response together take about 8 KB.
 const RECEIVED_BYTES_MAX: usize = 64 * 1024;
-/// The node does not say when it gives a call up, so a new call displaces the oldest.
+/// The limit on calls in progress. The node does not report abandoned calls, so at the limit a new
+/// call evicts the oldest.
 pub(crate) const CALLS_MAX: usize = 128;
-/// The node gives up after 5 s.
-const CALL_LIFE: Duration = Duration::from_secs(30);
+/// How long a call is kept. The node abandons a call after 5 s.
+const CALL_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The KMS key that the image names, and the calls under way.
 pub(crate) struct Kms {
@@ -47,7 +49,7 @@ pub(crate) struct Kms {
 
 #[derive(Default)]
 struct Calls {
-    begun: u64,
+    last_id: u64,
     waiting: BTreeMap<u64, Call>,
 }
 
@@ -87,8 +89,8 @@ impl Kms {
         KeyArn::parse(key).is_some() && KeyArn::of_any_region(key) == self.key
     }
 
-    /// Begins a call. The time must be that of the keyholder's own attestation document: the host
-    /// sets every other clock.
+    /// Begins a call. `now_ms` is used to validate certificates and must come from the keyholder's
+    /// own attestation document, because the host controls every other clock.
     pub(crate) fn begin(
         &self,
         request: &SignedDecrypt,
@@ -118,11 +120,11 @@ impl Kms {
         };
 
         let mut calls = self.calls();
-        calls.begun += 1;
-        let id = calls.begun;
+        calls.last_id += 1;
+        let id = calls.last_id;
         drop(calls);
 
-        self.wait(id, call)
+        self.park(id, call)
     }
 
     /// Continues a call with bytes from KMS. Any result but [`Progress::Relay`] ends it.
@@ -134,12 +136,12 @@ impl Kms {
     ) -> Result<Progress<PlainDataKey>, KmsFault> {
         let call = self.calls().waiting.remove(&id);
         let mut call = call
-            .filter(|call| call.began.elapsed() < CALL_LIFE)
+            .filter(|call| call.began.elapsed() < CALL_LIFETIME)
             .ok_or(KmsFault::Dropped)?;
         call.receive(bytes)?;
 
         match parse_response(&call.response)? {
-            None => self.wait(id, call),
+            None => self.park(id, call),
             Some((200, body)) => call.open(body, recipient).map(Progress::Opened),
             Some((status, body)) => Ok(Progress::Refused {
                 status,
@@ -166,7 +168,7 @@ impl Kms {
     }
 
     /// Parks the call until the node relays more bytes, and returns the bytes to send.
-    fn wait(&self, id: u64, mut call: Call) -> Result<Progress<PlainDataKey>, KmsFault> {
+    fn park(&self, id: u64, mut call: Call) -> Result<Progress<PlainDataKey>, KmsFault> {
         let mut bytes = Vec::new();
         while call.tls.wants_write() {
             call.tls.write_tls(&mut bytes).map_err(|_| KmsFault::Tls)?;
@@ -175,7 +177,7 @@ impl Kms {
         let mut calls = self.calls();
         calls
             .waiting
-            .retain(|_, call| call.began.elapsed() < CALL_LIFE);
+            .retain(|_, call| call.began.elapsed() < CALL_LIFETIME);
         calls.waiting.insert(id, call);
         if calls.waiting.len() > CALLS_MAX {
             calls.waiting.pop_first();
@@ -301,9 +303,10 @@ fn http_request(request: &SignedDecrypt, server_name: &str) -> Result<String, Km
         request.body.len()
     );
 
-    let mut unused = NODE_HEADERS.to_vec();
+    // Each allowed header may appear only once, so it is removed from the list when used.
+    let mut allowed_headers = NODE_HEADERS.to_vec();
     for (name, value) in &request.headers {
-        let index = unused
+        let index = allowed_headers
             .iter()
             .position(|allowed| allowed == name)
             .ok_or(KmsFault::BadRequest)?;
@@ -314,7 +317,7 @@ fn http_request(request: &SignedDecrypt, server_name: &str) -> Result<String, Km
         {
             return Err(KmsFault::BadRequest);
         }
-        text.extend([unused.swap_remove(index), ": ", value, "\r\n"]);
+        text.extend([allowed_headers.swap_remove(index), ": ", value, "\r\n"]);
     }
 
     text.extend(["\r\n", &request.body]);
@@ -332,13 +335,14 @@ pub(crate) fn parse_response(bytes: &[u8]) -> Result<Option<(u16, &[u8])>, KmsFa
     let length = match length {
         Some(length) => length,
         None if status == 200 => return Err(KmsFault::BadResponse),
-        // A load balancer's error: the status says enough.
+        // An error without a length, as from a load balancer. Its body is not needed.
         None => 0,
     };
     Ok(bytes[end + 4..].get(..length).map(|body| (status, body)))
 }
 
-/// The status, and the length of the body if nothing contradicts it.
+/// The status, and the length of the body. The length is `None` unless there is exactly one
+/// `Content-Length` header and no `Transfer-Encoding`.
 fn parse_head(head: &[u8]) -> Option<(u16, Option<usize>)> {
     let head = String::from_utf8_lossy(head).to_ascii_lowercase();
     let mut lines = head.split("\r\n");
@@ -361,7 +365,8 @@ fn parse_head(head: &[u8]) -> Option<(u16, Option<usize>)> {
     Some((status, length))
 }
 
-/// Code and message of KMS's error, so that nothing else in a response reaches the node.
+/// Extracts only the code and message of a KMS error, so that nothing else in the response reaches
+/// the node.
 fn error_document(body: &[u8]) -> Option<String> {
     #[derive(Deserialize, Serialize)]
     struct KmsErrorBody {

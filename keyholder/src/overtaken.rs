@@ -1,8 +1,7 @@
-//! Admits a message that a later one of the same validator has overtaken on its way from the
-//! cluster.
+//! Allows signing a message that arrives out of order, after a later message of the same validator.
 //!
-//! The watermarks alone would refuse it. It is safe if the usual rule would have signed both in the
-//! right order.
+//! The watermarks alone would refuse the earlier message. Signing it is safe if the watermark rule
+//! would have allowed both messages had they arrived in order.
 
 use consigner_rules::slashing::{AgreedDuty, History};
 use consigner_rules::{PublicKey, Root};
@@ -16,7 +15,8 @@ const STEPS_MAX: usize = 16_384;
 #[derive(Default)]
 pub(crate) struct RecentSteps(VecDeque<Step>);
 
-/// A signed message. The validator has signed nothing of its kind between `before` and it.
+/// One advance of a validator's watermarks: the message that was signed, and the history `before`
+/// it. The validator signed no other message of the same kind in between.
 pub(crate) struct Step {
     pub(crate) public_key: PublicKey,
     pub(crate) before: History,
@@ -32,8 +32,9 @@ impl RecentSteps {
         self.0.push_back(step);
     }
 
-    /// Records a message inside a step that has room for it, and returns the history just before
-    /// the message.
+    /// Looks for a step that would still be valid if this message had been signed just before it.
+    /// If there is one, records the message there and returns the history that precedes the
+    /// message.
     pub(crate) fn insert(
         &mut self,
         public_key: PublicKey,
@@ -50,12 +51,14 @@ impl RecentSteps {
             .rev()
             .filter(is_same_kind)
             .find_map(|step| {
-                let mut between = step.before;
-                between.judge(&duty, &root, None).ok()?;
+                let mut with_late_message = step.before;
+                with_late_message.judge(&duty, &root, None).ok()?;
 
-                let mut after = between;
-                after.judge(&step.duty, &step.root, None).ok()?;
-                Some(std::mem::replace(&mut step.before, between))
+                let mut with_both_messages = with_late_message;
+                with_both_messages
+                    .judge(&step.duty, &step.root, None)
+                    .ok()?;
+                Some(std::mem::replace(&mut step.before, with_late_message))
             })?;
 
         self.push(Step {

@@ -32,7 +32,7 @@ const ALLOWED: &[i64] = &[
     libc::SYS_fsync,
     libc::SYS_fdatasync,
     libc::SYS_close,
-    // Connections that others make.
+    // Incoming connections.
     libc::SYS_accept4,
     libc::SYS_recvfrom,
     libc::SYS_sendto,
@@ -62,7 +62,7 @@ const ALLOWED: &[i64] = &[
     libc::SYS_madvise,
     libc::SYS_mlock,
     libc::SYS_munlock,
-    // Threads. The other filter answers `clone3`.
+    // Threads. `clone3` passes this filter, but the other filter fails it with ENOSYS.
     libc::SYS_clone3,
     libc::SYS_set_robust_list,
     libc::SYS_rseq,
@@ -86,13 +86,15 @@ const ALLOWED: &[i64] = &[
 /// The parts of the sandbox that depend on the host.
 #[derive(Debug, Clone, Copy)]
 pub struct Confinement {
-    /// The kernel enforces Landlock, as a second line behind seccomp.
+    /// Whether the kernel enforces Landlock, a second line of defence behind seccomp.
     pub landlock: bool,
-    /// No page of the process is swapped out. Otherwise only the pages of keys are locked.
+    /// Whether all pages of the process are locked against swapping. Otherwise only the pages that
+    /// hold keys are.
     pub all_memory_locked: bool,
 }
 
-/// Permanently denies this process files, new sockets, programs, other processes and core dumps.
+/// Permanently prevents this process from opening files or sockets, running programs, accessing
+/// other processes and dumping core.
 ///
 /// Call it before the second thread starts: Landlock binds only the caller and the threads that it
 /// starts.
@@ -102,7 +104,8 @@ pub fn confine() -> Result<Confinement> {
         bail!("the keyholder cannot protect its memory: {hardening}; allow it setrlimit and prctl");
     }
 
-    // Both open files on first use. In a static program, `getrandom` keeps /dev/urandom open.
+    // Both libraries may open files on first use, so use them before that is forbidden. In a
+    // statically linked program, `getrandom` keeps /dev/urandom open.
     getrandom::fill(&mut [0]).context("the kernel gives no randomness")?;
     aws_lc_rs::rand::fill(&mut [0]).context("the kernel gives no randomness")?;
 
@@ -149,7 +152,8 @@ fn lock_all_memory() -> Result<bool> {
     Ok(locked)
 }
 
-/// Denies as much of files, TCP, abstract sockets and signals as the kernel knows how to.
+/// Denies access to files, TCP, abstract sockets and signals, as far as this kernel's Landlock
+/// supports it.
 fn landlock() -> std::result::Result<RulesetStatus, RulesetError> {
     let ruleset = Ruleset::default()
         .handle_access(AccessFs::from_all(ABI::V6))?
@@ -168,15 +172,15 @@ fn seccomp() -> Result<()> {
 /// The filters in the order they must be loaded: the allowlist forbids loading another filter.
 fn filters() -> Result<[BpfProgram; 2]> {
     let architecture = TargetArch::try_from(std::env::consts::ARCH)?;
-    let fail = |error: i32| SeccompAction::Errno(error.unsigned_abs());
+    let fail_with = |error: i32| SeccompAction::Errno(error.unsigned_abs());
 
-    // A filter cannot read the flags of `clone3`. Told that there is no such call, libc uses
-    // `clone`.
+    // A filter cannot inspect the flags of `clone3`, so fail it with ENOSYS. libc then falls back
+    // to `clone`, whose flags are checked.
     let clone3 = BTreeMap::from([(libc::SYS_clone3, Vec::new())]);
     let clone3 = SeccompFilter::new(
         clone3,
         SeccompAction::Allow,
-        fail(libc::ENOSYS),
+        fail_with(libc::ENOSYS),
         architecture,
     )?;
 
@@ -187,7 +191,7 @@ fn filters() -> Result<[BpfProgram; 2]> {
         .collect();
     let allowed = SeccompFilter::new(
         allowed,
-        fail(libc::EPERM),
+        fail_with(libc::EPERM),
         SeccompAction::Allow,
         architecture,
     )?;
@@ -197,18 +201,18 @@ fn filters() -> Result<[BpfProgram; 2]> {
 
 /// System calls that are allowed if one of their rules holds.
 fn allowed_by_argument() -> Result<Vec<(i64, Vec<SeccompRule>)>> {
-    let number = |value: i32| u64::from(value.cast_unsigned());
+    let to_u64 = |value: i32| u64::from(value.cast_unsigned());
     let compare = |index, operator, value| {
         SeccompCondition::new(index, SeccompCmpArgLen::Dword, operator, value)
     };
-    let is = |index, value| compare(index, SeccompCmpOp::Eq, number(value));
-    let bits =
-        |index, mask, value| compare(index, SeccompCmpOp::MaskedEq(number(mask)), number(value));
+    let arg_equals = |index, value| compare(index, SeccompCmpOp::Eq, to_u64(value));
+    let arg_masked_equals =
+        |index, mask, value| compare(index, SeccompCmpOp::MaskedEq(to_u64(mask)), to_u64(value));
     let rule = |condition| SeccompRule::new(vec![condition]);
-    let one_of = |index, values: &[i32]| -> Result<Vec<SeccompRule>> {
+    let arg_one_of = |index, values: &[i32]| -> Result<Vec<SeccompRule>> {
         values
             .iter()
-            .map(|value| Ok(rule(is(index, *value)?)?))
+            .map(|value| Ok(rule(arg_equals(index, *value)?)?))
             .collect()
     };
 
@@ -217,26 +221,31 @@ fn allowed_by_argument() -> Result<Vec<(i64, Vec<SeccompRule>)>> {
         | libc::CLONE_NEWIPC
         | libc::CLONE_NEWUTS
         | libc::CLONE_NEWCGROUP;
-    let socket_type = !(libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK);
+    let socket_type_mask = !(libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK);
     let stream_pair = vec![
-        is(0, libc::AF_UNIX)?,
-        bits(1, socket_type, libc::SOCK_STREAM)?,
+        arg_equals(0, libc::AF_UNIX)?,
+        arg_masked_equals(1, socket_type_mask, libc::SOCK_STREAM)?,
     ];
     let no_new_limit = SeccompCondition::new(2, SeccompCmpArgLen::Qword, SeccompCmpOp::Eq, 0)?;
-    let requests = vec![
-        rule(is(1, libc::FIONBIO as i32)?)?,
+    let ioctl_rules = vec![
+        rule(arg_equals(1, libc::FIONBIO as i32)?)?,
         rule(compare(1, SeccompCmpOp::Eq, NSM_REQUEST)?)?,
     ];
 
     Ok(vec![
-        (libc::SYS_mmap, vec![rule(bits(2, libc::PROT_EXEC, 0)?)?]),
+        // No executable memory.
         (
-            libc::SYS_mprotect,
-            vec![rule(bits(2, libc::PROT_EXEC, 0)?)?],
+            libc::SYS_mmap,
+            vec![rule(arg_masked_equals(2, libc::PROT_EXEC, 0)?)?],
         ),
         (
+            libc::SYS_mprotect,
+            vec![rule(arg_masked_equals(2, libc::PROT_EXEC, 0)?)?],
+        ),
+        // New threads only, without new namespaces.
+        (
             libc::SYS_clone,
-            vec![rule(bits(
+            vec![rule(arg_masked_equals(
                 0,
                 libc::CLONE_THREAD | namespaces,
                 libc::CLONE_THREAD,
@@ -244,23 +253,25 @@ fn allowed_by_argument() -> Result<Vec<(i64, Vec<SeccompRule>)>> {
         ),
         (
             libc::SYS_prctl,
-            one_of(0, &[libc::PR_SET_NAME, libc::PR_GET_NAME])?,
+            arg_one_of(0, &[libc::PR_SET_NAME, libc::PR_GET_NAME])?,
         ),
+        // Only to read this process's own limits.
         (
             libc::SYS_prlimit64,
-            vec![SeccompRule::new(vec![is(0, 0)?, no_new_limit])?],
+            vec![SeccompRule::new(vec![arg_equals(0, 0)?, no_new_limit])?],
         ),
         // `abort` signals its own process.
         (
             libc::SYS_tgkill,
-            one_of(0, &[std::process::id().cast_signed()])?,
+            arg_one_of(0, &[std::process::id().cast_signed()])?,
         ),
-        // Every tokio runtime makes a pair. Unlike one of datagrams, it cannot send to an address.
+        // Every Tokio runtime creates a socket pair. Only stream pairs are allowed, because a
+        // datagram socket could send to any address.
         (libc::SYS_socketpair, vec![SeccompRule::new(stream_pair)?]),
-        (libc::SYS_ioctl, requests),
+        (libc::SYS_ioctl, ioctl_rules),
         (
             libc::SYS_fcntl,
-            one_of(
+            arg_one_of(
                 1,
                 &[
                     libc::F_GETFD,
@@ -271,10 +282,10 @@ fn allowed_by_argument() -> Result<Vec<(i64, Vec<SeccompRule>)>> {
                 ],
             )?,
         ),
-        // For the size of an open file. A filter cannot see whether the path is empty, so this
-        // allows it for any file.
-        (libc::SYS_statx, one_of(2, &[libc::AT_EMPTY_PATH])?),
-        (libc::SYS_newfstatat, one_of(3, &[libc::AT_EMPTY_PATH])?),
+        // Needed to get the size of an open file. A filter cannot check that the path is empty, so
+        // this also allows reading the metadata of any file.
+        (libc::SYS_statx, arg_one_of(2, &[libc::AT_EMPTY_PATH])?),
+        (libc::SYS_newfstatat, arg_one_of(3, &[libc::AT_EMPTY_PATH])?),
     ])
 }
 

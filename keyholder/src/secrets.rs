@@ -11,16 +11,17 @@ use std::collections::BTreeMap;
 /// A cluster has a current master key and a few previous ones.
 const MASTER_KEYS_MAX: usize = 32;
 
-/// A cluster has a handful. Each takes a page of locked memory.
+/// A cluster has only a handful of data keys. Each takes a page of locked memory, hence the limit.
 const DATA_KEYS_MAX: usize = 256;
 
-/// A secret, and whether it is known only to parties that the [`Settings`] trust.
+/// A secret key. It may be used for sealing only if it is known solely to parties that the
+/// [`Settings`] trust.
 struct Secret<T> {
     key: T,
     may_seal: bool,
 }
 
-/// The master keys of the local sealer, those that may seal first.
+/// The master keys of the local sealer. Keys that may seal come first.
 #[derive(Default)]
 pub(crate) struct MasterKeys(Vec<Secret<MasterKey>>);
 
@@ -61,7 +62,8 @@ impl MasterKeys {
             .collect()
     }
 
-    /// The one that wraps new data keys, unless the node names another.
+    /// The fingerprint of the master key that wraps new data keys, unless the node asks for
+    /// another.
     pub(crate) fn own(&self) -> Option<Fingerprint> {
         self.0
             .first()
@@ -117,13 +119,14 @@ impl MasterKeys {
     }
 }
 
-/// The open data keys, by id.
+/// The unwrapped data keys, by ID.
 #[derive(Default)]
 pub(crate) struct DataKeys(BTreeMap<[u8; 16], Secret<PlainDataKey>>);
 
 impl DataKeys {
-    /// An open data key is replaced only if the new one may seal and the old one may not. The right
-    /// to seal belongs to the secret, never to the id, which the node chooses.
+    /// Adds a data key. An existing key with the same ID is replaced only if the new one may seal
+    /// and the old one may not. Permission to seal stays with the secret and is never transferred
+    /// by ID, because the node chooses the ID.
     pub(crate) fn add(&mut self, key: PlainDataKey, may_seal: bool) -> Result<(), Refusal> {
         match self.0.get(key.id()) {
             Some(existing) if existing.may_seal || !may_seal => {}

@@ -26,24 +26,26 @@ use tokio_rustls::server::TlsStream;
 /// How long a caller has for its handshake.
 const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Handshakes at one time; further callers wait in the listener's backlog.
+/// The limit on concurrent handshakes. Further callers wait in the listener's backlog.
 const HANDSHAKES_MAX: usize = 64;
 
-/// Everything that a keyholder gets from the outside world. It cannot open anything else.
+/// Every resource that a keyholder gets from outside. Once sandboxed, it cannot open any others.
 pub struct Parts {
-    /// A listener, or a single connection whose end also ends the keyholder.
+    /// A listener, or a single connection. With a single connection, the keyholder exits when it
+    /// closes.
     pub socket: Socket,
-    /// Whom it trusts.
+    /// Which master key, signer and CAs the keyholder trusts.
     pub settings: Settings,
-    /// Its master key, if it comes from a file.
+    /// The master key, if it comes from a file.
     pub master_key: Option<MasterKey>,
-    /// What it has signed.
+    /// The record of what the keyholder has signed.
     pub watermarks: Watermarks,
     /// An enclave's security module.
     pub nsm: Option<Nsm>,
 }
 
-/// Confines this process, which must have one thread, and serves until its connection ends.
+/// Sandboxes this process, which must still be single-threaded, and serves until the connection
+/// ends.
 pub fn serve(parts: Parts) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -52,8 +54,8 @@ pub fn serve(parts: Parts) -> Result<()> {
 
     let entered = runtime.enter();
     let is_listener = parts.socket.is_listener().context("it has no socket")?;
-    // A service manager signals the node and its child at once, and the node signs on while it
-    // stops.
+    // When running as the node's child, ignore termination signals. A service manager signals both
+    // processes at once, but the node still needs signatures while it shuts down.
     let signals = [
         SignalKind::terminate(),
         SignalKind::interrupt(),
@@ -66,7 +68,7 @@ pub fn serve(parts: Parts) -> Result<()> {
         .collect::<std::io::Result<Vec<_>>>()?;
     drop(entered);
 
-    // Reads the cgroup's files, which the sandbox forbids later.
+    // The default options read cgroup files, so compute them before the sandbox forbids that.
     let keyring_options = KeyringOptions::default();
     let confinement = sandbox::confine()?;
 
@@ -110,7 +112,7 @@ pub(crate) async fn serve_unconfined(
         master_keys,
         keyring,
         has_landlock,
-        untold: Mutex::default(),
+        unreported_refusals: Mutex::default(),
     };
     let server = Arc::new(Server {
         shared: Arc::new(shared),
@@ -142,11 +144,11 @@ struct Server {
 
 impl Server {
     async fn listen(self: &Arc<Self>, listener: Socket) -> Result<()> {
-        // tokio has no listener for a vsock.
-        let (callers, mut accepted) = mpsc::channel(1);
+        // Tokio has no vsock listener, so accept connections on a blocking thread.
+        let (accepted_tx, mut accepted) = mpsc::channel(1);
         listener.set_nonblocking(false)?;
         std::thread::Builder::new()
-            .spawn(move || while callers.blocking_send(listener.accept()).is_ok() {})?;
+            .spawn(move || while accepted_tx.blocking_send(listener.accept()).is_ok() {})?;
 
         let mut handshakes = JoinSet::new();
         let mut current: Option<JoinHandle<()>> = None;
@@ -159,8 +161,8 @@ impl Server {
                 },
                 Some(admitted) = handshakes.join_next() => {
                     let Ok(Some((stream, node_key))) = admitted else { continue };
-                    // The node has abandoned its previous connection, even if that is not visible
-                    // here yet.
+                    // A new connection means that the node has abandoned its previous one, even if
+                    // that still looks open here. Abort the old task and wait for it to end.
                     OptionFuture::from(current.take().inspect(JoinHandle::abort)).await;
                     current = Some(tokio::spawn(service::serve(Arc::clone(&self.shared), stream, node_key)));
                 }
@@ -172,7 +174,7 @@ impl Server {
         let admitted = tokio::time::timeout(HANDSHAKE_DEADLINE, self.handshake(socket)).await;
         admitted
             .unwrap_or(Err(Refusal::Handshake))
-            .inspect_err(|refusal| self.shared.note(*refusal))
+            .inspect_err(|refusal| self.shared.record_refusal(*refusal))
             .ok()
     }
 

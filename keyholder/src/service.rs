@@ -1,4 +1,5 @@
-//! Answers the requests of the node. The keys belong to its connection, and are erased with it.
+//! Serves the node's requests. Decrypted keys live only as long as the node's connection and are
+//! erased when it ends.
 
 use crate::identity::{Enclave, OwnKeys};
 use crate::kms::Kms;
@@ -21,8 +22,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// Requests that are under way or whose replies are not sent yet; no frame is read beyond that.
-/// More than the keyring queues, so that its refusal comes first.
+/// The limit on requests that are in progress or whose replies are not sent yet. At the limit, no
+/// more frames are read. It exceeds the keyring's queue limit, so that an overloaded keyring
+/// refuses requests before reading stalls.
 const UNANSWERED_MAX: usize = 16_384;
 
 /// State that outlives a connection.
@@ -34,17 +36,20 @@ pub(crate) struct Shared {
     pub(crate) master_keys: Mutex<MasterKeys>,
     pub(crate) keyring: KeyringOptions,
     pub(crate) has_landlock: bool,
-    /// Refusals that the node has not been told about yet, one entry per kind.
-    pub(crate) untold: Mutex<Vec<(Refusal, u64)>>,
+    /// Refusals not yet reported to the node, each with the number of times it occurred.
+    pub(crate) unreported_refusals: Mutex<Vec<(Refusal, u64)>>,
 }
 
 impl Shared {
-    /// Keeps a refusal for the node's next status.
-    pub(crate) fn note(&self, refusal: Refusal) {
-        let mut untold = lock(&self.untold);
-        match untold.iter_mut().find(|(known, _)| *known == refusal) {
+    /// Records a refusal, to be reported in the next status reply to the node.
+    pub(crate) fn record_refusal(&self, refusal: Refusal) {
+        let mut unreported_refusals = lock(&self.unreported_refusals);
+        match unreported_refusals
+            .iter_mut()
+            .find(|(known, _)| *known == refusal)
+        {
             Some((_, times)) => *times += 1,
-            None => untold.push((refusal, 1)),
+            None => unreported_refusals.push((refusal, 1)),
         }
     }
 }
@@ -63,7 +68,7 @@ pub(crate) async fn serve(
     node_key: Root,
 ) {
     let Ok(keyring) = Keyring::new(&shared.keyring) else {
-        return shared.note(Refusal::Failed);
+        return shared.record_refusal(Refusal::Failed);
     };
 
     let service = Arc::new(Service {
@@ -86,7 +91,7 @@ pub(crate) async fn serve(
 
     tokio::select! {
         () = send => {}
-        result = service.receive(reader, replies) => result.unwrap_or_else(|refusal| service.shared.note(refusal)),
+        result = service.receive(reader, replies) => result.unwrap_or_else(|refusal| service.shared.record_refusal(refusal)),
     }
 }
 
@@ -108,7 +113,8 @@ impl Service {
                 let mut work =
                     async move { drop(reply_slot.send((id, service.answer(request).await))) }
                         .boxed();
-                // The first poll performs every step that depends on the order of requests.
+                // Poll once before spawning. The first poll performs every step that depends on the
+                // order of requests, so those steps run in arrival order.
                 if (&mut work).now_or_never().is_none() {
                     in_flight.spawn(work);
                 }
@@ -122,7 +128,8 @@ impl Service {
         match request {
             Request::Sign(request) => self.sign(&request).await,
             Request::Status => {
-                // A disk that hangs must not look healthy.
+                // Wait for pending writes, so that a keyholder with a hung disk does not report
+                // itself healthy.
                 self.shared.watermarks.synced().await;
                 Ok(Answer::Status(self.status()))
             }
@@ -186,8 +193,10 @@ impl Service {
             priority,
         } = *request;
 
-        let needs_agreement = signable.object.duty().is_some();
-        match (signable.fits_domain(), needs_agreement) {
+        let needs_commit = signable.object.duty().is_some();
+        // A message that needs a commit is signed only if the node states that the cluster committed
+        // it. A message whose domain does not fit its type is always refused.
+        match (signable.fits_domain(), needs_commit) {
             (true, true) if is_agreed => {}
             (true, false) => {}
             (true, true) | (false, false) => return Err(Refusal::NotAgreed(public_key)),
@@ -206,7 +215,7 @@ impl Service {
             .map_err(|violation| Refusal::Slashable(public_key, violation))?;
 
         // Sync the disk concurrently with signing.
-        let synced = needs_agreement.then(|| watermarks.synced());
+        let synced = needs_commit.then(|| watermarks.synced());
         let signature =
             self.keyring
                 .sign_with(permit, priority)
@@ -232,7 +241,7 @@ impl Service {
             has_landlock: self.shared.has_landlock,
             master_keys: master_keys.fingerprints(),
             own_master_key: master_keys.own(),
-            refusals: std::mem::take(&mut lock(&self.shared.untold)),
+            refusals: std::mem::take(&mut lock(&self.shared.unreported_refusals)),
         }
     }
 
@@ -255,7 +264,9 @@ impl Service {
             ..
         } = &*self.shared;
 
-        // Anybody can encrypt a key of their choice to the keyholder.
+        // Anybody can encrypt a key of their choice to the keyholder. So if the settings name a
+        // master key, a data key that the node supplies in a parcel or envelope may only unseal
+        // keys, not seal them.
         let trusts_node = !settings.names_master_key();
         let (key, may_seal) = match secret {
             DataKeySecret::Wrapped(record) => lock(master_keys).unwrap(record, &cluster_id)?,
@@ -283,7 +294,8 @@ impl Service {
         Ok(Answer::Done)
     }
 
-    /// Runs one step of a call to KMS. The resulting data key may seal.
+    /// Runs one step of the enclave's own call to KMS. A data key obtained this way may be used for
+    /// sealing.
     fn with_kms(
         &self,
         step: impl FnOnce(&Kms, &Enclave) -> Result<Progress<PlainDataKey>, Refusal>,
@@ -303,18 +315,18 @@ impl Service {
     /// Loads the keys, and returns those that could not be loaded.
     fn hold(&self, keys: &[SealedKey]) -> Vec<PublicKey> {
         let data_keys = lock(&self.data_keys);
-        let fails = |sealed: &&SealedKey| {
-            let opens = |data_key: &PlainDataKey| {
+        let fails_to_load = |sealed: &&SealedKey| {
+            let unseals = |data_key: &PlainDataKey| {
                 self.keyring
                     .insert(sealed, data_key, data_key.cluster_id())
                     .is_ok()
             };
-            !data_keys.for_opening(&sealed.data_key).is_ok_and(opens)
+            !data_keys.for_opening(&sealed.data_key).is_ok_and(unseals)
                 && !self.keyring.contains(&sealed.public_key)
         };
 
         keys.iter()
-            .filter(fails)
+            .filter(fails_to_load)
             .map(|sealed| sealed.public_key)
             .collect()
     }
@@ -365,7 +377,7 @@ impl Service {
     }
 }
 
-/// Runs work that waits for the security module.
+/// Runs `work` on a blocking thread, because it may wait for the Nitro Secure Module.
 async fn blocking(work: impl FnOnce() -> Reply + Send + 'static) -> Reply {
     tokio::task::spawn_blocking(|| scrubbed(work))
         .await

@@ -1,4 +1,5 @@
-//! What a keyholder is told at its start. An enclave has it in its image, where it is measured.
+//! The settings that a keyholder starts with. For an enclave they are part of the image, and so are
+//! covered by its measurements.
 
 use crate::attestation;
 use crate::kms::Kms;
@@ -10,9 +11,9 @@ use std::path::Path;
 
 /// Whom a keyholder trusts.
 ///
-/// Whoever knows a data key can read what is sealed under it. A keyholder that names a master key
-/// therefore seals only under data keys that came from that master key, and uses others only to
-/// unseal. A keyholder that names none trusts its node.
+/// Anyone who knows a data key can read what is sealed under it. So if the settings name a master
+/// key, the keyholder seals only under data keys that came from that master key, and uses other
+/// data keys only to unseal. If they name no master key, the keyholder trusts its node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Settings {
@@ -20,15 +21,16 @@ pub struct Settings {
     pub key_file_digest: Option<Root>,
     /// The master key is the KMS key with this ARN.
     pub kms_key: Option<String>,
-    /// The CAs of KMS, PEM.
+    /// The CA certificates for the TLS connection to KMS, in PEM.
     pub kms_ca: Option<String>,
-    /// PCR8 of the images that it hands its secrets to, in hexadecimal. Its own PCR8 cannot be used
-    /// for this: a host can re-sign the same image.
+    /// The PCR8, in hexadecimal, that another enclave must have to receive this keyholder's
+    /// secrets. The keyholder cannot compare with its own PCR8 instead, because a host can re-sign
+    /// the same image with its own key.
     pub signer: Option<String>,
-    /// The root of other enclaves' attestation documents, PEM; AWS's if not set.
+    /// The root CA for other enclaves' attestation documents, in PEM. Defaults to AWS's root.
     pub root_ca: Option<String>,
-    /// The ARN of its host's IAM role. It attests itself under no other, so whoever checks PCR0 has
-    /// checked the role.
+    /// The ARN of the host's IAM role. The enclave refuses to attest itself under any other role,
+    /// so verifying PCR0 also verifies the role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host_role: Option<String>,
 }
@@ -38,7 +40,7 @@ impl Settings {
         self.key_file_digest.is_some() || self.kms_key.is_some()
     }
 
-    /// The KMS key, if it names one.
+    /// A client for the KMS key, if the settings name one.
     pub(crate) fn kms(&self) -> Result<Option<Kms>> {
         let ca = self.kms_ca.as_deref().unwrap_or_default();
         self.kms_key
@@ -47,8 +49,9 @@ impl Settings {
             .transpose()
     }
 
-    /// The digest of the settings that an enclave attests. The role is left out: a hand-over
-    /// compares PCR3 directly, and so also works towards the first image that names the role.
+    /// The digest of the settings, which an enclave includes in its attestation. `host_role` is
+    /// left out because a hand-over compares PCR3 directly. This lets an image without `host_role`
+    /// hand its keys to the first image that sets it.
     pub(crate) fn digest(&self) -> Root {
         crate::tls::sha256(&consigner_rules::codec::encode(&Self {
             host_role: None,
@@ -56,7 +59,7 @@ impl Settings {
         }))
     }
 
-    /// The root of attestation documents, DER.
+    /// The root CA certificate for attestation documents, in DER.
     pub(crate) fn root(&self) -> Result<Vec<u8>> {
         let Some(text) = &self.root_ca else {
             return Ok(attestation::aws_root());

@@ -1,9 +1,10 @@
 //! The keyholder's own record of what it has signed: a second line of defence, independent of the
 //! cluster's slashing protection.
 //!
-//! The file has slots of 256 bytes: a header, then one for each validator with a CRC-32 (4), a
-//! length (1) and its key and [`History`]. A slot is overwritten in place; it lies within a sector,
-//! so it is never torn. An enclave has no file.
+//! The file consists of 256-byte slots (unrelated to beacon chain slots). The first is a header.
+//! Each of the others belongs to one validator and holds a CRC-32 (4 bytes), a length (1 byte), and
+//! the public key with its [`History`]. A slot is overwritten in place; it lies within one disk
+//! sector, so a write is never torn. An enclave keeps its watermarks in memory only.
 
 use crate::overtaken::{RecentSteps, Step};
 use consigner_base::bail;
@@ -23,7 +24,7 @@ use tokio::sync::{Notify, watch};
 const SLOT_BYTES: usize = 256;
 const HEADER: &[u8] = b"consigner keyholder watermarks 1\n";
 
-/// Between two attempts to write to a disk that has failed.
+/// The pause between attempts to write to a disk that has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The watermarks of all keys that this keyholder has signed with.
@@ -38,9 +39,10 @@ pub struct Watermarks {
 
 #[derive(Default)]
 struct State {
-    /// Each key's slot and history.
+    /// For each key, the index of its slot in the file and its history.
     histories: HashMap<PublicKey, (usize, History)>,
-    /// Not in the file: whatever they admit lies below the stored watermarks.
+    /// Recently signed messages, which allow a safe message that arrives out of order to be signed.
+    /// They need not be persisted: any message they allow lies below the stored watermarks.
     recent: RecentSteps,
     slots: usize,
     writes: u64,
@@ -49,7 +51,7 @@ struct State {
 }
 
 impl Watermarks {
-    /// Opens the file, or creates it. One keyholder at a time may have it.
+    /// Opens or creates the file, and locks it against other keyholders.
     pub fn open(path: &Path) -> Result<Self> {
         Self::read(path).with_context(|| format!("the watermarks in {}", path.display()))
     }
@@ -71,6 +73,7 @@ impl Watermarks {
         let header = padded(HEADER);
         // A slot that a crash left short or empty was never synced, so nothing was signed for it.
         let is_empty = |slot: &[u8]| slot.iter().all(|byte| *byte == 0);
+        // A new file, or one whose header write was cut short by a crash, gets a fresh header.
         if header.starts_with(&bytes) || (bytes.len() <= SLOT_BYTES && is_empty(&bytes)) {
             file.write_all_at(&header, 0)?;
         } else if !bytes.starts_with(&header) {
@@ -115,7 +118,8 @@ impl Watermarks {
         })
     }
 
-    /// Judges a message and records it. Its signature must not leave before [`Self::synced`].
+    /// Checks a message against the watermarks and records it. The caller must not release the
+    /// signature until [`Self::synced`] resolves.
     #[expect(
         clippy::disallowed_methods,
         reason = "the one place where a keyholder mints permits"
@@ -142,11 +146,13 @@ impl Watermarks {
             Ok(permit) if history == before => return Ok(permit),
             Ok(permit) => permit,
             Err(violation) => {
-                let mut earlier = state
+                // The message may only have arrived out of order. If it fits between the recently
+                // signed messages, check it against the history as it was at that point.
+                let mut earlier_history = state
                     .recent
                     .insert(public_key, duty, signable.signing_root())
                     .ok_or(violation)?;
-                return SignPermit::from_watermarks(public_key, signable, &mut earlier);
+                return SignPermit::from_watermarks(public_key, signable, &mut earlier_history);
             }
         };
 
@@ -181,15 +187,16 @@ impl Watermarks {
         }
     }
 
-    /// Syncs what is written, many records at once. While that fails, [`Self::synced`] waits and
-    /// the node finds the keyholder silent. Exiting would lose the open keys, and the next process
-    /// would look healthy.
+    /// Syncs written records to disk in batches. If a sync fails, it is retried; meanwhile
+    /// [`Self::synced`] blocks, so the node sees an unresponsive keyholder. Exiting instead would
+    /// lose the decrypted keys, and the next process would appear healthy.
     pub(crate) async fn keep_syncing(&self) -> Infallible {
         let Some(file) = &self.file else {
             return std::future::pending().await;
         };
 
-        // A child's standard error is only read at its end, and must not fill up.
+        // Report only once: when the keyholder is a child process, its stderr is read only after it
+        // exits, so the pipe must not fill up.
         let report = Once::new();
         loop {
             self.written.notified().await;
