@@ -13,10 +13,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Polling interval.
 pub(crate) const POLL: Duration = Duration::from_millis(50);
 
-/// Timeout of one probe. A slower node on loopback is still starting.
+/// Timeout of one probe. A node on loopback that takes longer is assumed to be still starting.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout for electing a leader, or for all nodes to return.
@@ -32,7 +31,7 @@ pub struct Kill {
     pub leader: u64,
     /// Its process id.
     pub pid: u32,
-    /// From the signal to the next acknowledged signature.
+    /// The time from the kill signal to the next acknowledged signature.
     pub gap: Duration,
 }
 
@@ -69,7 +68,7 @@ pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<K
     let others: Vec<ClusterClient> = deployment
         .nodes
         .iter()
-        // A cluster of one has nobody else to ask.
+        // In a single-node cluster, the only node to ask is the restarted leader.
         .filter(|node| node.id != leader || deployment.nodes.len() == 1)
         .map(|node| signer.only(&node.api_url).following(true))
         .collect();
@@ -142,19 +141,19 @@ pub async fn until_back(dir: &Path, id: u64, pid: u32) -> Result<Duration> {
 
 /// The nodes that are not ready, each with its reason.
 pub(crate) async fn not_ready(admin: &ClusterClient) -> Vec<String> {
-    let mut missing = Vec::new();
+    let mut reasons = Vec::new();
     for endpoint in admin.endpoints() {
         match admin
             .only(endpoint)
             .call(Method::GET, "/ready", &[], Bytes::new(), PROBE_TIMEOUT)
             .await
         {
-            Ok(answer) if answer.response.status == StatusCode::OK => {}
-            Ok(answer) => missing.push(format!("{endpoint}: {}", answer.message())),
-            Err(error) => missing.push(one_line(&error)),
+            Ok(reply) if reply.response.status == StatusCode::OK => {}
+            Ok(reply) => reasons.push(format!("{endpoint}: {}", reply.message())),
+            Err(error) => reasons.push(one_line(&error)),
         }
     }
-    missing
+    reasons
 }
 
 /// Waits until the node at `url` answers at all.
@@ -182,8 +181,10 @@ pub async fn equal_digests(admin: &ClusterClient) -> Result<(u64, String)> {
             let other = states
                 .iter()
                 .find(|(_, other_index, other)| index == other_index && digest != other);
-            if let Some((other_id, _, other)) = other {
-                bail!("nodes {id} and {other_id} differ at index {index:?}: {digest}, {other}");
+            if let Some((conflicting_id, _, other)) = other {
+                bail!(
+                    "nodes {id} and {conflicting_id} differ at index {index:?}: {digest}, {other}"
+                );
             }
         }
 
@@ -201,7 +202,7 @@ pub async fn equal_digests(admin: &ClusterClient) -> Result<(u64, String)> {
     }
 }
 
-/// Sends a signal to a process; one that is gone already needs none.
+/// Sends a signal to a process. Errors are ignored, since the process may have exited already.
 pub fn signal_pid(pid: u32, signal: Signal) {
     if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
         let _gone_already = kill_process(pid, signal);

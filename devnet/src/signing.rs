@@ -22,7 +22,7 @@ pub struct Chain {
     genesis_validators_root: Root,
 }
 
-/// One request: who signs what.
+/// A sign request: the validator's public key and the message to sign.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Duty {
     pub public_key: PublicKey,
@@ -89,7 +89,7 @@ pub struct Vote {
     pub source: Epoch,
     /// Target epoch.
     pub target: Epoch,
-    /// Seeds the roots: votes with the same number have the same roots.
+    /// The seed of the block root: votes with the same `head` vote for the same block.
     pub head: u64,
 }
 
@@ -100,7 +100,6 @@ struct SignatureBody {
 }
 
 impl Chain {
-    /// A network and its genesis validators root.
     #[must_use]
     pub const fn new(network: Network, genesis_validators_root: Root) -> Self {
         Self {
@@ -227,13 +226,13 @@ impl Chain {
             .iter()
             .position(|known| *known == fork)
             .unwrap_or(0);
-        let before = Fork::ALL
+        let previous_fork = Fork::ALL
             .get(position.saturating_sub(1))
             .copied()
             .unwrap_or(fork);
 
         let version = |fork| self.network.fork_version(fork).unwrap_or_default();
-        let previous = version(before);
+        let previous = version(previous_fork);
         let current = version(fork);
         let epoch = self.network.fork_epoch(fork);
         let genesis = self.genesis_validators_root;

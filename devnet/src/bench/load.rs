@@ -1,7 +1,7 @@
 //! Sends concurrent requests to all nodes over keep-alive connections, and times each.
 //!
-//! The load shares its cores with the nodes. So requests are built before a burst, and answers are
-//! decoded after it.
+//! The load generator shares its cores with the nodes, so requests are built before a burst and
+//! responses are decoded after it.
 
 use crate::deployment::Deployment;
 use crate::signing::{Chain, Duty, SIGN_DEADLINE, Signed, json_headers};
@@ -108,7 +108,8 @@ impl Load {
     /// A load of `per_node` concurrent requests on each node.
     pub fn new(deployment: &Deployment, per_node: usize) -> error::Result<Self> {
         let tls = client_config(&deployment.signer_tls(), ALPN_API)?;
-        // Redirects bring the requests of all nodes to the leader.
+        // With redirects, the requests for all nodes may end up at the leader, so size the pool for
+        // all of them.
         let http = HttpsClient::new(tls, per_node * deployment.nodes.len()).follow_redirects(true);
         Ok(Self {
             http,
@@ -117,7 +118,7 @@ impl Load {
         })
     }
 
-    /// The same load for each node alone.
+    /// One `Load` per node, each sending to that node only.
     pub fn each_node(&self) -> impl Iterator<Item = Self> {
         self.endpoints.iter().map(|endpoint| Self {
             endpoints: [endpoint.clone()].into(),
@@ -263,11 +264,11 @@ fn signatures(
         return Err("the batch results do not match the requested keys".to_owned());
     }
 
-    let signed =
+    let to_signature =
         |KeyResult {
              signature, error, ..
          }| signature.ok_or_else(|| format!("{} {}", error.code, error.message));
-    Ok(results.into_iter().map(signed).collect())
+    Ok(results.into_iter().map(to_signature).collect())
 }
 
 impl Burst {
@@ -297,9 +298,8 @@ impl Burst {
 #[derive(Debug)]
 pub struct Timed<T> {
     job: usize,
-    /// From its start, so without the wait for a free worker.
+    /// How long the job ran, excluding the wait for a free worker.
     pub took: Duration,
-    /// What it returned.
     pub answer: T,
 }
 

@@ -19,13 +19,13 @@ use std::time::Duration;
 /// Every validator attests once per epoch.
 pub const SLOTS_PER_ROUND: u64 = 32;
 
-/// Share of the validators in the sync committee of this model.
+/// In this model, one in this many validators is in the sync committee.
 const SYNC_SHARE: u64 = 64;
 
 /// Aggregators per simulated slot; the protocol targets 16 per committee.
 const AGGREGATORS: usize = 16;
 
-/// sled flushes twice a second.
+/// Long enough to include one flush: sled flushes twice a second.
 const FLUSH_WAIT: Duration = Duration::from_millis(600);
 
 /// The duties, as the report names them.
@@ -43,7 +43,8 @@ pub const DUTIES: [&str; 6] = [
 pub struct Shape {
     /// Whether every attester sees a different head.
     pub distinct_roots: bool,
-    /// Keys in a request, where many sign the same message; `None`: no batches.
+    /// The number of keys per batch request when many sign the same message. `None` disables
+    /// batching.
     pub batch: Option<usize>,
 }
 
@@ -52,13 +53,13 @@ pub struct Shape {
 pub struct Measured {
     /// By duty.
     pub tallies: BTreeMap<&'static str, Tally>,
-    /// CPU time of each node over all slots, with that of its keyholder.
+    /// The CPU time of each node over all slots, including its keyholder's.
     pub cpu: BTreeMap<u64, Duration>,
     /// CPU time of all servers for the attestations alone.
     pub attestation_cpu: Duration,
     /// The part of `cpu` that keyholders used, if there are any.
     pub keyholder_cpu: Option<Duration>,
-    /// Their part of `attestation_cpu`.
+    /// The part of `attestation_cpu` that keyholders used.
     pub keyholder_attestation_cpu: Option<Duration>,
     /// The p99 of each slot's attestations.
     pub slot_p99_us: Vec<f64>,
@@ -75,8 +76,8 @@ impl Measured {
         }
     }
 
-    /// Adds one of `parts` equal parts of [`Cluster::flushes`]. Nearly all that nodes store is
-    /// attestations.
+    /// Adds `1 / parts` of the CPU time from [`Cluster::flushes`]. It is attributed to
+    /// attestations, because they are nearly all that nodes store.
     pub fn add_flushes(&mut self, flushes: &BTreeMap<u64, Duration>, parts: u32) {
         for (id, used) in flushes {
             *self.cpu.entry(*id).or_default() += *used / parts;
@@ -102,12 +103,12 @@ pub struct Cluster {
     load: Load,
     keys: Vec<PublicKey>,
     first_epoch: Epoch,
-    /// Slots so far.
-    played: u64,
+    /// The number of slots simulated so far.
+    slots_run: u64,
     nodes: usize,
-    /// The node that each meter counts for.
+    /// The node ID for each entry of `meters`.
     node_ids: Vec<u64>,
-    /// Of the nodes, then of their keyholders.
+    /// The CPU meters: first those of the nodes, then those of their keyholders.
     meters: Vec<Meter>,
 }
 
@@ -148,7 +149,7 @@ impl Cluster {
             chain,
             load: Load::new(&deployment, connections)?,
             keys,
-            played: 0,
+            slots_run: 0,
             nodes: deployment.nodes.len(),
             node_ids: servers.iter().map(|(id, _)| *id).collect(),
             meters: servers
@@ -185,17 +186,17 @@ impl Cluster {
 
     /// Runs the next slot.
     pub async fn play(&mut self, shape: Shape, measured: &mut Measured) -> Result<()> {
-        let number = self.played;
-        self.played += 1;
-        let slot = self.slot(number);
-        // Heartbeats between slots do not count.
+        let slot_number = self.slots_run;
+        self.slots_run += 1;
+        let slot = self.slot(slot_number);
+        // Reset the meters, so that heartbeats between slots are not counted.
         laps(&mut self.meters)?;
 
-        let proposer = [self.keys[usize::try_from(number).unwrap_or(0) % self.keys.len()]];
+        let proposer = [self.keys[usize::try_from(slot_number).unwrap_or(0) % self.keys.len()]];
         measured.add(
             "randao",
             &self
-                .each(&proposer, |_| self.chain.randao(slot))
+                .sign_individually(&proposer, |_| self.chain.randao(slot))
                 .await
                 .tally,
         );
@@ -203,29 +204,30 @@ impl Cluster {
             measured.add(
                 "block",
                 &self
-                    .each(&proposer, |_| self.chain.block(slot, 1))
+                    .sign_individually(&proposer, |_| self.chain.block(slot, 1))
                     .await
                     .tally,
             );
         }
         self.settle(measured).await?;
 
-        let attesters = self.share(number, SLOTS_PER_ROUND);
+        let attesters = self.share(slot_number, SLOTS_PER_ROUND);
         let attestation = |position| self.chain.attestation(&self.vote(slot, position));
         let attestations = if shape.distinct_roots {
-            self.each(&attesters, attestation).await
+            self.sign_individually(&attesters, attestation).await
         } else {
-            self.all(&attesters, &attestation(0), shape).await
+            self.sign_same_message(&attesters, &attestation(0), shape)
+                .await
         };
         let cpu = self.settle(measured).await?;
         measured.add_attestations(&attestations.tally, &cpu);
         self.add_keyholders(&cpu, &mut measured.keyholder_attestation_cpu);
 
-        let committee = self.share(number, SYNC_SHARE);
+        let committee = self.share(slot_number, SYNC_SHARE);
         measured.add(
             "sync_message",
             &self
-                .all(&committee, &self.chain.sync_message(slot, 1), shape)
+                .sign_same_message(&committee, &self.chain.sync_message(slot, 1), shape)
                 .await
                 .tally,
         );
@@ -258,15 +260,19 @@ impl Cluster {
 
     /// Kills the leader `kills` times, and returns the gap until the next signature after each.
     pub async fn kill_leaders(&self, kills: usize) -> Result<Vec<Duration>> {
-        let first_epoch = self.chain.network().epoch_at_slot(self.slot(self.played)) + 2;
+        let first_epoch = self
+            .chain
+            .network()
+            .epoch_at_slot(self.slot(self.slots_run))
+            + 2;
         let mut gaps = Vec::new();
-        // One vote per validator and epoch, so that no try can be refused.
-        let mut number: u64 = 0;
+        // One vote per validator and epoch, so that no attempt is refused as slashable.
+        let mut attempt: u64 = 0;
         for _ in 0..kills {
-            let next = || {
-                let validator = usize::try_from(number).unwrap_or(0) % self.keys.len();
-                let target = first_epoch + number / self.keys.len() as u64;
-                number += 1;
+            let next_duty = || {
+                let validator = usize::try_from(attempt).unwrap_or(0) % self.keys.len();
+                let target = first_epoch + attempt / self.keys.len() as u64;
+                attempt += 1;
                 let body = self
                     .chain
                     .attestation(&self.vote(self.chain.first_slot(target), 0));
@@ -276,7 +282,7 @@ impl Cluster {
                 }
             };
 
-            let kill = faults::kill_leader(&self.dir, next).await?;
+            let kill = faults::kill_leader(&self.dir, next_duty).await?;
             gaps.push(kill.gap);
             faults::until_back(&self.dir, kill.leader, kill.pid).await?;
         }
@@ -291,7 +297,7 @@ impl Cluster {
         measured: &mut Measured,
     ) {
         let proofs = self
-            .all(aggregators, &self.chain.selection_proof(slot), shape)
+            .sign_same_message(aggregators, &self.chain.selection_proof(slot), shape)
             .await;
         measured.add("selection_proof", &proofs.tally);
 
@@ -302,20 +308,20 @@ impl Cluster {
         };
         measured.add(
             "aggregate_and_proof",
-            &self.each(aggregators, aggregate).await.tally,
+            &self.sign_individually(aggregators, aggregate).await.tally,
         );
     }
 
     /// Each validator signs a message of its own.
-    async fn each(&self, keys: &[PublicKey], body: impl Fn(usize) -> Bytes) -> Burst {
+    async fn sign_individually(&self, keys: &[PublicKey], body: impl Fn(usize) -> Bytes) -> Burst {
         self.load.burst(&self.chain, &duties(keys, body)).await
     }
 
     /// All validators sign the same message.
-    async fn all(&self, keys: &[PublicKey], body: &Bytes, shape: Shape) -> Burst {
+    async fn sign_same_message(&self, keys: &[PublicKey], body: &Bytes, shape: Shape) -> Burst {
         match shape.batch {
             Some(size) => self.load.batches(&self.chain, keys, body, size).await,
-            None => self.each(keys, |_| body.clone()).await,
+            None => self.sign_individually(keys, |_| body.clone()).await,
         }
     }
 

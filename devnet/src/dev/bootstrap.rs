@@ -31,13 +31,13 @@ pub async fn until_ready(layout: &Layout, plan: &mut Plan, supervisor: &Supervis
 
     let mut last_report = Instant::now();
     loop {
-        let missing = not_ready(&admin).await;
-        if missing.is_empty() {
+        let unready_nodes = not_ready(&admin).await;
+        if unready_nodes.is_empty() {
             break;
         }
         if last_report.elapsed() > PROGRESS_INTERVAL {
             last_report = Instant::now();
-            say(&format!("waiting for {}", missing.join("; ")));
+            say(&format!("waiting for {}", unready_nodes.join("; ")));
         }
         tokio::time::sleep(POLL).await;
     }

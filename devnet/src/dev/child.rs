@@ -22,7 +22,6 @@ pub struct NodeProcess {
     child: Child,
     /// Kept out of `child`, because tokio's `Child::wait` would close it, which stops the node.
     _stdin: Option<ChildStdin>,
-    /// Its process id.
     pub pid: u32,
 }
 
@@ -69,7 +68,7 @@ impl NodeProcess {
 
     /// Sends a signal, unless the process has ended.
     pub fn signal(&self, signal: Signal) {
-        // The process is not reaped before `wait` returned, so the id cannot be another process's.
+        // Until `wait` has reaped the child, its process ID cannot be reused by another process.
         if self.child.id().is_some() {
             signal_pid(self.pid, signal);
         }

@@ -57,7 +57,7 @@ pub(super) async fn join_missing(
 async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> Result<()> {
     until_up(admin, &plan.api_url(id)).await;
 
-    // Ask only members; the other nodes know nothing yet.
+    // Ask only the nodes that are already members; the others have no cluster state yet.
     let mut deployment = layout.deployment(plan);
     deployment.nodes.retain(|node| node.id < id);
     let members = if deployment.nodes.is_empty() {
@@ -67,7 +67,10 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
     };
 
     loop {
-        let result = match leaders_view(&members).await.map(Option::unwrap_or_default) {
+        let result = match membership_at_leader(&members)
+            .await
+            .map(Option::unwrap_or_default)
+        {
             Ok((voters, _)) if voters.contains(&id) => return Ok(()),
             Ok((_, learners)) if learners.contains(&id) => {
                 let promote = PromoteMembers {
@@ -130,7 +133,7 @@ async fn add(
 }
 
 /// Voters and learners according to the leader, if one is known.
-async fn leaders_view(
+async fn membership_at_leader(
     client: &ClusterClient,
 ) -> CallResult<Option<(BTreeSet<u64>, BTreeSet<u64>)>> {
     let status = admin::status(client).await?;
@@ -154,30 +157,30 @@ pub(super) async fn stop_removed_nodes(
     plan: &mut Plan,
     supervisor: &Supervisor,
 ) -> Result<()> {
-    let mut known = BTreeSet::new();
-    let mut missed: BTreeMap<u64, u32> = BTreeMap::new();
+    let mut ever_members = BTreeSet::new();
+    let mut absences_by_node: BTreeMap<u64, u32> = BTreeMap::new();
     loop {
         tokio::time::sleep(MEMBERSHIP_POLL).await;
         let deployment = supervisor.deployment();
-        let Ok(Some((voters, learners))) = leaders_view(&deployment.admin()?).await else {
+        let Ok(Some((voters, learners))) = membership_at_leader(&deployment.admin()?).await else {
             continue;
         };
 
         let members: BTreeSet<u64> = voters.union(&learners).copied().collect();
-        missed.retain(|node, _| !members.contains(node));
-        known.extend(members.iter().copied());
+        absences_by_node.retain(|node, _| !members.contains(node));
+        ever_members.extend(members.iter().copied());
 
         for node in deployment
             .nodes
             .iter()
             .map(|node| node.id)
-            .filter(|node| known.contains(node))
+            .filter(|node| ever_members.contains(node))
         {
             if members.contains(&node) {
                 continue;
             }
 
-            let absences = missed.entry(node).or_default();
+            let absences = absences_by_node.entry(node).or_default();
             *absences += 1;
             if *absences >= ABSENT_CHECKS {
                 say(&format!(

@@ -1,4 +1,4 @@
-//! The directory layout of a development cluster, and the plan that persists across starts.
+//! The directory layout of a development cluster, and the plan that persists across restarts.
 
 use crate::deployment::{Deployment, NodeEntry};
 use crate::signing::Chain;
@@ -19,7 +19,7 @@ const PORTS_PER_NODE: u16 = 10;
 /// Name of the file that stores the plan.
 const PLAN_FILE: &str = "dev.json";
 
-/// The version of that file.
+/// The format version of the plan file.
 const PLAN_FORMAT: u32 = 1;
 
 /// Name of the file with a node's join token, in its directory.
@@ -42,7 +42,7 @@ pub struct Plan {
     pub genesis_validators_root: Option<Root>,
     /// Whether the cluster has been initialised, which happens only once.
     pub initialised: bool,
-    /// While the cluster grows: how many of its nodes, from 1, have joined. `None`: all.
+    /// While the cluster is growing, nodes 1 to `joined` have joined. `None` once all nodes have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined: Option<u64>,
     /// Nodes that were removed from the cluster and do not run any more.
@@ -53,7 +53,7 @@ pub struct Plan {
 /// The directory of a development cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
-    /// Absolute.
+    /// The absolute path of the directory.
     pub dir: PathBuf,
 }
 

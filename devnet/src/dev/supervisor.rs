@@ -16,13 +16,14 @@ use tokio_util::sync::CancellationToken;
 /// Delay before a dead node is restarted.
 const RESTART_PAUSE: Duration = Duration::from_secs(2);
 
-/// A node has 10 s to stop by itself; the supervisor has 15 s for everything.
+/// How long to wait before killing a node. It lies between the 10 s that a node has to shut down
+/// and the 15 s that the supervisor has in total.
 const STOP_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The running nodes.
 pub struct Supervisor {
     shared: Arc<Shared>,
-    /// Stops a node, by its id.
+    /// For each node ID, the token that stops the node when cancelled.
     stops: BTreeMap<u64, CancellationToken>,
     keepers: JoinSet<()>,
 }
@@ -38,10 +39,10 @@ impl Supervisor {
     pub fn start(layout: Layout, mut deployment: Deployment) -> Result<Self> {
         let mut started = Vec::new();
         for node in &mut deployment.nodes {
-            let running = NodeProcess::start(&layout, node.id)
+            let process = NodeProcess::start(&layout, node.id)
                 .with_context(|| format!("node {} cannot be started", node.id))?;
-            node.pid = running.pid;
-            started.push((node.id, running));
+            node.pid = process.pid;
+            started.push((node.id, process));
         }
         deployment.write(&layout.dir)?;
 
@@ -55,7 +56,7 @@ impl Supervisor {
             .collect();
         let keepers = started
             .into_iter()
-            .map(|(id, running)| keep(shared.clone(), id, running, stops[&id].clone()));
+            .map(|(id, process)| keep(shared.clone(), id, process, stops[&id].clone()));
         let keepers = keepers.collect();
 
         Ok(Self {
@@ -95,42 +96,43 @@ impl Supervisor {
 async fn keep(
     shared: Arc<Shared>,
     id: u64,
-    mut running: NodeProcess,
+    mut process: NodeProcess,
     dismissed: CancellationToken,
 ) {
     loop {
         let exit = tokio::select! {
-            exit = running.wait() => exit,
-            () = dismissed.cancelled() => return stop(id, running).await,
+            exit = process.wait() => exit,
+            () = dismissed.cancelled() => return stop(id, process).await,
         };
         say(&format!(
             "node {id} (pid {}) ended: {}",
-            running.pid,
+            process.pid,
             describe_exit(&shared.layout, id, exit)
         ));
 
-        running = loop {
+        process = loop {
             tokio::select! {
                 () = tokio::time::sleep(RESTART_PAUSE) => {}
                 () = dismissed.cancelled() => return,
             }
             match NodeProcess::start(&shared.layout, id) {
-                Ok(running) => break running,
+                Ok(process) => break process,
                 Err(error) => say(&format!("node {id} cannot be started: {error}")),
             }
         };
 
-        say(&format!("node {id} runs again, pid {}", running.pid));
+        say(&format!("node {id} runs again, pid {}", process.pid));
         shared.update(|nodes| {
             nodes
                 .iter_mut()
                 .filter(|node| node.id == id)
-                .for_each(|node| node.pid = running.pid)
+                .for_each(|node| node.pid = process.pid)
         });
     }
 }
 
-/// Describes how a node exited. One that exited by itself logged the reason.
+/// Describes how a node exited. For a non-zero exit code, adds the last log line, where the node
+/// logged the reason.
 fn describe_exit(layout: &Layout, id: u64, exit: std::io::Result<ExitStatus>) -> String {
     match exit {
         Ok(status) if status.code().is_some_and(|code| code != 0) => {
@@ -143,9 +145,9 @@ fn describe_exit(layout: &Layout, id: u64, exit: std::io::Result<ExitStatus>) ->
     }
 }
 
-async fn stop(id: u64, mut running: NodeProcess) {
-    running.signal(Signal::TERM);
-    if tokio::time::timeout(STOP_TIMEOUT, running.wait())
+async fn stop(id: u64, mut process: NodeProcess) {
+    process.signal(Signal::TERM);
+    if tokio::time::timeout(STOP_TIMEOUT, process.wait())
         .await
         .is_err()
     {
@@ -153,8 +155,8 @@ async fn stop(id: u64, mut running: NodeProcess) {
             "node {id} did not stop within {} s and is killed",
             STOP_TIMEOUT.as_secs()
         ));
-        running.signal(Signal::KILL);
-        let _reaped = running.wait().await;
+        process.signal(Signal::KILL);
+        let _reaped = process.wait().await;
     }
 }
 
