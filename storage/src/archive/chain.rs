@@ -80,8 +80,8 @@ impl<'a> Append<'a> {
         transaction
             .query(LOCK, &[(&cluster.id, Type::INT4)])
             .await?;
-        // A statement of its own, so that it sees what was committed while this one waited for the
-        // lock.
+        // Check the head in a separate statement, so that it sees whatever was committed while this
+        // transaction waited for the lock.
         check_head(&transaction, cluster, &before).await?;
 
         Ok(Self {

@@ -1,7 +1,8 @@
 //! The clusters whose records a database holds, one [`ArchivedCluster`] per cluster id.
 //!
-//! The first cluster registers itself. Another one is refused until an operator adopts it (after a
-//! restore, which gives a cluster a new id), and always if it belongs to another chain.
+//! The first cluster registers itself. Any other cluster is refused until an operator adopts it,
+//! which is needed after a restore because that gives the cluster a new id. A cluster of another
+//! chain is always refused.
 
 use std::time::Duration;
 
@@ -55,6 +56,7 @@ impl Archive {
             return Ok(cluster);
         }
 
+        // Check again under the lock, because another node may be registering at the same time.
         transaction.query(LOCK, &[]).await?;
         if let Some(cluster) = admitted(&all(&transaction).await?, identity)? {
             return Ok(cluster);

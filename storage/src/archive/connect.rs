@@ -23,8 +23,8 @@ impl ArchiveDb {
         let has_several_hosts = postgres::has_several_hosts(&self.url, &self.server);
         match self.open(has_several_hosts).await {
             Err(error) if error.kind == ErrorKind::ReadOnly => self.open(false).await,
-            // The error of a primary that is starting or stopping would hide a standby that
-            // answers.
+            // Retry without requiring a primary: an error from a primary that is starting or
+            // stopping must not hide a reachable standby.
             Err(error) if has_several_hosts && error.kind != ErrorKind::Deadline => {
                 self.open(false).await.map_err(|_| error)
             }

@@ -31,7 +31,7 @@ pub enum ErrorKind {
     OtherNetwork,
     /// The database's head is not where it was expected: it lost rows, or another exporter wrote.
     Behind,
-    /// The database holds other rows than the cluster recorded.
+    /// The database's rows differ from those that the cluster recorded.
     Conflict,
     /// The database's disk is full.
     Full,

@@ -14,7 +14,7 @@ pub const SHOWN_MAX: usize = 10_000;
 /// Selects rows. A field that is `None` matches every row.
 #[derive(Debug, Clone, Default)]
 pub struct RowFilter {
-    /// Of this validator.
+    /// Rows of this validator.
     pub public_key: Option<PublicKey>,
     /// Attestations whose target, and exits whose epoch, is in this range; in addition to what
     /// `slots` selects.
@@ -37,7 +37,7 @@ impl RowFilter {
     /// Whether the filter selects a row with these columns.
     pub fn selects(&self, row: &ArchiveRow, columns: &Projection) -> bool {
         let request = columns.request();
-        let within = |number: Option<u64>, range: &Option<RangeInclusive<u64>>| {
+        let is_duty_in_range = |number: Option<u64>, range: &Option<RangeInclusive<u64>>| {
             request.is_some()
                 && number
                     .zip(range.as_ref())
@@ -46,7 +46,7 @@ impl RowFilter {
         let Marks {
             slot, target_epoch, ..
         } = columns.shown_marks();
-        let any_time = self.epochs.is_none() && self.slots.is_none();
+        let has_no_duty_filter = self.epochs.is_none() && self.slots.is_none();
 
         self.public_key
             .is_none_or(|key| columns.public_key() == Some(&key))
@@ -62,7 +62,9 @@ impl RowFilter {
                 .as_ref()
                 .is_none_or(|name| request.is_some_and(|request| request.peer == escape(name)))
             && (self.node.is_none() || self.node == columns.node())
-            && (any_time || within(slot, &self.slots) || within(target_epoch, &self.epochs))
+            && (has_no_duty_filter
+                || is_duty_in_range(slot, &self.slots)
+                || is_duty_in_range(target_epoch, &self.epochs))
     }
 }
 
@@ -76,7 +78,7 @@ impl Projection {
         }
     }
 
-    /// The node that was asked, or that an event is about.
+    /// The node that received the request, or that an event is about.
     pub fn node(&self) -> Option<u64> {
         if let Self::Event(_, event) = self {
             event.node

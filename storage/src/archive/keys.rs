@@ -53,9 +53,9 @@ pub struct OtherWriter {
 impl Archive {
     /// The keys that this cluster or a later one deleted, and that were not added again.
     ///
-    /// Each comes with the time of its deletion (Unix milliseconds; `None` if the proposer had no
-    /// clock) and its log index (`None` if a later cluster deleted it, because that has another
-    /// log).
+    /// Each key comes with the time of its deletion (Unix milliseconds; `None` if the proposer had
+    /// no clock) and the log index of the deletion (`None` if a later cluster deleted the key,
+    /// because that cluster has a different log).
     pub async fn removed_keys(
         &mut self,
         cluster: &ArchivedCluster,

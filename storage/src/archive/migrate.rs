@@ -193,22 +193,22 @@ async fn build_plan(transaction: &Transaction<'_>, roles: &Roles) -> Result<Plan
         .copied()
         .collect();
 
-    let mut named: Vec<(String, bool)> = Vec::new();
+    let mut grantees: Vec<(String, bool)> = Vec::new();
     if found > 0 {
         for row in transaction.query(GRANTED, &[]).await? {
-            named.push((column(&row, 0)?, column(&row, 1)?));
+            grantees.push((column(&row, 0)?, column(&row, 1)?));
         }
     }
 
     for (role, writes) in [(&roles.reader, false), (&roles.writer, true)] {
         if let Some(role) = role {
-            named.retain(|(known, _)| known != role);
-            named.push((role.clone(), writes));
+            grantees.retain(|(known, _)| known != role);
+            grantees.push((role.clone(), writes));
         }
     }
 
-    check_roles(transaction, &named).await?;
-    let grants = named
+    check_roles(transaction, &grantees).await?;
+    let grants = grantees
         .iter()
         .flat_map(|(role, writes)| grants(role, *writes))
         .collect();
@@ -218,7 +218,7 @@ async fn build_plan(transaction: &Transaction<'_>, roles: &Roles) -> Result<Plan
         needed: VERSION,
         steps,
         grants,
-        roles: named,
+        roles: grantees,
     })
 }
 
@@ -257,7 +257,8 @@ async fn schema_version(transaction: &Transaction<'_>) -> Result<i32, ArchiveErr
     Ok(newest)
 }
 
-/// A dropped table has lost its rows, and no migration brings them back.
+/// Fails if a table is missing. A dropped table has lost its rows, and no migration can bring them
+/// back.
 async fn check_tables(transaction: &Transaction<'_>) -> Result<(), ArchiveError> {
     let tables = [Table::ALL.map(Table::name).as_slice(), &OTHER_TABLES].concat();
     let absent = transaction
@@ -284,9 +285,9 @@ async fn check_tables(transaction: &Transaction<'_>) -> Result<(), ArchiveError>
 
 async fn check_roles(
     transaction: &Transaction<'_>,
-    named: &[(String, bool)],
+    grantees: &[(String, bool)],
 ) -> Result<(), ArchiveError> {
-    let names: Vec<&str> = named.iter().map(|(role, _)| role.as_str()).collect();
+    let names: Vec<&str> = grantees.iter().map(|(role, _)| role.as_str()).collect();
     for row in transaction
         .query(ROLES, &[(&names, Type::TEXT_ARRAY)])
         .await?
@@ -315,15 +316,15 @@ async fn check_roles(
 /// Grants exactly these rights: the role's earlier ones are revoked first.
 fn grants(role: &str, writes: bool) -> Vec<String> {
     let role = quoted(role);
-    let listed = |tables: &[&str]| {
+    let qualified_list = |tables: &[&str]| {
         tables
             .iter()
             .map(|table| format!("consigner.{table}"))
             .collect::<Vec<_>>()
             .join(", ")
     };
-    let rows = Table::ALL.map(Table::name);
-    let tables = [rows.as_slice(), &OTHER_TABLES].concat();
+    let row_tables = Table::ALL.map(Table::name);
+    let tables = [row_tables.as_slice(), &OTHER_TABLES].concat();
 
     let mut statements: Vec<String> = Vec::new();
     for schema in ["consigner"].iter().chain(VIEW_SCHEMAS) {
@@ -338,13 +339,16 @@ fn grants(role: &str, writes: bool) -> Vec<String> {
         format!("GRANT USAGE ON SCHEMA consigner TO {role}"),
         format!(
             "GRANT SELECT ON {}, {} TO {role}",
-            listed(&tables),
-            listed(&METADATA_TABLES)
+            qualified_list(&tables),
+            qualified_list(&METADATA_TABLES)
         ),
     ]);
 
     if writes {
-        statements.push(format!("GRANT INSERT ON {} TO {role}", listed(&tables)));
+        statements.push(format!(
+            "GRANT INSERT ON {} TO {role}",
+            qualified_list(&tables)
+        ));
         statements.push(format!(
             "GRANT EXECUTE ON FUNCTION consigner.ensure_partitions(bigint) TO {role}"
         ));

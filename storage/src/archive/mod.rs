@@ -5,7 +5,8 @@
 //! one transaction and leaves no session state behind, so it works through a pooler.
 //!
 //! A call that misses its deadline closes the connection, and may or may not have taken effect.
-//! That is harmless: the head shows which, and writing the same rows again changes nothing.
+//! That is harmless: the head of the chain shows whether it did, and writing the same rows again
+//! changes nothing.
 
 mod chain;
 mod classify;

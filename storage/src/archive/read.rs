@@ -91,12 +91,17 @@ async fn entries(
     max: usize,
 ) -> Result<Vec<ArchiveRow>, ArchiveError> {
     let mut rows = first(transaction, range, Some(max.saturating_add(1))).await?;
-    if let Some(cut) = rows.get(max).map(|row| row.index) {
+    if let Some(first_omitted_index) = rows.get(max).map(|row| row.index) {
         // The last entry may have more rows than were read.
-        let complete_len = rows.partition_point(|row| row.index < cut);
+        let complete_len = rows.partition_point(|row| row.index < first_omitted_index);
         if complete_len == 0 {
             let (cluster, _, _) = range;
-            rows = first(transaction, (cluster, cut - 1, cut), None).await?;
+            rows = first(
+                transaction,
+                (cluster, first_omitted_index - 1, first_omitted_index),
+                None,
+            )
+            .await?;
         } else {
             rows.truncate(complete_len);
         }

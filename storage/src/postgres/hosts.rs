@@ -1,7 +1,7 @@
 //! Tries the servers of a URL in turn and within one deadline, and races the addresses of each.
 //!
-//! The driver would do so itself, but it limits only the TCP connect: a frozen server accepts that,
-//! and then uses up the time of all the others.
+//! The driver can try several hosts itself, but its timeout covers only the TCP connect. A frozen
+//! server still accepts the connection, and would then use up the time meant for the other servers.
 
 use std::error::Error as _;
 use std::io::{self, ErrorKind};
@@ -19,8 +19,9 @@ use super::{ConnectFault, Session};
 
 const DEFAULT_PORT: u16 = 5432;
 
-/// The first session that `open` gets, or the most informative fault. Each server gets an equal
-/// part of the time that is left, and no address more than the URL's `connect_timeout`.
+/// Returns the first session that `open` establishes, or else the most informative fault. Each
+/// server gets an equal share of the remaining time, and no address gets more than the URL's
+/// `connect_timeout`.
 pub(super) async fn connect_to_first<F: Future<Output = Result<Session, ConnectFault>>>(
     config: &Config,
     deadline: Duration,

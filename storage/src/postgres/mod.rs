@@ -1,8 +1,9 @@
 //! Connects to Postgres: over verified TLS, or in the clear if the operator asked for that
 //! explicitly.
 //!
-//! There is no mode with TLS but without checking the certificate: it would look safe and not be.
-//! Files are read on every connect, so a renewed certificate needs no restart.
+//! There is deliberately no mode that uses TLS without checking the certificate, because it would
+//! look safe without being so. Files are read on every connect, so a renewed certificate needs no
+//! restart.
 
 mod hosts;
 mod secrets;

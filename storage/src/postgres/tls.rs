@@ -46,8 +46,8 @@ pub(super) fn config(
         )
     })?;
 
-    // rustls's own comparison would refuse a certificate of version 1, which is for the server to
-    // judge.
+    // Compare the keys here, because rustls's own check would refuse an X.509 version 1
+    // certificate. Whether to accept such a certificate is the server's decision.
     if chain
         .first()
         .and_then(|leaf| PublicKey::of(leaf))
@@ -77,7 +77,7 @@ fn read<T>(path: &Path, parse: fn(&Path, &[u8]) -> Result<T, PemError>) -> Resul
     };
     let bytes =
         file::read(path, pem::FILE_BYTES_MAX).map_err(|error| file_fault(error.to_string()))?;
-    // The fault has the path already.
+    // Pass a placeholder path, because the fault already names the real one.
     parse(Path::new("the file"), &bytes).map_err(|error| file_fault(error.to_string()))
 }
 

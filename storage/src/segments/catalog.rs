@@ -82,7 +82,8 @@ impl Catalog {
         self.base.map_or(0, |base| base.index)
     }
 
-    /// The chain that rows after `after` continue; it ends at `after`, or before a gap.
+    /// The chain state that a segment starting after `after` continues. It ends at `after`, or
+    /// earlier if a gap comes in between.
     pub(crate) fn mark_before(&self, after: u64, cluster_id: &ClusterId) -> ArchiveCursor {
         let ends = self
             .segments
@@ -97,10 +98,14 @@ impl Catalog {
 
     /// All faults, those found while reading included.
     pub(crate) fn all_faults(&self) -> Vec<SegmentFault> {
-        let read = self
+        let found_while_reading = self
             .segments
             .iter()
             .flat_map(|segment| segment.faults().clone());
-        self.faults.iter().cloned().chain(read).collect()
+        self.faults
+            .iter()
+            .cloned()
+            .chain(found_while_reading)
+            .collect()
     }
 }

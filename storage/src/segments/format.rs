@@ -30,13 +30,14 @@ pub(super) const FOOTER: usize = 192;
 /// A block ends at this size: large enough that the keys of some hundred validators repeat in it,
 /// small enough that reading one row takes only milliseconds.
 pub(super) const BLOCK_PLAIN: usize = 1024 * 1024;
-/// Far above the changes of one entry, which its command bounds (256 KiB).
+/// The largest row. Far above the changes of one entry, which are bounded by the size of its
+/// command (256 KiB).
 pub(super) const ROW_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// More is never decompressed, whatever a block claims.
+/// The most bytes that are ever decompressed for one block, whatever its header claims.
 pub(super) const BLOCK_PLAIN_MAX: usize = BLOCK_PLAIN + ROW_BYTES_MAX + ENTRY_HEADER;
 /// The worst case of zstd.
 const BLOCK_COMPRESSED_MAX: usize = BLOCK_PLAIN_MAX + BLOCK_PLAIN_MAX / 128 + 1024;
-/// A segment ends long before it has this many.
+/// A sanity limit on blocks per segment; real segments have far fewer.
 const BLOCKS_MAX: u32 = 1 << 20;
 
 const HEADER_MAGIC: &[u8; 8] = b"CNSGNarc";
@@ -297,7 +298,7 @@ fn split_rows(mut plain: &[u8]) -> Result<Vec<Row>, String> {
     Ok(rows)
 }
 
-/// Covers the segment's identity too, so that a block of another file does not pass.
+/// The checksum covers the segment's identity too, so that a block from another file is rejected.
 fn block_crc(header: &Header, bytes: &[u8], content: &[u8]) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     crc.update(header.cluster_id.as_bytes());
@@ -344,7 +345,7 @@ pub(super) fn to_u32(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
-/// The chain's hash follows the count of rows.
+/// Reads a cursor from the given byte offsets. The chain hash is stored right after the row count.
 pub(super) fn cursor_at(bytes: &[u8], index: usize, rows: usize) -> ArchiveCursor {
     ArchiveCursor {
         index: u64_at(bytes, index),

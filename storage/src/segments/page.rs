@@ -106,7 +106,8 @@ impl Page {
         Ok(())
     }
 
-    /// The rows, in log order. Fails if the sources disagree about the very first.
+    /// The rows, in log order. Fails if the sources disagree about the first row, since no progress
+    /// is possible then.
     pub(crate) fn finish(self) -> Result<Vec<Row>, SegmentError> {
         match self.conflict {
             Some(index) if self.rows.is_empty() && self.bound == index - 1 => {

@@ -15,7 +15,8 @@ use crate::disk::{Disk, RealDisk};
 
 const PAGE_ROWS: usize = 4096;
 
-/// Attempts at one page while segments disappear; a node removes a few a day.
+/// How often to retry a page when a running node removes a segment during the read. A node removes
+/// only a few per day.
 const ATTEMPTS: usize = 100;
 
 /// The rows of the segments in a directory. Damaged parts are skipped: check [`Self::faults`] at

@@ -132,8 +132,8 @@ impl Segment {
         ))
     }
 
-    /// The end of the file is damaged: rebuilds the directory from the blocks, as far as they are
-    /// good.
+    /// Handles a file whose end is damaged, by rebuilding the directory from the intact leading
+    /// blocks.
     fn recover(mut self, file: &dyn DiskFile, reason: String) -> Result<Self, SegmentError> {
         let fault = whole_file_fault(&self.info.name, reason);
         let Some((_, upto)) = range_of(&fault.name).filter(|(after, _)| *after == self.info.after)
@@ -274,7 +274,7 @@ impl Segment {
     }
 }
 
-/// A fault that covers all the entries in the file's name.
+/// A fault that covers the whole range of entries given in the file's name.
 pub(super) fn whole_file_fault(name: &str, why: String) -> SegmentFault {
     let (after, upto) = range_of(name).unwrap_or_default();
     SegmentFault {

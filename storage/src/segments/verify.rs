@@ -164,8 +164,9 @@ impl Walk<'_> {
             self.fault(segment, "its SHA-256 does not match its footer");
         }
 
-        // Holes and overlaps are judged by coverage. A gap before this segment may have been filled
-        // since, by a file that ends with another chain.
+        // Only forks are reported here; holes and overlaps are found through the coverage. A
+        // segment written after a gap is exempt, because the gap may since have been filled by a
+        // file that ends with a different chain.
         if chain_break == Some(Break::Forks) && segment.header.gap_from == info.after {
             self.fault(segment, "it does not continue the chain of the one before");
         }

@@ -1,5 +1,5 @@
-//! The slashing check that Web3Signer makes for an attestation, for `consigner bench` to compare
-//! with. It guards nothing.
+//! A copy of Web3Signer's slashing check for attestations, used by `consigner bench` as a baseline.
+//! It does not protect any real signature.
 //!
 //! Columns, indexes and the order of statements are those of schema version 12: a lock, seven
 //! reads, an insert and the commit, each a round trip.
@@ -82,8 +82,8 @@ pub async fn create(
     );
 
     let session = connect(db).await?;
-    // A synchronous standby can only be copied from these rows. Autovacuum and the checkpoint that
-    // so many rows would cause are done here, outside of the measurement.
+    // Commit locally, because a synchronous standby is only created later, as a copy of these rows.
+    // Vacuum and checkpoint now, so that neither runs during the measurement.
     for step in [
         "SET synchronous_commit = local",
         &rows,

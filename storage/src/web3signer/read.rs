@@ -62,7 +62,7 @@ pub(super) async fn all(
 
     let unowned = "SELECT EXISTS (SELECT FROM signed_attestations WHERE validator_id IS NULL)";
     let unowned_attestations = value(&transaction, "attestations", unowned).await?;
-    // All columns but these two are hidden from a role without rights.
+    // Filter only on `datname` and `pid`, which remain visible to an unprivileged role.
     let sessions = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
     let other_sessions = value(&transaction, "the sessions", sessions).await?;
 
@@ -215,8 +215,8 @@ fn validator(row: &Row) -> Result<SignerValidator, String> {
     })
 }
 
-/// The maxima over rows and low watermarks: Web3Signer prunes what lies below those, and refuses
-/// it.
+/// The maxima over both the signed rows and the low watermarks. The watermarks count because
+/// Web3Signer prunes the rows below them and refuses to sign there.
 fn history(public_key: PublicKey, row: &Row) -> Result<Option<HistoryImport>, String> {
     let newest_slot = number(row, 4)?;
     let block = newest_slot.max(number(row, 11)?).map(|slot| {
@@ -274,7 +274,7 @@ fn number(row: &Row, index: usize) -> Result<Option<u64>, String> {
     .transpose()
 }
 
-/// A root of another length counts as unknown, which is the most careful reading.
+/// A root that is not 32 bytes long is treated as unknown, which is the safest interpretation.
 fn root(row: &Row, index: usize) -> Option<Root> {
     let bytes: Option<Vec<u8>> = column(row, index).ok()?;
     bytes.and_then(|bytes| bytes.try_into().ok()).map(Root)
