@@ -1,8 +1,8 @@
 //! The Host header allowlist.
 //!
-//! It defends against DNS rebinding and is no IP filter: a caller can send any Host. The rules are
-//! Web3Signer's (`--http-host-allowlist`): the port and case are ignored, `*` or `all` alone allows
-//! any host, `none` alone allows nothing.
+//! The allowlist defends against DNS rebinding. It is not an IP filter, because a caller can send
+//! any Host. The rules are those of Web3Signer's `--http-host-allowlist`: port and case are
+//! ignored, `*` or `all` alone allows any host, and `none` alone allows nothing.
 
 use crate::error::Invalid;
 use http::header::HOST;
@@ -23,7 +23,7 @@ pub enum HostProblem {
     NotAllowed(String),
 }
 
-/// Characters of a foreign host that a log line repeats: DNS names end at 253.
+/// The most characters of a rejected host that are logged. DNS names have at most 253.
 const HOST_LOGGED_MAX: usize = 260;
 
 /// Which hosts a request may name; `None` is any.
@@ -136,8 +136,8 @@ impl Host {
             return Some(Self::Address(address));
         }
 
-        let plausible = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
-        (!text.is_empty() && text.chars().all(plausible))
+        let is_name_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
+        (!text.is_empty() && text.chars().all(is_name_char))
             .then(|| Self::Name(text.to_ascii_lowercase()))
     }
 }

@@ -1,9 +1,9 @@
 //! Decides when a connection is idle, slow or stuck.
 //!
-//! hyper's own header timeout is not used: it also runs while a kept-alive connection waits for its
-//! next request, so it cannot be short for a slowly sent head and long for an idle client. Here the
-//! socket counts bytes, the service counts requests, and a pure function checks both periodically.
-//! No clock is read per request.
+//! hyper's own header timeout is not used. It also runs while a kept-alive connection waits for its
+//! next request, so it cannot be both short for a slowly sent request head and long for an idle
+//! client. Instead, the socket counts bytes, the service counts requests, and a pure function
+//! checks these counters periodically. No clock is read per request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use super::limits::ListenerLimits;
 
-/// A connection is checked a few times per limit, at least this often ...
+/// The longest interval between checks. A connection is checked a few times per timeout.
 const TICK_MAX: Duration = Duration::from_secs(5);
 
-/// ... and at most this often.
+/// The shortest interval between checks.
 const TICK_MIN: Duration = Duration::from_millis(10);
 
 /// The counters that socket and service keep for one connection.
@@ -22,7 +22,8 @@ const TICK_MIN: Duration = Duration::from_millis(10);
 pub(super) struct Activity {
     bytes_read: AtomicU64,
     bytes_written: AtomicU64,
-    /// `bytes_read` when the last request ended: what came later belongs to the next head.
+    /// The value of `bytes_read` when the last request ended. Later bytes belong to the next
+    /// request head.
     read_before_head: AtomicU64,
     requests: AtomicU64,
     in_flight: AtomicUsize,
@@ -45,8 +46,8 @@ impl Activity {
             .fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// HTTP/2 frames flow without requests (pings, window updates), so bytes say nothing about a
-    /// head there.
+    /// Marks the connection as HTTP/2. There, frames such as pings and window updates flow without
+    /// requests, so incoming bytes do not mean that a request head has begun.
     pub(super) fn set_http2(&self) {
         self.http2.store(true, Ordering::Relaxed);
     }
@@ -158,24 +159,24 @@ pub(super) enum TimeoutAction {
 #[derive(Debug)]
 pub(super) struct Timeouts {
     requests: u64,
-    quiet_since: Instant,
+    idle_since: Instant,
     head_since: Option<Instant>,
     moved: u64,
-    still_since: Instant,
+    last_byte_at: Instant,
     answer_steps: u64,
-    taken_since: Instant,
+    last_response_progress_at: Instant,
 }
 
 impl Timeouts {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             requests: 0,
-            quiet_since: now,
+            idle_since: now,
             head_since: None,
             moved: 0,
-            still_since: now,
+            last_byte_at: now,
             answer_steps: 0,
-            taken_since: now,
+            last_response_progress_at: now,
         }
     }
 
@@ -195,11 +196,11 @@ impl Timeouts {
         activity: &Activity,
         limits: &ListenerLimits,
     ) -> TimeoutAction {
-        let moved = activity.moved();
+        let bytes_moved = activity.moved();
         let requests = activity.requests.load(Ordering::Relaxed);
-        if moved != self.moved {
-            self.moved = moved;
-            self.still_since = now;
+        if bytes_moved != self.moved {
+            self.moved = bytes_moved;
+            self.last_byte_at = now;
         }
 
         if !self.consumes_responses(now, activity, limits) {
@@ -209,14 +210,14 @@ impl Timeouts {
         let is_busy = activity.in_flight() > 0;
         if is_busy || requests != self.requests {
             self.requests = requests;
-            self.quiet_since = now;
+            self.idle_since = now;
             self.head_since = None;
         }
 
         if is_busy {
             activity.set_idle_time(Duration::ZERO);
-            let stuck = now.duration_since(self.still_since) >= limits.stall_timeout;
-            return if stuck {
+            let is_stuck = now.duration_since(self.last_byte_at) >= limits.stall_timeout;
+            return if is_stuck {
                 TimeoutAction::Cut("no byte moved while a request was in flight")
             } else {
                 TimeoutAction::Keep
@@ -230,17 +231,17 @@ impl Timeouts {
             }
         }
 
-        let quiet = now.duration_since(self.quiet_since);
-        activity.set_idle_time(quiet);
-        if quiet >= limits.idle_timeout {
+        let idle_time = now.duration_since(self.idle_since);
+        activity.set_idle_time(idle_time);
+        if idle_time >= limits.idle_timeout {
             TimeoutAction::Close
         } else {
             TimeoutAction::Keep
         }
     }
 
-    /// An HTTP/2 caller can close its window and keep sending pings: bytes move, but no response is
-    /// consumed.
+    /// Whether the client is still reading its responses. Counting bytes is not enough: an HTTP/2
+    /// client can close its flow-control window and keep sending pings.
     fn consumes_responses(
         &mut self,
         now: Instant,
@@ -250,10 +251,10 @@ impl Timeouts {
         let steps = activity.answer_steps.load(Ordering::Relaxed);
         if steps != self.answer_steps || activity.answers.load(Ordering::Relaxed) == 0 {
             self.answer_steps = steps;
-            self.taken_since = now;
+            self.last_response_progress_at = now;
         }
 
-        now.duration_since(self.taken_since) < limits.stall_timeout
+        now.duration_since(self.last_response_progress_at) < limits.stall_timeout
     }
 }
 

@@ -148,7 +148,7 @@ pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claim
 
 fn check_audience(audience: &Value, expected: &[String]) -> Result<(), JwtError> {
     let audiences: Option<Vec<&str>> = one_or_many(audience).iter().map(Value::as_str).collect();
-    let is_ours = |audiences: &&str| expected.iter().any(|ours| ours == audiences);
+    let is_ours = |name: &&str| expected.iter().any(|ours| ours == name);
     if audiences
         .ok_or(JwtError::BadClaim("audience"))?
         .iter()

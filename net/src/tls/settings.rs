@@ -90,7 +90,8 @@ pub enum ClientTrust {
     /// Those named in this file, by common name and SHA-256 fingerprint, whoever issued them
     /// (Web3Signer's `--tls-known-clients-file`).
     KnownClients(PathBuf),
-    /// Either way. A certificate that a list of its CA revokes is refused even if it is named.
+    /// Those accepted by either the CA bundle or the known-clients file. A revoked certificate is
+    /// refused even if the file names it.
     Both {
         /// CA bundle, PEM.
         ca: PathBuf,

@@ -28,9 +28,9 @@ pub struct TlsHandle {
 }
 
 impl TlsHandle {
-    /// For a client that builds its own configuration. `load` reads the files, now and whenever
-    /// they change, and returns that configuration with its expiry dates. The receiver holds the
-    /// newest that could be read.
+    /// Creates a handle for a client that builds its own TLS configuration. `load` is called now
+    /// and whenever the files change, and returns the configuration with its expiry dates. The
+    /// receiver holds the newest configuration that loaded successfully.
     pub fn follow<T: Send + Sync + 'static>(
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<(T, Vec<Expiry>), Error> + Send + 'static,
@@ -199,7 +199,8 @@ fn record_failure(name: &str, has_failed: bool) {
 
 impl Watched {
     fn is_due(&mut self, now: i64) -> bool {
-        // webpki does not check the dates of a CA; a reload drops the one that has just expired.
+        // webpki does not check the validity dates of a CA, so force a reload, which drops the
+        // expired CA.
         let has_expired_ca = (self.tls.expiries)()
             .iter()
             .any(|end| end.what == ExpiryKind::Ca && end.unix < now);
