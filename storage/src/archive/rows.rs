@@ -126,7 +126,7 @@ const fn columns(table: Table) -> &'static str {
     }
 }
 
-/// A column of the table itself.
+/// Reads a table-specific column; `index` counts from the end of the common columns.
 fn own<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<T, ArchiveError> {
     column(row, COMMON_COLUMNS + index)
 }
@@ -203,8 +203,8 @@ fn marks(row: &Row) -> Result<Marks, RowFault> {
     })
 }
 
-/// Only the content has the whole duty (an exit has fields without a column here); everything else
-/// must agree with it.
+/// Reads a refusal. The duty comes from the `content` column, because the other columns cannot hold
+/// all fields of an exit. All other columns must agree with `content`.
 fn refused(row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFault> {
     let content: Vec<u8> = own(row, 6)?;
     let decoded: Result<Change, _> = codec::decode(&content);
@@ -214,11 +214,11 @@ fn refused(row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFa
         .map(|refused| refused.duty)
         .ok_or(ProjectionError::Columns)?;
 
-    let asked = signed_columns(row, public_key, duty)?;
+    let request = signed_columns(row, public_key, duty)?;
     let kind = own(row, 7)?;
     let reason = own(row, 8)?;
     Ok(Projection::Refused(RefusedColumns {
-        asked,
+        asked: request,
         kind,
         marks: marks(row)?,
         reason,

@@ -29,7 +29,7 @@ pub(super) struct Transaction<'a> {
 }
 
 struct Deadline {
-    /// Completes "the database failed to ..".
+    /// The action, worded to complete the message "the database failed to ...".
     what: &'static str,
     limit: Duration,
     /// `None`: the limit applies to each statement.
@@ -54,7 +54,8 @@ impl Deadline {
 }
 
 impl Archive {
-    /// Does not ask for write access, so that an operator's `default_transaction_read_only` holds.
+    /// Begins a transaction without requesting write access explicitly, so that an operator's
+    /// `default_transaction_read_only` still applies.
     pub(super) async fn begin(
         &mut self,
         action: &'static str,
@@ -97,7 +98,7 @@ impl Archive {
             deadline,
         };
 
-        // To the server 0 means no limit, and it takes 31 bits at most.
+        // The server treats 0 as no limit, and accepts at most `i32::MAX`.
         let milliseconds = limit
             .as_millis()
             .clamp(1, i32::MAX.cast_unsigned().into())

@@ -24,9 +24,11 @@ pub(super) async fn validator_ids(
     mut missing: BTreeSet<&PublicKey>,
 ) -> Result<HashMap<PublicKey, i32>, ArchiveError> {
     let mut ids = HashMap::new();
-    for add in [false, true] {
+    // The first pass only looks the keys up. The second inserts the missing ones and looks them up
+    // again.
+    for insert_missing in [false, true] {
         let keys: Vec<&[u8]> = missing.iter().map(|key| key.0.as_slice()).collect();
-        if add {
+        if insert_missing {
             transaction
                 .query(ADD, &[(&keys, Type::BYTEA_ARRAY)])
                 .await?;

@@ -43,8 +43,8 @@ const BASELINES: &str = "SELECT t.last_index, t.validator,
 /// Verifies all rows of a cluster, up to the current end. `confirmed` is the replicated cursor,
 /// read before this call so that the archive cannot be behind it.
 ///
-/// Faults are in the report; an error says nothing about the archive. The connection's deadline
-/// applies per statement.
+/// Faults in the archive are listed in the report. An `Err` only means that verification could not
+/// be completed. The connection's deadline applies per statement.
 pub async fn verify(
     archive: &mut Archive,
     cluster: &ArchivedCluster,
@@ -120,7 +120,7 @@ struct Cursor<'t> {
 }
 
 impl<'t> Cursor<'t> {
-    /// Opens a cursor over the rows `t` that `query` has of one cluster.
+    /// Opens a cursor over the rows of `query` (aliased `t`) that belong to one cluster.
     async fn open(
         transaction: &'t Transaction<'t>,
         cluster: i32,
@@ -195,8 +195,8 @@ impl<'t> Rows<'t> {
     }
 }
 
-/// Reports each unknown cluster number once: its rows are in no chain, but show in every view.
-/// Other known clusters are verified separately.
+/// Reports rows whose cluster number is not registered, once per table and number. Such rows are in
+/// no chain, yet appear in every view. Other registered clusters are verified separately.
 async fn check_unknown_clusters(
     transaction: &Transaction<'_>,
     walk: &mut Walk<'_>,

@@ -121,8 +121,8 @@ struct RealLock(File);
 impl DiskLock for RealLock {}
 
 impl Drop for RealLock {
-    /// Closing the file is not enough: a forked child holds a copy of the descriptor until it calls
-    /// `exec`.
+    /// Unlocks explicitly. Closing the file is not enough, because a forked child holds a copy of
+    /// the descriptor until it calls `exec`.
     fn drop(&mut self) {
         self.0.unlock().ok();
     }

@@ -50,8 +50,8 @@ impl Verifier {
         })
     }
 
-    /// Follows a chain that rustls does not accept. It never leads through a CA with name
-    /// constraints, which only rustls can evaluate.
+    /// Verifies a chain that rustls has rejected, by libpq's more lenient rules. A CA with name
+    /// constraints is never accepted here, because only rustls can evaluate those.
     fn check_plain_chain(
         &self,
         leaf: &CertificateDer<'_>,
@@ -179,7 +179,8 @@ fn check_usable(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), 
     }
 }
 
-/// Whether none of its extensions forbids it. A root of version 1 has none.
+/// Whether the issuer's extensions allow it to issue certificates with `cas_below` intermediate CAs
+/// under it. An X.509 version 1 root has no extensions, so it always may.
 fn may_issue(issuer: &X509Certificate<'_>, cas_below: usize) -> bool {
     let Ok(basic) = issuer.basic_constraints() else {
         return false;
@@ -193,8 +194,8 @@ fn may_issue(issuer: &X509Certificate<'_>, cas_below: usize) -> bool {
         && matches!(issuer.name_constraints(), Ok(None))
 }
 
-/// The common name counts unless there is an alternative name of the host's kind, DNS name or
-/// address.
+/// Whether the certificate is for `host`. The common name is used only if the certificate has no
+/// alternative name of the same kind as the host (DNS name or IP address).
 fn matches_host(certificate: &X509Certificate<'_>, host: &str) -> bool {
     let Ok(alternatives) = certificate.subject_alternative_name() else {
         return false;

@@ -16,7 +16,7 @@ use super::info::{SUFFIX, SegmentInfo, name_stem};
 use crate::disk::{Disk, OpenMode, TEMPORARY_EXTENSION};
 use crate::records::{Directory, FileWriter, failed, numbered};
 
-/// zstd's default: three more levels cost twice the time and save a twentieth.
+/// zstd's default. Three levels higher would take twice the time and save only 5%.
 const COMPRESSION_LEVEL: i32 = 3;
 
 pub(crate) struct SegmentWriter<'a> {
@@ -26,7 +26,7 @@ pub(crate) struct SegmentWriter<'a> {
     header: Header,
     /// The summary of the rows added so far.
     info: SegmentInfo,
-    /// The open block.
+    /// The uncompressed content of the block that is being filled.
     plain: Vec<u8>,
     extent: Extent,
     directory: Vec<DirectoryEntry>,
@@ -103,7 +103,7 @@ impl<'a> SegmentWriter<'a> {
             .inspect_err(|_| self.abort_segment())
     }
 
-    /// Removes the temporary file; if that fails, the next start does it.
+    /// Removes the temporary file. If that fails, the file is removed at the next startup.
     pub(crate) fn abort_segment(self) {
         let _removed = self.dir.remove(&self.temporary);
     }

@@ -11,14 +11,14 @@ use crate::disk::{DiskFile, DiskLock};
 pub(super) struct SimFile {
     pub(super) disk: SimDisk,
     pub(super) inode: usize,
-    pub(super) life: u64,
+    pub(super) process_epoch: u64,
 }
 
 impl SimFile {
     /// The disk's state; fails if the simulated process that opened the file is gone.
     fn world(&self) -> io::Result<MutexGuard<'_, World>> {
         let world = self.disk.world();
-        if world.life != self.life {
+        if world.process_epoch != self.process_epoch {
             return Err(io::Error::other("simulated: a file of a dead process"));
         }
         Ok(world)
@@ -41,29 +41,29 @@ impl DiskFile for SimFile {
         let mut world = self.world()?;
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         world.step(Some(Fault::Write))?;
-        let short = world.trip(Fault::ShortWrite).err();
+        let short_write_error = world.trip(Fault::ShortWrite).err();
 
         let room = world
             .capacity
             .map(|capacity| capacity.saturating_sub(world.used()));
         let inode = world.inode(self.inode)?;
-        let fits = room.map_or(usize::MAX, |room| {
+        let bytes_that_fit = room.map_or(usize::MAX, |room| {
             (inode.current.len() + room).saturating_sub(offset)
         });
 
-        let wanted = if short.is_some() {
+        let wanted = if short_write_error.is_some() {
             bytes.len() / 2
         } else {
             bytes.len()
         };
-        let written = bytes.get(..wanted.min(fits)).unwrap_or(bytes);
+        let written = bytes.get(..wanted.min(bytes_that_fit)).unwrap_or(bytes);
         put(&mut inode.current, offset, written);
         inode.pending.push(Pending::Write {
             offset,
             bytes: written.to_vec(),
         });
 
-        match short {
+        match short_write_error {
             Some(error) => Err(error),
             None if written.len() < bytes.len() => Err(io::Error::from_raw_os_error(ENOSPC)),
             None => Ok(()),
@@ -111,7 +111,7 @@ impl DiskFile for SimFile {
 pub(super) struct SimLock {
     pub(super) disk: SimDisk,
     pub(super) path: PathBuf,
-    pub(super) life: u64,
+    pub(super) process_epoch: u64,
 }
 
 impl DiskLock for SimLock {}
@@ -119,7 +119,7 @@ impl DiskLock for SimLock {}
 impl Drop for SimLock {
     fn drop(&mut self) {
         let mut world = self.disk.world();
-        if world.life == self.life {
+        if world.process_epoch == self.process_epoch {
             world.locks.remove(&self.path);
         }
     }

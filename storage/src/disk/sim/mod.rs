@@ -147,7 +147,7 @@ impl Disk for SimDisk {
         Ok(Box::new(SimFile {
             disk: self.clone(),
             inode,
-            life: world.life,
+            process_epoch: world.process_epoch,
         }))
     }
 
@@ -225,7 +225,7 @@ impl Disk for SimDisk {
         Ok(Some(Box::new(SimLock {
             disk: self.clone(),
             path: path.to_path_buf(),
-            life: world.life,
+            process_epoch: world.process_epoch,
         })))
     }
 }

@@ -43,7 +43,7 @@ pub(super) struct World {
     pub(super) pending_names: Vec<NameOp>,
     pub(super) locks: BTreeSet<PathBuf>,
     /// Counts restarts, which invalidate older handles.
-    pub(super) life: u64,
+    pub(super) process_epoch: u64,
     pub(super) random: u64,
     /// The limit on the total size of all files.
     pub(super) capacity: Option<usize>,
@@ -122,7 +122,7 @@ impl World {
 
     /// Ends the process: its handles, locks and armed faults go.
     pub(super) fn restart(&mut self) {
-        self.life += 1;
+        self.process_epoch += 1;
         self.locks.clear();
         self.faults.clear();
         self.dies_at = None;
@@ -249,8 +249,8 @@ const SECTOR: usize = 512;
 pub(super) const EIO: i32 = 5;
 pub(super) const ENOSPC: i32 = 28;
 
-/// `content.resize(len, 0)`, which goes byte by byte without optimization and then takes most of a
-/// test's time.
+/// Equivalent to `content.resize(len, 0)`, which fills byte by byte in unoptimized builds and would
+/// take most of a test's time.
 pub(super) fn set_len(content: &mut Vec<u8>, len: usize) {
     content.truncate(len);
     content.append(&mut vec![0; len - content.len()]);
