@@ -6,8 +6,8 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use serde_json::{Value, json};
 
-/// Names the cluster instance: in every answer once there is one, and in requests meant for that
-/// instance only.
+/// Names the cluster instance. Sent in every response once the instance exists, and in requests
+/// that are meant only for that instance.
 pub const INSTANCE_HEADER: HeaderName = HeaderName::from_static("x-consigner-instance");
 
 /// Asks a node to refuse a client's request if the caller is an administrator. A sidecar sends it

@@ -42,8 +42,8 @@ impl Pool {
         let server = server(target);
         loop {
             let mut sender = self.lock().get_mut(&server)?.pop()?;
-            // Ready at once, or as soon as its task has seen the end of the last answer; an error
-            // means closed.
+            // This completes at once, or as soon as the connection's task has seen the end of the
+            // last response. An error means that the connection is closed.
             if sender.ready().await.is_ok() {
                 return Some(sender);
             }
@@ -114,8 +114,8 @@ async fn begin<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
 ) -> hyper::Result<Sender> {
     let (sender, connection) = http1::handshake(TokioIo::new(io)).await?;
 
-    // Ends with the connection, or when its `Sender` is dropped: cancelling a call closes its
-    // connection.
+    // The task ends with the connection, or when the `Sender` is dropped, so cancelling a call
+    // closes its connection.
     let addr = target.host_port();
     tokio::spawn(async move { dial::while_trusted(&addr, proof, connection).await });
     Ok(sender)

@@ -15,7 +15,8 @@ use super::{KeySet, OAuthError};
 use crate::client::HttpsClient;
 use crate::tls::anonymous_client;
 
-/// Name resolution, handshake and answer together; callers with a token of a new key wait for it.
+/// The time limit for name resolution, handshake and response together. Requests whose token uses a
+/// new key wait this long at most.
 pub(super) const FETCH_DEADLINE: Duration = Duration::from_secs(5);
 
 /// A key is below 1 KiB, with its certificate chain below 8 KiB.

@@ -1,8 +1,8 @@
 //! Parses the issuer's JWK set (RFC 7517) and verifies signatures with its keys.
 //!
-//! A key decides its algorithm (RFC 8725, 3.1); a token only says which one it means. Keys for
-//! other purposes are left out, as RFC 7517, 5 asks: "Implementations SHOULD ignore JWKs within a
-//! JWK Set that use "kty" values that are not understood by them".
+//! The key determines the algorithm (RFC 8725, 3.1); a token's `alg` only selects among the keys.
+//! Keys for other purposes are ignored, as RFC 7517, 5 asks: "Implementations SHOULD ignore JWKs
+//! within a JWK Set that use "kty" values that are not understood by them".
 
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED, ED25519, ParsedPublicKey, RSA_PKCS1_2048_8192_SHA256,
@@ -18,8 +18,8 @@ use super::json::{self, Object};
 /// The most keys in one set; an issuer has two or three at a time.
 const KEYS_MAX: usize = 64;
 
-/// RFC 7518, 3.3: "A key of size 2048 bits or larger MUST be used"; longer than the upper bound is
-/// only slow.
+/// The accepted modulus sizes. RFC 7518, 3.3: "A key of size 2048 bits or larger MUST be used". The
+/// upper bound only excludes keys that would be slow to verify.
 const RSA_MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1024;
 
 /// 2^33 is the largest exponent that libraries accept; a longer one only makes verification slow.
@@ -123,7 +123,7 @@ impl Key {
     /// `None` for a key that is not for signing, or whose algorithm is unsupported.
     fn parse(key: &Object) -> Option<Self> {
         let text = |name: &str| key.get(name).and_then(Value::as_str);
-        // A value of another type is not "absent".
+        // A field of the wrong JSON type counts as present and invalid, not as absent.
         let is_absent_or =
             |name: &str, good: &dyn Fn(&Value) -> bool| key.get(name).is_none_or(good);
         let verifies = |operation: &Value| operation.as_str() == Some("verify");
@@ -188,7 +188,8 @@ fn ed25519(x: &str) -> Option<ParsedPublicKey> {
     ParsedPublicKey::new(&ED25519, x).ok()
 }
 
-/// Big endian without leading zeros, which some issuers write and the library refuses.
+/// Decodes a big-endian integer and strips leading zeros, which some issuers write but the crypto
+/// library rejects.
 fn number(text: &str) -> Option<Vec<u8>> {
     let mut bytes = bytes(text)?;
     let zeros = bytes.iter().take_while(|byte| **byte == 0).count();

@@ -82,7 +82,8 @@ impl OAuth {
     }
 }
 
-/// An attacker who can alter the response in transit can forge tokens.
+/// Requires HTTPS, except on loopback, because an attacker who can alter the response in transit
+/// can forge tokens.
 fn check_url(url: &str) -> Result<(), &'static str> {
     let uri: Uri = url.parse().map_err(|_| "not a URL")?;
     let authority = uri.authority().ok_or("no host")?;

@@ -34,7 +34,7 @@ static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
 pub fn recorder() -> &'static PrometheusHandle {
     RECORDER.get_or_init(|| {
         process::note_start();
-        // Only an empty list is refused.
+        // `set_quantiles` fails only for an empty list.
         let recorder = PrometheusBuilder::new()
             .set_quantiles(&QUANTILES)
             .unwrap_or_default()
@@ -60,9 +60,9 @@ pub async fn upkeep() {
     }
 }
 
-/// Serves `GET /metrics` to `hosts`, and the probes `/upcheck` and `/ready` to any host: the
-/// kubelet sends the pod's address. `before_scrape` sets gauges, and returns the series that the
-/// recorder does not hold.
+/// Serves `GET /metrics` to `hosts`. The probes `/upcheck` and `/ready` are served to any host,
+/// because the kubelet sends the pod's address as the Host. `before_scrape` sets gauges, and
+/// returns the series that the recorder does not hold.
 pub fn service(
     hosts: HostAllowlist,
     log_lines_dropped: fn() -> u64,
@@ -88,7 +88,8 @@ pub fn service(
     tower::service_fn(move |request| ready(Ok(handler(request))))
 }
 
-/// Answers every request as `/ready` does for this reason.
+/// A service that answers every request as `/ready` does when the node is not ready, giving
+/// `reason`.
 pub fn unavailable(hosts: HostAllowlist, reason: fn() -> String) -> impl HttpService {
     let handler = Arc::new(move |request: Request<Incoming>| {
         ready_response(Err(reason()), hosts.allows(host(&request)))

@@ -7,7 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// The unit of times in `/proc` (`USER_HZ`), whatever the kernel's own tick is.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// `/proc/self/stat` counts from the boot, whose time systemd's `ProcSubset=pid` hides.
+/// The start time of the process. `/proc/self/stat` gives it relative to the system's boot time,
+/// which systemd's `ProcSubset=pid` hides.
 static START: LazyLock<SystemTime> = LazyLock::new(SystemTime::now);
 
 /// Records the current time as the start of the process.
