@@ -24,23 +24,23 @@ use zeroize::Zeroizing;
 /// The only file format version that is read and written.
 const VERSION: u32 = 1;
 const MAGIC: &[u8; 8] = b"CNSGNbak";
-const HEADER: usize = 88;
+const HEADER_BYTES: usize = 88;
 const SALT: Range<usize> = 16..32;
 const KEY_CHECK: Range<usize> = 32..48;
 const CHUNK_SIZE: Range<usize> = 48..52;
-const HASHED: usize = 56;
-const TAG: usize = 16;
+const HASHED_BYTES: usize = 56;
+const TAG_BYTES: usize = 16;
 
 /// Bytes per chunk: small enough to locate damage, large enough that the tags are negligible.
-const CHUNK: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
-/// The cost of each passphrase guess, which we pay once per file: 128 MiB and about 0.4 s on one
-/// core.
+/// The scrypt parameters: 128 MiB and about 0.4 s on one core. An attacker pays this for each
+/// guess, and Consigner once per file.
 //= OWASP Password Storage Cheat Sheet: scrypt with N=2^17, r=8, p=1
 const LOG_N: u8 = 17;
 const R: u32 = 8;
 const P: u32 = 1;
-/// A header that asks for more (1 GiB of memory) was not written by us.
+/// The highest cost accepted (1 GiB of memory). Consigner never writes a header that asks for more.
 const LOG_N_MAX: u8 = 20;
 
 /// Below this length, scrypt alone does not protect a stolen backup: use at least four words.
@@ -49,7 +49,7 @@ const PASSPHRASE_BYTES_MIN: usize = 16;
 const PASSPHRASE_BYTES_MAX: usize = 1024;
 
 const DAMAGED_HEADER: &str = "the header of the backup is damaged";
-const NOT_ENCRYPTED: &str = "AES-GCM could not encrypt";
+const ENCRYPTION_FAILED: &str = "AES-GCM could not encrypt";
 
 /// A passphrase for backups, erased when dropped.
 pub struct BackupPassphrase {
@@ -67,14 +67,14 @@ impl BackupPassphrase {
             .or_else(|| bytes.strip_suffix(b"\n"))
             .unwrap_or(bytes);
 
-        let fits =
+        let has_valid_length =
             |bytes: &[u8]| (PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&bytes.len());
         let typed = file
             .typed()
             .ok()
             .map(str::as_bytes)
-            .filter(|typed| fits(typed));
-        let plain = typed.or(fits(saved).then_some(saved)).with_context(|| {
+            .filter(|typed| has_valid_length(typed));
+        let plain = typed.or(has_valid_length(saved).then_some(saved)).with_context(|| {
             format!(
                 "the passphrase is shorter than {PASSPHRASE_BYTES_MIN} bytes, or longer than {PASSPHRASE_BYTES_MAX}"
             )
@@ -86,7 +86,8 @@ impl BackupPassphrase {
         })
     }
 
-    /// Whether a new backup opens with the line that was typed into the file.
+    /// Whether new backups are encrypted with the line typed into the file, rather than its raw
+    /// bytes.
     #[must_use]
     pub const fn is_as_typed(&self) -> bool {
         self.is_as_typed
@@ -128,13 +129,13 @@ pub(super) fn encrypt_at_cost(
     let header = header(log_n, &salt, &keys.check);
 
     // An empty backup still needs a last chunk to authenticate.
-    let parts = plain.len().div_ceil(CHUNK).max(1);
-    let mut file = Vec::with_capacity(HEADER + plain.len() + parts * TAG);
+    let parts = plain.len().div_ceil(CHUNK_BYTES).max(1);
+    let mut file = Vec::with_capacity(HEADER_BYTES + plain.len() + parts * TAG_BYTES);
     file.extend_from_slice(&header);
 
     for part in 0..parts {
         let chunk = plain
-            .get(part * CHUNK..plain.len().min((part + 1) * CHUNK))
+            .get(part * CHUNK_BYTES..plain.len().min((part + 1) * CHUNK_BYTES))
             .unwrap_or_default();
         let mut body = Zeroizing::new(chunk.to_vec());
 
@@ -145,7 +146,7 @@ pub(super) fn encrypt_at_cost(
                 &header,
                 body.as_mut_slice().into(),
             )
-            .map_err(|_| Error::new(NOT_ENCRYPTED))?;
+            .map_err(|_| Error::new(ENCRYPTION_FAILED))?;
         file.extend_from_slice(&body);
         file.extend_from_slice(&tag);
     }
@@ -162,9 +163,9 @@ pub fn decrypt(
     let (header, body) = split(file)?;
     let (keys, variant) = Keys::find(passphrase, header)?;
 
-    let parts = body.len().div_ceil(CHUNK + TAG) as u64;
+    let parts = body.len().div_ceil(CHUNK_BYTES + TAG_BYTES) as u64;
     let mut plain = Zeroizing::new(Vec::with_capacity(body.len()));
-    for (part, chunk) in (0_u64..).zip(body.chunks(CHUNK + TAG)) {
+    for (part, chunk) in (0_u64..).zip(body.chunks(CHUNK_BYTES + TAG_BYTES)) {
         let last = part + 1 == parts;
         match keys.open(header, chunk, part, last)? {
             Some(decrypted) => plain.extend_from_slice(&decrypted),
@@ -181,12 +182,12 @@ pub fn decrypt(
     }
 }
 
-fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), Error> {
+fn split(file: &[u8]) -> Result<(&[u8; HEADER_BYTES], &[u8]), Error> {
     if file.get(..8) != Some(MAGIC.as_slice()) {
         bail!("this is not a consigner backup: the file header is not recognised");
     }
 
-    // Check the version first: a later one may have a different header.
+    // Check the version first, because a newer format may have a different header.
     let version = u32::from_le_bytes(*file[8..].first_chunk().context(DAMAGED_HEADER)?);
     if version != VERSION {
         bail!(
@@ -194,10 +195,12 @@ fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), Error> {
         );
     }
 
-    let (header, body) = file.split_first_chunk::<HEADER>().context(DAMAGED_HEADER)?;
-    let is_valid = Sha256::digest(&header[..HASHED]).as_slice() == &header[HASHED..]
+    let (header, body) = file
+        .split_first_chunk::<HEADER_BYTES>()
+        .context(DAMAGED_HEADER)?;
+    let is_valid = Sha256::digest(&header[..HASHED_BYTES]).as_slice() == &header[HASHED_BYTES..]
         && (1..=LOG_N_MAX).contains(&header[12])
-        && header[CHUNK_SIZE] == chunk_bytes();
+        && header[CHUNK_SIZE] == encoded_chunk_size();
 
     if is_valid {
         Ok((header, body))
@@ -206,23 +209,23 @@ fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), Error> {
     }
 }
 
-fn header(log_n: u8, salt: &[u8; 16], check: &[u8; 16]) -> [u8; HEADER] {
-    let mut header = [0_u8; HEADER];
+fn header(log_n: u8, salt: &[u8; 16], check: &[u8; 16]) -> [u8; HEADER_BYTES] {
+    let mut header = [0_u8; HEADER_BYTES];
     header[..8].copy_from_slice(MAGIC);
     header[8..12].copy_from_slice(&VERSION.to_le_bytes());
     header[12] = log_n;
     header[SALT].copy_from_slice(salt);
     header[KEY_CHECK].copy_from_slice(check);
-    header[CHUNK_SIZE].copy_from_slice(&chunk_bytes());
+    header[CHUNK_SIZE].copy_from_slice(&encoded_chunk_size());
 
-    let hash = Sha256::digest(&header[..HASHED]);
-    header[HASHED..].copy_from_slice(&hash);
+    let hash = Sha256::digest(&header[..HASHED_BYTES]);
+    header[HASHED_BYTES..].copy_from_slice(&hash);
     header
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "64 KiB")]
-const fn chunk_bytes() -> [u8; 4] {
-    (CHUNK as u32).to_le_bytes()
+const fn encoded_chunk_size() -> [u8; 4] {
+    (CHUNK_BYTES as u32).to_le_bytes()
 }
 
 /// The keys derived from a passphrase; the cipher erases itself.
@@ -234,7 +237,7 @@ struct Keys {
 impl Keys {
     fn find(
         passphrase: &BackupPassphrase,
-        header: &[u8; HEADER],
+        header: &[u8; HEADER_BYTES],
     ) -> Result<(Self, SecretVariant), Error> {
         for (variant, bytes) in passphrase.variants.iter() {
             let keys = Self::derive(bytes, &header[SALT], header[12])?;
@@ -270,15 +273,16 @@ impl Keys {
         })
     }
 
-    /// Decrypts one chunk; `None` if it is not this chunk of this file.
+    /// Decrypts one chunk. Returns `None` if the chunk is damaged or does not belong at this
+    /// position of this file.
     fn open(
         &self,
-        header: &[u8; HEADER],
+        header: &[u8; HEADER_BYTES],
         chunk: &[u8],
         part: u64,
         last: bool,
     ) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
-        let Some(end) = chunk.len().checked_sub(TAG) else {
+        let Some(end) = chunk.len().checked_sub(TAG_BYTES) else {
             return Ok(None);
         };
         let (body, tag) = chunk.split_at(end);
@@ -296,7 +300,7 @@ impl Keys {
 
     fn diagnose(
         &self,
-        header: &[u8; HEADER],
+        header: &[u8; HEADER_BYTES],
         chunk: &[u8],
         part: u64,
         parts: u64,
@@ -327,7 +331,7 @@ fn nonce(
     last: bool,
 ) -> Result<Nonce<<Aes256Gcm as aes_gcm::AeadCore>::NonceSize>, Error> {
     let number = u32::try_from(part)
-        .map_err(|_| Error::new(NOT_ENCRYPTED))?
+        .map_err(|_| Error::new(ENCRYPTION_FAILED))?
         .to_be_bytes();
     let mut nonce = [0_u8; 12];
     nonce[7..11].copy_from_slice(&number);

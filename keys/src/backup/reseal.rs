@@ -1,4 +1,4 @@
-//! Opens the keys of a lost cluster, and seals them for the cluster that is restored from it.
+//! Decrypts the keys of a lost cluster, and seals them for the cluster that is restored from it.
 
 use crate::sealing::{PlainDataKey, Sealers, reseal, unseal};
 use consigner_base::error::{Context as _, Error};
@@ -34,12 +34,13 @@ pub async fn reseal_for(
         return Ok(Resealed::default());
     }
 
-    let opened = open_all(&old, data_keys, &keys).await?;
+    let plain_data_keys = open_all(&old, data_keys, &keys).await?;
     let generated = new.sealers.in_use().generate(&new.cluster).await;
     let (record, data_key) = generated.context("cannot create a data key for the new cluster")?;
 
-    let reseal_one =
-        move |sealed: &Arc<SealedKey>| reseal(sealed, data_key_of(sealed, &opened)?, &data_key);
+    let reseal_one = move |sealed: &Arc<SealedKey>| {
+        reseal(sealed, data_key_of(sealed, &plain_data_keys)?, &data_key)
+    };
     let resealed =
         tokio::task::spawn_blocking(move || keys.iter().map(reseal_one).collect::<Result<_, _>>())
             .await;
@@ -51,18 +52,18 @@ pub async fn reseal_for(
     })
 }
 
-/// Opens every key as a restore would, and keeps none.
+/// Checks that every key can be decrypted, as a restore would, and discards the results.
 pub async fn check_keys(
     old: ClusterSealers<'_>,
     data_keys: &[DataKey],
     keys: Vec<Arc<SealedKey>>,
 ) -> Result<(), Error> {
-    let opened = open_all(&old, data_keys, &keys).await?;
+    let plain_data_keys = open_all(&old, data_keys, &keys).await?;
     let cluster = old.cluster;
 
     let checked = tokio::task::spawn_blocking(move || {
         for sealed in keys {
-            unseal(data_key_of(&sealed, &opened)?, &cluster, &sealed)?;
+            unseal(data_key_of(&sealed, &plain_data_keys)?, &cluster, &sealed)?;
         }
         Ok(())
     });
@@ -73,9 +74,9 @@ pub async fn check_keys(
 
 fn data_key_of<'a>(
     sealed: &SealedKey,
-    opened: &'a BTreeMap<[u8; 16], PlainDataKey>,
+    plain_data_keys: &'a BTreeMap<[u8; 16], PlainDataKey>,
 ) -> Result<&'a PlainDataKey, Error> {
-    opened.get(&sealed.data_key).with_context(|| {
+    plain_data_keys.get(&sealed.data_key).with_context(|| {
         let id = hex::encode(sealed.data_key);
         format!(
             "the key of {} is sealed under data key {id}, which is missing",
@@ -90,12 +91,12 @@ async fn open_all(
     data_keys: &[DataKey],
     keys: &[Arc<SealedKey>],
 ) -> Result<BTreeMap<[u8; 16], PlainDataKey>, Error> {
-    let needed: BTreeSet<[u8; 16]> = keys.iter().map(|sealed| sealed.data_key).collect();
+    let ids_in_use: BTreeSet<[u8; 16]> = keys.iter().map(|sealed| sealed.data_key).collect();
 
-    let mut opened = BTreeMap::new();
+    let mut plain_data_keys = BTreeMap::new();
     for record in data_keys
         .iter()
-        .filter(|record| needed.contains(&record.id))
+        .filter(|record| ids_in_use.contains(&record.id))
     {
         let id = hex::encode(record.id);
         let sealer = old.sealers.get(&record.sealer).with_context(|| {
@@ -106,11 +107,11 @@ async fn open_all(
         })?;
 
         let result = sealer.unwrap(record, &old.cluster).await;
-        opened.insert(
+        plain_data_keys.insert(
             record.id,
             result.with_context(|| format!("data key {id} of the old cluster does not open"))?,
         );
     }
 
-    Ok(opened)
+    Ok(plain_data_keys)
 }

@@ -8,10 +8,10 @@ pub enum KeystoreError {
     /// JSON with a field that is missing or of the wrong type; it may be another kind of document.
     #[error("{0}")]
     Structure(String),
-    /// The key derivation would get the process killed.
+    /// The key derivation would exceed the memory limit and get the process killed.
     #[error("{0}, or run `consigner keys import` on a machine with more memory")]
     InsufficientMemory(InsufficientMemory),
-    /// A wrong password cannot be told from an altered file.
+    /// The checksum does not match. A wrong password cannot be distinguished from an altered file.
     #[error("wrong password, or the keystore was altered (its checksum does not match)")]
     WrongPassword,
     /// Anything else.

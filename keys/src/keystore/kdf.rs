@@ -6,14 +6,14 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 /// The memory limit of one decryption: four times what EIP-2335's own parameters take. No client
-/// writes keystores that need more, so those are attempts to exhaust the machine.
+/// writes keystores that need more, so such a keystore is treated as an attempt to exhaust memory.
 pub const KDF_MEMORY_BYTES_MAX: u64 = 1 << 30;
-/// Rounds of PBKDF2 that are accepted: 64 times EIP-2335's own, about 3 s.
+/// The most PBKDF2 rounds accepted: 64 times EIP-2335's own, about 3 s.
 pub const PBKDF2_ROUNDS_MAX: u64 = 1 << 24;
-/// Repetitions of scrypt that are accepted: each takes as long as the first.
+/// The largest scrypt parallelism `p` accepted. The derivation time grows in proportion to it.
 pub const SCRYPT_PARALLELISM_MAX: u64 = 16;
 
-/// Bytes of key material: 16 encrypt, 16 authenticate.
+/// Bytes of key material: 16 for the cipher key and 16 for the checksum.
 pub(super) const DERIVED_BYTES: usize = 32;
 
 /// A key derivation with its cost.
@@ -65,7 +65,7 @@ impl Kdf {
     /// Reads `crypto.kdf`.
     pub(super) fn read(kdf: &Field<'_>) -> Result<(Self, Vec<u8>), KeystoreError> {
         let function = kdf.field("function")?;
-        let read: fn(&Field<'_>) -> Result<Self, KeystoreError> = match function.text()? {
+        let read_params: fn(&Field<'_>) -> Result<Self, KeystoreError> = match function.text()? {
             "scrypt" => read_scrypt,
             "pbkdf2" => read_pbkdf2,
             _ => return Err(function.unsupported("scrypt, pbkdf2")),
@@ -77,7 +77,7 @@ impl Kdf {
             return Err(dklen.unsupported("32"));
         }
 
-        Ok((read(&params)?, params.field("salt")?.bytes()?))
+        Ok((read_params(&params)?, params.field("salt")?.bytes()?))
     }
 
     /// Writes `crypto.kdf`.
@@ -108,14 +108,14 @@ impl Kdf {
         let mut derived = Zeroizing::new([0_u8; DERIVED_BYTES]);
         match *self {
             Self::Scrypt { log_n, r, p } => {
-                let refused = || self.out_of_bounds();
+                let cost_error = || self.out_of_bounds();
                 if self.memory_bytes() > KDF_MEMORY_BYTES_MAX {
-                    return Err(refused());
+                    return Err(cost_error());
                 }
 
-                let params = scrypt::Params::new(log_n, r, p).map_err(|_| refused())?;
+                let params = scrypt::Params::new(log_n, r, p).map_err(|_| cost_error())?;
                 scrypt::scrypt(password, salt, &params, derived.as_mut_slice())
-                    .map_err(|_| refused())?;
+                    .map_err(|_| cost_error())?;
             }
             Self::Pbkdf2 { c } => {
                 consigner_crypto::pbkdf2_sha256(password, salt, c, derived.as_mut_slice());
@@ -179,12 +179,12 @@ fn read_pbkdf2(params: &Field<'_>) -> Result<Kdf, KeystoreError> {
     params.field("prf")?.must_be("hmac-sha256")?;
     let field = params.field("c")?;
     let rounds = field.number()?;
-    let bound = || field.out_of_bounds(rounds, &format!("1 to {PBKDF2_ROUNDS_MAX} rounds"));
+    let rounds_error = || field.out_of_bounds(rounds, &format!("1 to {PBKDF2_ROUNDS_MAX} rounds"));
     if rounds == 0 || rounds > PBKDF2_ROUNDS_MAX {
-        return Err(bound());
+        return Err(rounds_error());
     }
 
     Ok(Kdf::Pbkdf2 {
-        c: u32::try_from(rounds).map_err(|_| bound())?,
+        c: u32::try_from(rounds).map_err(|_| rounds_error())?,
     })
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// Kept free beside key derivations, for the requests that a node serves meanwhile.
+/// Memory to keep free during key derivations, for the requests that a node serves meanwhile.
 pub const SPARE_BYTES: u64 = 32 << 20;
 
 /// The tightest memory limit of this process.
@@ -47,7 +47,8 @@ const V1: CgroupFiles = CgroupFiles {
     usage: "memory.usage_in_bytes",
     prefix: "total_",
 };
-/// Above `memory.high` a process is stalled rather than killed, which also costs duties.
+/// `memory.high` counts as a limit too: above it a process is stalled rather than killed, which
+/// also makes validators miss duties.
 const V2: CgroupFiles = CgroupFiles {
     limits: &["memory.max", "memory.high"],
     usage: "memory.current",
@@ -85,12 +86,12 @@ impl MemoryLimit {
         let cgroup_limits = mounts
             .lines()
             .filter_map(|mount| own_group(mount, &groups))
-            .flat_map(|(mount_point, own, names)| {
-                let visible = own
+            .flat_map(|(mount_point, own_group_path, file_names)| {
+                let visible = own_group_path
                     .ancestors()
                     .take_while(|group| group.starts_with(&mount_point));
                 visible
-                    .flat_map(|group| cgroup_limits_of(group, names))
+                    .flat_map(|group| cgroup_limits_of(group, file_names))
                     .collect::<Vec<_>>()
             });
 
@@ -125,30 +126,32 @@ fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static Cg
         }
     })?;
 
-    // A container may have its own group mounted as the top.
-    let own = mount_point.join(Path::new(path).strip_prefix(root).unwrap_or(Path::new("")));
-    Some((mount_point, own, if is_v1 { &V1 } else { &V2 }))
+    // Make the group's path relative to the mount's root: a container may have its own group
+    // mounted as the top of the hierarchy.
+    let group_path = mount_point.join(Path::new(path).strip_prefix(root).unwrap_or(Path::new("")));
+    Some((mount_point, group_path, if is_v1 { &V1 } else { &V2 }))
 }
 
 fn cgroup_limits_of(group: &Path, names: &CgroupFiles) -> Vec<MemoryLimit> {
-    let number = |name: &str| read(&group.join(name)).trim().parse::<u64>().ok();
-    let Some(usage) = number(names.usage) else {
+    let read_number = |name: &str| read(&group.join(name)).trim().parse::<u64>().ok();
+    let Some(usage) = read_number(names.usage) else {
         return Vec::new();
     };
 
     let stat = read(&group.join("memory.stat"));
-    let cache = ["active_file", "inactive_file"]
+    let file_cache = ["active_file", "inactive_file"]
         .map(|name| field(&stat, &format!("{}{name}", names.prefix)));
-    let in_use = usage.saturating_sub(cache.into_iter().flatten().sum());
+    let in_use = usage.saturating_sub(file_cache.into_iter().flatten().sum());
 
-    let own = names
+    let own_limits = names
         .limits
         .iter()
-        .filter_map(|name| Some((number(name)?, *name)));
+        .filter_map(|name| Some((read_number(name)?, *name)));
     // Version 1 also reports the limit of groups that a container cannot see.
     let inherited = field(&stat, "hierarchical_memory_limit").map(|limit| (limit, "memory.stat"));
 
-    own.chain(inherited)
+    own_limits
+        .chain(inherited)
         .map(|(limit, name)| MemoryLimit {
             limit,
             in_use,
@@ -180,7 +183,7 @@ fn field(text: &str, name: &str) -> Option<u64> {
     })
 }
 
-/// A file that cannot be read sets no limit.
+/// Returns an empty string for a file that cannot be read, so that it imposes no limit.
 fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
 }

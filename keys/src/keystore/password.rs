@@ -14,8 +14,8 @@ const NFKD_GROWTH_MAX: usize = 11;
 /// Windows-1252 from 0x80 to 0x9f; all other bytes equal their Unicode code points.
 const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 
-/// A password with its variants: one for plain ASCII, never more than seven. The first encrypts.
-/// Clones share one piece of memory, which is erased with the last of them.
+/// A password with its variants: one for plain ASCII, and never more than seven. Encryption uses
+/// the first variant. Clones share the same memory, which is erased when the last clone is dropped.
 #[derive(Clone)]
 pub struct Password(Arc<Variants>);
 

@@ -1,10 +1,12 @@
 //! The Vault transit sealer: data keys are generated here, and wrapped and unwrapped by Vault.
 //!
-//! It calls `encrypt` rather than `datakey`, because only `encrypt` takes associated data: the
-//! cluster id and the data key's id. Both are also part of the plaintext, for servers too old to
-//! check associated data, and are sent as the context, which derived keys need and others ignore.
-//! The transit key must be of an AEAD type. Grant `update` and not `create`, or a mistyped name
-//! creates a key.
+//! It calls `encrypt` rather than `datakey`, because only `encrypt` takes associated data, which
+//! binds the ciphertext to the cluster id and the data key's id. The two ids are also part of the
+//! plaintext, for servers too old to check associated data. They are also sent as the context,
+//! which derived transit keys need and other keys ignore.
+//!
+//! The transit key must be of an AEAD type. The Vault policy should grant `update` but not
+//! `create`; otherwise a mistyped key name creates a new key.
 
 use super::key_file::KeyFileError;
 use super::record::{self, RemoteRecord, UnwrapError};
@@ -34,7 +36,7 @@ pub const VAULT_TRANSIT_SEALER: &str = "vault-transit";
 const ENCRYPT: &str = "vault:transit/encrypt";
 const DECRYPT: &str = "vault:transit/decrypt";
 /// Vault's messages for a ciphertext that does not belong to this key and associated data.
-const FOREIGN: &[&str] = &[
+const WRONG_KEY_MESSAGES: &[&str] = &[
     "message authentication failed",
     "invalid ciphertext",
     "could not decode",
@@ -44,7 +46,7 @@ const FOREIGN: &[&str] = &[
 const BINDING_BYTES: usize = ClusterId::LENGTH + 16;
 const PLAINTEXT_BYTES: usize = BINDING_BYTES + 32;
 
-/// Wraps and opens data keys under a transit key.
+/// Wraps and unwraps data keys under a transit key.
 pub struct VaultTransitSealer {
     session: Arc<Session>,
     path: KeyPath,
@@ -99,7 +101,8 @@ impl VaultTransitSealer {
         Ok((data_key, PlainDataKey::new(id, *cluster_id, &secret)))
     }
 
-    /// Also learns the key's newest version.
+    /// Encrypts a data key with its binding, and records the transit key's version from the
+    /// response.
     async fn encrypt(
         &self,
         binding: &[u8; BINDING_BYTES],
@@ -130,7 +133,7 @@ impl VaultTransitSealer {
             .await
         {
             Err(denied) if denied.failure == Failure::Denied => {
-                return Err(self.explain(denied).await);
+                return Err(self.explain_denial(denied).await);
             }
             other => other?,
         };
@@ -143,9 +146,10 @@ impl VaultTransitSealer {
         Ok(ciphertext)
     }
 
-    /// Encrypting under a missing key would create it, so Vault denies that like a missing
-    /// permission. Decrypting distinguishes the two.
-    async fn explain(&self, denied: CallError) -> CallError {
+    /// Improves the error for a denied `encrypt`. Encrypting under a missing key would create it,
+    /// so Vault reports a missing key as a missing permission. A trial `decrypt` distinguishes the
+    /// two.
+    async fn explain_denial(&self, denied: CallError) -> CallError {
         let KeyPath { mount, key } = &self.path;
         match self
             .decrypt(&self.path, "vault:v1:", &[0; BINDING_BYTES])
@@ -211,9 +215,9 @@ impl VaultTransitSealer {
             name: DECRYPT,
             key: &path.to_string(),
         };
-        // A lagging server also reports an invalid ciphertext, but is worth another attempt.
-        let is_foreign = |refusal: &ErrorResponse| {
-            vault::mentions(refusal, FOREIGN) && !vault::is_lagging(refusal)
+        // A lagging standby also reports an invalid ciphertext, but that case should be retried.
+        let is_wrong_key = |refusal: &ErrorResponse| {
+            vault::mentions(refusal, WRONG_KEY_MESSAGES) && !vault::is_lagging(refusal)
         };
 
         let response = self
@@ -222,7 +226,7 @@ impl VaultTransitSealer {
                 call,
                 Permission::Update(&path.endpoint("decrypt")),
                 request,
-                is_foreign,
+                is_wrong_key,
             )
             .await?;
         Ok(response.map(|DecryptDataResponse { plaintext }| Zeroizing::new(plaintext)))
@@ -299,8 +303,8 @@ impl Sealer for VaultTransitSealer {
         wrapped.path == self.path && version >= self.version.load(Ordering::Relaxed)
     }
 
-    /// Encrypts zeros: the ciphertext names the newest version, and unlike reading the key that
-    /// needs no further permission.
+    /// Finds the newest key version by encrypting zeros and reading the version from the
+    /// ciphertext. Unlike reading the key, this needs no additional permission.
     fn refresh<'a>(&'a self, _: &'a ClusterId) -> BoxFuture<'a, Result<(), SealerError>> {
         Box::pin(async move {
             Ok(self
