@@ -17,7 +17,7 @@ use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 pub(crate) const ES384: [u8; 4] = [0xa1, 0x01, 0x38, 0x22];
 pub(crate) const DIGEST: &str = "SHA384";
 
-/// AWS limits the payload to 16 KiB; real documents have about 5.
+/// AWS limits the payload to 16 KiB; real documents take about 5 KiB.
 pub const DOCUMENT_BYTES_MAX: usize = 17 * 1024;
 const NESTING_MAX: usize = 8;
 const COSE_SIGN1_TAG: u64 = 18;
@@ -29,7 +29,8 @@ pub(crate) const UNMEASURED: Pcr = [0; 48];
 /// A platform configuration register: a SHA-384 measurement.
 pub type Pcr = [u8; 48];
 
-/// Which enclaves are accepted. A debug enclave never is, nor one on a host without an IAM role.
+/// Which enclaves are accepted. Debug enclaves, and enclaves on a host without an IAM role, are
+/// always rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Expected {
     /// The root certificate, as DER.
@@ -49,11 +50,11 @@ pub struct Document {
     pub timestamp_ms: u64,
     /// The measurement of the image.
     pub pcr0: Pcr,
-    /// The IAM role of its host.
+    /// The measurement of the host's IAM role.
     pub pcr3: Pcr,
     /// The measurement of the certificate that signed the image; zeros if none did.
     pub pcr8: Pcr,
-    /// The key that the enclave named; empty if none.
+    /// The public key that the enclave asked to include; empty if none.
     pub public_key: Vec<u8>,
     /// The data that the enclave added; empty if none.
     pub user_data: Vec<u8>,
@@ -62,7 +63,7 @@ pub struct Document {
 /// Why a document is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AttestationError {
-    /// It cannot be read.
+    /// The document cannot be parsed.
     #[error(
         "the attestation document is truncated or malformed; check that the address points to a \
          keyholder"
@@ -74,35 +75,35 @@ pub enum AttestationError {
          it to use AWS's root"
     )]
     BadRoot,
-    /// Its certificates do not lead to the root.
+    /// The document's certificate chain does not lead to the trusted root.
     #[error(
         "the certificates of the attestation document do not lead to the trusted root CA; check that the keyholder \
          runs in a Nitro Enclave, and which root CA is set"
     )]
     ForeignChain,
-    /// Its signature does not fit its content.
+    /// The signature does not match the document's content.
     #[error(
         "the signature of the attestation document is wrong: it was altered; check what relays the connection"
     )]
     BadSignature,
-    /// One of its certificates is not valid now.
+    /// A certificate in the chain is expired or not yet valid.
     #[error(
         "a certificate of the attestation document has expired or is not valid yet; ask for a new document, and \
          check this machine's clock"
     )]
     ExpiredChain,
-    /// It answers another request.
+    /// The document was created for another request.
     #[error(
         "the attestation document has the wrong nonce: it is a replay; check what relays the \
          connection"
     )]
     OtherNonce,
-    /// It was made this many seconds ago.
+    /// The document was created this many seconds ago.
     #[error(
         "the attestation document is {0} s old, more than 5 minutes; ask for a new one, and check this machine's clock"
     )]
     TooOld(u64),
-    /// It is dated this many seconds ahead.
+    /// The document is dated this many seconds in the future.
     #[error(
         "the attestation document is dated {0} s ahead, more than 5 minutes; check this machine's clock"
     )]
@@ -112,7 +113,8 @@ pub enum AttestationError {
         "the enclave runs in debug mode (PCR0 is all zeros); start it without --debug-mode and --attach-console"
     )]
     DebugEnclave,
-    /// Nothing ties the enclave to an account: hosts without a role look the same in all of them.
+    /// The host has no IAM role, so nothing ties the enclave to an AWS account: PCR3 is then zero
+    /// in every account.
     #[error(
         "the enclave's host has no IAM role (PCR3 is all zeros); attach one to the instance and restart the enclave"
     )]
@@ -136,7 +138,7 @@ pub enum AttestationError {
 }
 
 impl AttestationError {
-    /// Its label in metrics.
+    /// The label value for this error in metrics.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -156,7 +158,8 @@ impl AttestationError {
 /// The root certificate of AWS Nitro Enclaves, as DER.
 #[must_use]
 pub fn aws_root() -> Vec<u8> {
-    // A test checks the fingerprint, and an empty root would refuse every document.
+    // The fallback is safe: a test checks this certificate's fingerprint, and an empty root would
+    // reject every document.
     CertificateDer::from_pem_slice(include_bytes!("aws-nitro-root-g1.pem"))
         .map(|der| der.to_vec())
         .unwrap_or_default()
@@ -184,8 +187,8 @@ pub fn verify(
         .document()
         .ok_or(AttestationError::Malformed)?;
 
-    // A certificate may be only seconds older than the document, so a clock that lags a little must
-    // not refuse it.
+    // A certificate may be only seconds older than the document. Validate the chain at the later of
+    // the two times, so that a slightly slow local clock does not reject it as not yet valid.
     signed.authenticate(&expected.root, now_ms.max(document.timestamp_ms))?;
     if nonce.is_some_and(|nonce| {
         signed
@@ -202,7 +205,8 @@ pub fn verify(
     Ok(document)
 }
 
-/// Reads a document and trusts it: only for one that an enclave got from its own device.
+/// Parses a document without verifying it. Use this only for a document that an enclave got from
+/// its own device.
 pub fn read_unverified(signed: &[u8]) -> Result<Document, AttestationError> {
     Signed::parse(signed)
         .and_then(|signed| signed.payload.document())
@@ -243,7 +247,7 @@ pub(crate) struct Payload {
     pub(crate) timestamp: u64,
     pub(crate) pcrs: BTreeMap<u8, ByteBuf>,
     pub(crate) certificate: ByteBuf,
-    /// From the root down.
+    /// The CA certificates, starting with the root.
     pub(crate) cabundle: Vec<ByteBuf>,
     pub(crate) public_key: Option<ByteBuf>,
     pub(crate) user_data: Option<ByteBuf>,
@@ -253,7 +257,7 @@ pub(crate) struct Payload {
 impl Payload {
     fn document(&self) -> Option<Document> {
         let pcr = |index| Pcr::try_from(self.pcrs.get(&index)?.as_slice()).ok();
-        let bytes = |field: &Option<ByteBuf>| field.clone().unwrap_or_default().into_vec();
+        let bytes_or_empty = |field: &Option<ByteBuf>| field.clone().unwrap_or_default().into_vec();
 
         (self.digest == DIGEST).then_some(Document {
             module_id: self.module_id.clone(),
@@ -261,8 +265,8 @@ impl Payload {
             pcr0: pcr(0)?,
             pcr3: pcr(3)?,
             pcr8: pcr(8)?,
-            public_key: bytes(&self.public_key),
-            user_data: bytes(&self.user_data),
+            public_key: bytes_or_empty(&self.public_key),
+            user_data: bytes_or_empty(&self.user_data),
         })
     }
 }
@@ -328,7 +332,7 @@ impl Signed {
 
         let algorithms = [webpki::aws_lc_rs::ECDSA_P384_SHA384];
         let at = UnixTime::since_unix_epoch(Duration::from_millis(at_ms));
-        // AWS's certificates name no extended key usage, and then any is allowed.
+        // AWS's certificates have no extended key usage extension, so any usage passes this check.
         match signer.verify_for_usage(
             &algorithms,
             &roots,

@@ -17,19 +17,19 @@ const DEADLINE: Duration = Duration::from_secs(20);
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// It cannot be reached.
+    /// The keyholder cannot be reached.
     #[error("{0}")]
     Failed(Error),
-    /// It refuses this node, or a frame is bad.
+    /// The keyholder refused this node, or sent an invalid frame.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// The node refuses it.
+    /// The node does not trust the keyholder.
     #[error(transparent)]
     Distrusted(#[from] Distrust),
 }
 
 impl ConnectError {
-    /// Its name in metrics, if either side has refused the other.
+    /// The label value for this error in metrics, if either side refused the other.
     #[must_use]
     pub const fn label(&self) -> Option<&'static str> {
         match self {
@@ -53,11 +53,11 @@ pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
     let nonce = identity::nonce().map_err(failed)?;
 
     let handshake = async {
-        let no_name = ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED));
+        let placeholder_name = ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED));
         let mut stream = node_key
             .connector()
             .map_err(failed)?
-            .connect(no_name, stream)
+            .connect(placeholder_name, stream)
             .await
             .map_err(failed)?;
 
@@ -87,6 +87,8 @@ pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
     if let Some(expected) = expected {
         identity::verify(&identity, expected, &nonce)?;
     }
+    // The identity must name the TLS keys of both ends of this very connection, which rules out a
+    // man in the middle.
     if tls::peer_key(stream.get_ref().1) != Some(identity.tls_key)
         || identity.node_key != node_key.name()
     {

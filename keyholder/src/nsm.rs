@@ -1,7 +1,7 @@
 //! Asks the Nitro Secure Module (`/dev/nsm`) for attestation documents.
 //!
-//! A Unix socket may stand in for the device. It gets the same CBOR, each message after its length
-//! (4 bytes, big-endian).
+//! A Unix socket may stand in for the device. It carries the same CBOR messages, each prefixed with
+//! its length (4 bytes, big-endian).
 
 use crate::attestation::{from_cbor, to_cbor};
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// The driver's limit for a response.
 const MESSAGE_BYTES_MAX: usize = 0x3000;
-/// For a socket; the driver has a timeout of its own.
+/// The read and write timeout for a socket. The driver has its own.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The one request that the keyholder makes.
@@ -56,7 +56,8 @@ pub struct Nsm(Link);
 #[derive(Debug)]
 enum Link {
     Device(File),
-    /// `None` after a failure: a late response would be taken for that of the next request.
+    /// `None` after a failure, because a late response could be mistaken for the response to the
+    /// next request.
     Socket(Mutex<Option<File>>),
 }
 
@@ -78,7 +79,8 @@ impl Nsm {
         let socket = UnixStream::connect(path)?;
         socket.set_read_timeout(Some(TIMEOUT))?;
         socket.set_write_timeout(Some(TIMEOUT))?;
-        // As a file it is used by `read` and `write`, not by `recv` and `send`.
+        // Wrap the socket in a `File`, so that it is accessed with `read` and `write` rather than
+        // `recv` and `send`.
         Ok(Self(Link::Socket(Mutex::new(Some(
             OwnedFd::from(socket).into(),
         )))))

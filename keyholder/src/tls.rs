@@ -1,8 +1,8 @@
 //! TLS 1.3 between node and keyholder, with a bare Ed25519 key on each side (RFC 7250).
 //!
-//! The handshake proves only that each side has its key. Whether that is the right one is decided
-//! next, before anything else is sent: the node compares it with the attested key, and the
-//! keyholder with the first node key that it saw.
+//! The handshake proves only that each side owns the key that it presented. Whether that is the
+//! expected key is checked right afterwards, before anything else is sent: the node compares it
+//! with the attested key, and the keyholder with the key of the first node that connected.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::signature::Ed25519KeyPair;
@@ -84,7 +84,7 @@ impl TlsKey {
     }
 }
 
-/// The [name](TlsKey::name) of the key that the other side has proved.
+/// The [name](TlsKey::name) of the key that the peer authenticated with.
 pub(crate) fn peer_key(connection: &CommonState) -> Option<Root> {
     Some(sha256(connection.peer_certificates()?.first()?))
 }
@@ -95,11 +95,11 @@ pub(crate) fn sha256(bytes: &[u8]) -> Root {
     hash
 }
 
-/// Takes any key whose owner signs the handshake.
+/// A verifier that accepts any key, provided that the handshake is signed with it.
 #[derive(Debug)]
 struct AnyKey(WebPkiSupportedAlgorithms);
 
-type Signed = std::result::Result<HandshakeSignatureValid, rustls::Error>;
+type VerifyResult = std::result::Result<HandshakeSignatureValid, rustls::Error>;
 
 impl AnyKey {
     fn new() -> Arc<Self> {
@@ -111,7 +111,7 @@ impl AnyKey {
         message: &[u8],
         key: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
-    ) -> Signed {
+    ) -> VerifyResult {
         verify_tls13_signature_with_raw_key(
             message,
             &SubjectPublicKeyInfoDer::from(key.as_ref()),
@@ -122,24 +122,24 @@ impl AnyKey {
 }
 
 /// What the two verifier traits have in common.
-macro_rules! checks_of_the_signature {
+macro_rules! signature_verification_methods {
     () => {
         fn verify_tls12_signature(
             &self,
             _: &[u8],
             _: &CertificateDer<'_>,
             _: &DigitallySignedStruct,
-        ) -> Signed {
+        ) -> VerifyResult {
             Err(rustls::PeerIncompatible::Tls12NotOffered.into())
         }
 
         fn verify_tls13_signature(
             &self,
-            text: &[u8],
+            message: &[u8],
             key: &CertificateDer<'_>,
-            by: &DigitallySignedStruct,
-        ) -> Signed {
-            self.verify(text, key, by)
+            signature: &DigitallySignedStruct,
+        ) -> VerifyResult {
+            self.verify(message, key, signature)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -164,7 +164,7 @@ impl ServerCertVerifier for AnyKey {
         Ok(ServerCertVerified::assertion())
     }
 
-    checks_of_the_signature!();
+    signature_verification_methods!();
 }
 
 impl ClientCertVerifier for AnyKey {
@@ -181,5 +181,5 @@ impl ClientCertVerifier for AnyKey {
         Ok(ClientCertVerified::assertion())
     }
 
-    checks_of_the_signature!();
+    signature_verification_methods!();
 }
