@@ -37,21 +37,21 @@ const TIME_FIELDS: std::ops::Range<usize> = 11..15;
 pub struct Meter {
     pid: u32,
     with_children: bool,
-    /// At the last reading, by thread id.
+    /// The CPU time of each thread at the last reading, by thread ID.
     threads: BTreeMap<u32, Duration>,
-    /// The most that the process can have used before the first reading.
+    /// An upper bound on the CPU time that the process used before the first reading.
     before: Duration,
     counted: Duration,
-    /// The part that [`FLUSHERS`] used, until it is taken.
+    /// The CPU time used by [`FLUSHERS`] since the last call of [`Meter::flushing`].
     flushing: Duration,
 }
 
 impl Meter {
     /// Starts to count. `with_children`: for a server that forks, like Postgres.
     pub fn start(pid: u32, with_children: bool) -> Result<Self> {
-        let (at_least, threads) = read(pid, with_children)?;
-        // Each field is rounded down.
-        let before = at_least + ticks(TIME_FIELDS.len() as u64);
+        let (lower_bound, threads) = read(pid, with_children)?;
+        // Each field of `stat` is rounded down, so add one tick per field to get an upper bound.
+        let before = lower_bound + ticks(TIME_FIELDS.len() as u64);
         Ok(Self {
             pid,
             with_children,
@@ -64,7 +64,7 @@ impl Meter {
 
     /// CPU time since the previous call, without that of flushing. Fails if the process is gone.
     pub fn lap(&mut self) -> Result<Duration> {
-        let (at_least, threads) = read(self.pid, self.with_children)?;
+        let (lower_bound, threads) = read(self.pid, self.with_children)?;
 
         let mut observed = Duration::ZERO;
         let mut flushing = Duration::ZERO;
@@ -76,8 +76,10 @@ impl Meter {
             }
         }
 
+        // Threads that have exited are missing from `observed`, so use the uncounted part of the
+        // lower bound if that is larger.
         let used = observed.max(
-            at_least
+            lower_bound
                 .saturating_sub(self.before)
                 .saturating_sub(self.counted),
         );
@@ -104,19 +106,19 @@ impl Meter {
 /// A lower bound of all CPU time so far, and that of each living thread.
 fn read(pid: u32, with_children: bool) -> Result<(Duration, BTreeMap<u32, Duration>)> {
     let fields = stat(pid).with_context(|| format!("process {pid} ended during the benchmark"))?;
-    let mut at_least = ticks(fields.get(TIME_FIELDS).unwrap_or_default().iter().sum());
-    let mut all = threads(pid);
+    let mut lower_bound = ticks(fields.get(TIME_FIELDS).unwrap_or_default().iter().sum());
+    let mut by_thread = threads(pid);
     if with_children {
         for (tid, used) in children(pid).flat_map(threads) {
-            at_least += used;
-            all.insert(tid, used);
+            lower_bound += used;
+            by_thread.insert(tid, used);
         }
     }
-    Ok((at_least, all))
+    Ok((lower_bound, by_thread))
 }
 
-/// Waits until the servers have done what a burst left behind, such as applying it on followers,
-/// and returns the CPU time of each since its previous lap.
+/// Waits until the servers have finished the work that follows a burst, such as applying entries on
+/// followers. Returns each server's CPU time since its previous lap.
 pub async fn settle(meters: &mut [Meter]) -> Result<Vec<Duration>> {
     let mut used = laps(meters)?;
     for _ in 0..SETTLE_STEPS_MAX {
@@ -150,7 +152,7 @@ pub fn total(meters: &mut [Meter]) -> Result<Duration> {
 pub struct CoreTime {
     /// Used by processes and the kernel.
     used: u64,
-    /// Wanted, but given to other virtual machines.
+    /// Steal time: a core was needed, but the host ran other virtual machines.
     stolen: u64,
 }
 
@@ -181,7 +183,7 @@ impl CoreTime {
         }
     }
 
-    /// Of the time that was wanted since `before`, the share that was stolen.
+    /// Steal time since `before`, as a percentage of used and stolen time together.
     pub fn steal_percent(self, before: Self) -> u64 {
         let stolen = self.stolen.saturating_sub(before.stolen);
         (stolen * 100)
@@ -190,8 +192,8 @@ impl CoreTime {
     }
 }
 
-/// CPU microseconds of some plain BLS signatures, each of another root. Time without a core does
-/// not count.
+/// The CPU time in microseconds of several plain BLS signatures, each over a different root. Time
+/// that the thread spends descheduled is not counted.
 pub fn plain_signatures(slot: u64) -> Vec<f64> {
     let reference = ReferenceSigner::new();
     let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();

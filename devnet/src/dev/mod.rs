@@ -34,7 +34,8 @@ use std::time::Duration;
 use supervisor::Supervisor;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Sizes that make sense: an even number of voters only adds a node that can fail.
+/// The allowed cluster sizes. An even number of voters adds a node that can fail without tolerating
+/// more failures.
 const CLUSTER_SIZES: [u64; 4] = [1, 3, 5, 7];
 
 /// Ends a tour whose cluster never becomes ready.
@@ -88,7 +89,7 @@ fn usage(error: impl Into<Error>) -> DevError {
 
 /// Runs until a signal, or until the tour is over. Leaves nothing running on error.
 pub async fn run(options: DevOptions) -> Result<(), DevError> {
-    // Caught from here on, so that an early signal stops the nodes in order too.
+    // Install the handlers first, so that even an early signal shuts the nodes down cleanly.
     let mut interrupt =
         signal(SignalKind::interrupt()).context("cannot install the SIGINT handler")?;
     let mut terminate =
@@ -201,7 +202,8 @@ fn check_configurations(layout: &Layout, plan: &Plan) -> Result<(), DevError> {
         let Err(mut error) = preflight::check(&settings, &User::this_process()) else {
             continue;
         };
-        // The other nodes go on without one whose data is damaged.
+        // Ignore a transient problem with one node's data directory: the other nodes can run
+        // without that node.
         error
             .0
             .retain(|problem| !(problem.is_transient && problem.key == "node.data-dir"));
@@ -227,7 +229,7 @@ fn lock(layout: &Layout) -> Result<File, Error> {
     Ok(file)
 }
 
-/// The stored plan, which the options may grow but not contradict.
+/// Returns the stored plan. The options may add nodes to it, but any other difference is an error.
 fn resume(mut plan: Plan, options: &DevOptions, layout: &Layout) -> Result<Plan, Error> {
     if let Some(nodes) = options
         .nodes
@@ -260,11 +262,11 @@ fn resume(mut plan: Plan, options: &DevOptions, layout: &Layout) -> Result<Plan,
             genesis_validators_root: Some(root),
             ..
         } if Some(*root) != plan.genesis_validators_root => {
-            let known = plan
+            let stored_root = plan
                 .genesis_validators_root
                 .map_or_else(|| "of its network".to_owned(), |root| root.to_string());
             (
-                format!("the genesis validators root {known}"),
+                format!("the genesis validators root {stored_root}"),
                 format!("--genesis-validators-root {root}"),
             )
         }

@@ -25,10 +25,11 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Below the ports that Linux gives to outgoing connections.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
 
-/// How much of its output explains why a process ended.
+/// How many lines of a process's output are quoted when it fails.
 const LAST_LINES: usize = 3;
 
-/// Owns what [`Scratch::close`] removes, so that a measurement can be cancelled at any point.
+/// Owns the directory and processes of a comparison, so that [`Scratch::close`] can clean up even
+/// if a measurement is cancelled.
 #[derive(Debug)]
 pub struct Scratch {
     dir: TempDir,
@@ -42,7 +43,8 @@ pub struct Process {
     child: Child,
     log: PathBuf,
     stop: Signal,
-    /// Stops the child if this program is killed: it waits for the end of a pipe that only we hold.
+    /// A watchdog shell that stops the child if this program is killed. It waits for EOF on a pipe
+    /// that only this process holds open.
     guard: Option<Child>,
 }
 
@@ -67,7 +69,8 @@ impl Scratch {
             )
         })?;
 
-        // Under root, Postgres runs as another user.
+        // When this program runs as root, Postgres runs as another user, who must be able to enter
+        // the directory.
         std::fs::set_permissions(dir.path(), Permissions::from_mode(0o711))?;
         Ok(Self {
             dir,
@@ -79,7 +82,8 @@ impl Scratch {
         self.dir.path()
     }
 
-    /// Starts a process whose output goes to a file, and which `stop` ends with all its children.
+    /// Starts a process with its output redirected to a file. `stop` is the signal that ends the
+    /// process and all its children.
     pub fn spawn(&mut self, mut command: Command, stop: Signal) -> Result<&mut Process> {
         let name = Path::new(command.as_std().get_program())
             .display()
@@ -142,10 +146,10 @@ impl Process {
         String::from_utf8_lossy(&std::fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub async fn wait(&mut self) -> std::io::Result<ExitStatus> {
         let status = self.child.wait().await;
-        // The id may now go to another process.
+        // Stop the watchdog, because the process ID may now be reused by another process.
         if let Some(mut guard) = self.guard.take() {
             guard.kill().await?;
         }
@@ -171,7 +175,7 @@ impl Process {
         Ok(())
     }
 
-    /// An error that quotes its last lines.
+    /// An error that quotes the last lines of the process's output.
     pub fn failure(&self, what: &str) -> Error {
         let output = self.output();
         let lines: Vec<&str> = output
@@ -197,7 +201,8 @@ impl Process {
     }
 }
 
-/// `None` on a machine without a shell.
+/// Starts the watchdog shell that sends `stop` to `pid` when this process exits. `None` on a
+/// machine without a shell.
 fn guard(pid: u32, stop: Signal) -> Option<Child> {
     let mut shell = Command::new("/bin/sh");
     shell
@@ -212,22 +217,22 @@ fn guard(pid: u32, stop: Signal) -> Option<Child> {
         .ok()
 }
 
-/// Whether fsync in this directory reaches no disk.
+/// Whether the directory is on an in-memory file system, where fsync does nothing.
 pub fn is_in_memory(dir: &Path) -> bool {
     rustix::fs::statfs(dir).is_ok_and(|fs| IN_MEMORY.contains(&i128::from(fs.f_type)))
 }
 
 /// Whether a directory is on a disk, and the user of Postgres can reach it.
 fn suits_database(dir: &Path) -> bool {
-    let is_open = |dir: &Path| {
+    let others_can_enter = |dir: &Path| {
         dir.metadata()
-            .is_ok_and(|found| found.permissions().mode() & 0o001 != 0)
+            .is_ok_and(|metadata| metadata.permissions().mode() & 0o001 != 0)
     };
-    let is_reached = dir
+    let is_reachable = dir
         .canonicalize()
-        .is_ok_and(|dir| !geteuid().is_root() || dir.ancestors().all(is_open));
+        .is_ok_and(|dir| !geteuid().is_root() || dir.ancestors().all(others_can_enter));
 
-    is_reached
+    is_reachable
         && !is_in_memory(dir)
         && rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok()
 }
