@@ -194,8 +194,8 @@ impl Service {
         } = *request;
 
         let needs_commit = signable.object.duty().is_some();
-        // A message that needs a commit is signed only if the node states that the cluster committed
-        // it. A message whose domain does not fit its type is always refused.
+        // A message that needs a commit is signed only if the node states that the cluster
+        // committed it. A message whose domain does not fit its type is always refused.
         match (signable.fits_domain(), needs_commit) {
             (true, true) if is_agreed => {}
             (true, false) => {}
