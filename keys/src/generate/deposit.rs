@@ -198,7 +198,8 @@ impl DepositData {
 
         let signing_root = message.signing_root(terms.genesis_fork_version);
         let signature = sign_hashed(secret, &hash_to_curve(&signing_root));
-        // The contract accepts a deposit with an invalid signature, and the stake is lost.
+        // Verify the signature: the deposit contract accepts an invalid one, and the stake would be
+        // lost.
         if !verify(&message.public_key, &signing_root, &signature) {
             return Err(unreliable());
         }
@@ -252,14 +253,14 @@ fn hash(left: &Chunk, right: &Chunk) -> Chunk {
         .into()
 }
 
-/// 48 bytes: one chunk and a half.
+/// The SSZ root of 48 bytes, padded to two chunks.
 fn bytes48_root(bytes: &[u8; 48]) -> Chunk {
     let mut padded = [0_u8; 64];
     padded[..48].copy_from_slice(bytes);
     Sha256::digest(padded).into()
 }
 
-/// 96 bytes: three chunks of four.
+/// The SSZ root of 96 bytes, padded to four chunks.
 fn bytes96_root(bytes: &[u8; 96]) -> Chunk {
     let mut padded = [0_u8; 128];
     padded[..96].copy_from_slice(bytes);

@@ -83,8 +83,8 @@ impl Mnemonic {
         words
     }
 
-    /// The seed under a passphrase, which may be empty. Another passphrase gives other keys, never
-    /// an error.
+    /// Derives the seed with a passphrase, which may be empty. A wrong passphrase cannot be
+    /// detected; it just yields different keys.
     #[must_use]
     pub fn seed(&self, passphrase: &str) -> Seed {
         Seed(Zeroizing::new(
@@ -125,8 +125,8 @@ fn normalize(text: &str) -> Zeroizing<String> {
     normal
 }
 
-/// The words in order. Numbered words are sorted by number, as a card with two columns is not read
-/// line by line.
+/// Extracts the words in order. Numbered words are sorted by number, because they may have been
+/// copied line by line from a card with two columns.
 fn written_words(text: &str) -> Result<Vec<&str>, Error> {
     let mut words = Vec::new();
     let mut number = None;
@@ -139,7 +139,8 @@ fn written_words(text: &str) -> Result<Vec<&str>, Error> {
             .ok()
             .or(number);
 
-        // The label that `--show-mnemonic` prints is in no word list.
+        // Skip the label that `--show-mnemonic` prints. It is in no word list, so it cannot be a
+        // real word.
         if !word.is_empty() && word != "mnemonic" {
             words.push((number.take(), word));
         }

@@ -58,8 +58,8 @@ impl<'a> KeyArn<'a> {
     /// The host name of KMS in its region; `None` if AWS has no such partition, or no region of
     /// that form.
     ///
-    /// The format matters: with the region `s3-eu-west-1`, the name would point to somebody's S3
-    /// bucket.
+    /// The region's format is checked strictly: with a region such as `s3-eu-west-1`, the host name
+    /// would point to somebody's S3 bucket.
     #[must_use]
     pub fn server_name(&self) -> Option<String> {
         let domain = match self.partition {

@@ -47,7 +47,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Its label in metrics.
+    /// The label value for this failure in metrics.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {

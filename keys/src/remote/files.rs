@@ -12,7 +12,8 @@ use zeroize::Zeroizing;
 const BYTES_MAX: u64 = 64 * 1024;
 const WORLD_READABLE: u32 = 0o004;
 
-/// Permissions are not enforced: projected volumes are readable by a group.
+/// Reads a credential file. Its permissions are not enforced, because Kubernetes projected volumes
+/// are readable by a group.
 pub(super) fn bytes(what: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>> {
     let unreadable = || format!("cannot read the {what} {}", path.display());
     let file = File::open(path).with_context(unreadable)?;

@@ -49,7 +49,7 @@ pub(crate) struct ErrorResponse {
 }
 
 impl ErrorResponse {
-    /// The meaning of the status that all services share.
+    /// Classifies the HTTP status by the meaning that it has for all services.
     pub(super) const fn failure(&self) -> Failure {
         match self.status {
             401 => Failure::Unauthenticated,

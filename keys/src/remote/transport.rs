@@ -11,12 +11,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Shorter than an attempt, to tell an unreachable server from a slow one. A host's addresses share
-/// it.
+/// The connect timeout, shared by all addresses of a host. It is shorter than an attempt's
+/// deadline, so that an unreachable server can be distinguished from a slow one.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
 
 /// How long a client that works is used before its files are read again.
-const CLIENT_LIFE: Duration = Duration::from_secs(30);
+const CLIENT_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Adds a service's settings to the common ones, and reads its CA and certificate files.
 type Configure = dyn Fn(ClientBuilder) -> Result<ClientBuilder, Error> + Send + Sync;
@@ -50,14 +50,15 @@ struct Current {
 }
 
 impl Transport {
-    /// Calls `configure` now, after each failed request, and from time to time. Unless that says
-    /// otherwise, no redirect is followed: it would carry credentials elsewhere.
+    /// Builds the client. `configure` is called now, after each failed request, and periodically.
+    /// Redirects are not followed unless `configure` enables them, because they could send
+    /// credentials to another host.
     pub(super) fn new(
         configure: impl Fn(ClientBuilder) -> Result<ClientBuilder, Error> + Send + Sync + 'static,
     ) -> Result<Self, Error> {
         let current = Current {
             client: build(&configure)?,
-            rebuild_at: Instant::now() + CLIENT_LIFE,
+            rebuild_at: Instant::now() + CLIENT_LIFETIME,
         };
         Ok(Self {
             configure: Arc::new(configure),
@@ -78,8 +79,9 @@ impl Transport {
             .map_or(request.url().host_str(), |proxy| proxy.uri().host());
         let name = any_port(host.unwrap_or_default());
 
-        // The first DNS lookup may take longer than the connect timeout. A failed lookup of the
-        // proxy is ignored, because not every client uses it.
+        // Resolve the host in advance, because the first DNS lookup may take longer than the
+        // connect timeout. A failed lookup of the proxy is ignored, because not every client uses
+        // the proxy.
         if let Err(error) = dial::prepare(&name).await
             && proxy.is_none()
         {
@@ -108,7 +110,7 @@ impl Transport {
             if Instant::now() < current.rebuild_at {
                 return;
             }
-            current.rebuild_at = Instant::now() + CLIENT_LIFE;
+            current.rebuild_at = Instant::now() + CLIENT_LIFETIME;
         }
 
         let configure = Arc::clone(&self.configure);
@@ -141,7 +143,8 @@ fn build(configure: &Configure) -> Result<Client, Error> {
     })
 }
 
-/// reqwest tells its resolver no port, and fills it in afterwards.
+/// Appends a placeholder port: reqwest passes no port to its resolver, and fills in the real one
+/// afterwards.
 fn any_port(host: &str) -> String {
     format!("{host}:0")
 }

@@ -61,14 +61,14 @@ impl AwsSecretsSource {
     /// Applies the exact filter. The server's own filter matches word prefixes and may ignore case.
     fn wants(&self, entry: &SecretListEntry) -> bool {
         let name = entry.name().unwrap_or_default();
-        let has = |(key, value): &(String, String)| {
+        let has_tag = |(key, value): &(String, String)| {
             entry
                 .tags()
                 .iter()
                 .any(|tag| tag.key() == Some(key) && tag.value() == Some(value))
         };
         (self.prefixes.is_empty() || self.prefixes.iter().any(|prefix| name.starts_with(prefix)))
-            && self.tags.iter().all(has)
+            && self.tags.iter().all(has_tag)
     }
 
     fn filters(&self) -> Option<Vec<Filter>> {
@@ -77,8 +77,9 @@ impl AwsSecretsSource {
                 .then(|| Filter::builder().key(name).set_values(Some(values)).build())
         };
 
-        // The values of a filter are alternatives. A secret needs all tags, so any subset may
-        // narrow the list; it needs only one prefix, so send either all prefixes or none.
+        // The server matches any one of a filter's values. A secret must have all tags, so
+        // filtering by a subset of them never hides a wanted secret. But it needs only one of the
+        // prefixes, so send either all prefixes or none.
         let usable_subset = |values: Vec<String>| {
             values
                 .into_iter()
@@ -99,17 +100,18 @@ impl AwsSecretsSource {
             Vec::new()
         };
 
-        let all = [
+        let server_filters = [
             filter(FilterNameStringType::Name, prefixes),
             filter(FilterNameStringType::TagKey, usable_subset(keys)),
             filter(FilterNameStringType::TagValue, usable_subset(values)),
         ];
-        let all: Vec<Filter> = all.into_iter().flatten().collect();
-        (!all.is_empty()).then_some(all)
+        let server_filters: Vec<Filter> = server_filters.into_iter().flatten().collect();
+        (!server_filters.is_empty()).then_some(server_filters)
     }
 }
 
-/// Whether the server accepts a text as a filter value. It also accepts `!`, but as a negation.
+/// Whether `value` can be sent as a filter value. `!` is excluded, because the server treats it as
+/// a negation.
 fn is_valid_filter_value(value: &str) -> bool {
     (1..=FILTER_VALUE_BYTES_MAX).contains(&value.len())
         && value
@@ -255,7 +257,8 @@ impl Manager {
         for error in output.errors.unwrap_or_default() {
             if let Some(name) = error.secret_id.clone().filter(|name| names.contains(name)) {
                 let error = self.refused(&name, &error);
-                // A secret that was throttled is left out, and so fetched alone, with retries.
+                // Omit a secret that failed with a retryable error. The caller then fetches it
+                // individually, with retries.
                 if !error.failure.is_retryable() {
                     fetched.insert(name.clone(), vec![failed(&name, error)]);
                 }

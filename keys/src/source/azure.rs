@@ -56,7 +56,8 @@ impl Client {
         })
     }
 
-    /// A key file may name any address if it brings its own credentials.
+    /// A client for a key configuration file. The file may name any address only if it has its own
+    /// credentials; otherwise it could capture this machine's token.
     pub(super) fn of_key_file(vault: &AzureVault) -> Result<Self, Error> {
         let has_own_secret =
             vault.auth_mode == AzureAuthMode::ClientSecret && vault.client_secret.is_some();
@@ -113,8 +114,8 @@ impl Client {
         let link = next.as_deref().map(Url::parse).transpose();
         match link.map_err(|_| call.failed(Failure::Malformed, "nextLink is not a URL", None))? {
             Some(link) if link.origin() == url.origin() => url = link,
-            // Behind a gateway the vault names its own host, but only the configured host may get
-            // the token.
+            // Behind a gateway, the link names the vault's own host. Only the configured host may
+            // receive the token, so use just the link's query.
             Some(link) => url.set_query(link.query()),
             None => {}
         }
@@ -152,8 +153,8 @@ impl Store for Client {
             .await?;
         let mut candidates = cloud::keys_in(name, secret.value.0.as_bytes());
 
-        // The vault returns an expired secret and Web3Signer accepts it: a date must not stop a
-        // validator.
+        // The vault returns expired secrets and Web3Signer accepts them. Only warn, so that an
+        // expiry date cannot stop a validator.
         let time = |field: &str| number(&secret.attributes[field]);
         let now = consigner_base::time::now_secs();
         if (time("exp").is_some_and(|end| end <= now)

@@ -6,7 +6,7 @@ use crate::remote::cloud::request;
 use futures::stream::{self, StreamExt as _};
 use std::collections::BTreeMap;
 
-/// Far below the quotas of both vendors.
+/// The number of concurrent requests, far below the quotas of both vendors.
 const CONCURRENCY: usize = 8;
 
 /// A service with named secrets.
@@ -19,8 +19,8 @@ pub(super) trait Store: Sync {
 pub(super) async fn fetch_all(store: &impl Store, names: Vec<String>) -> Vec<Candidate> {
     let numbered =
         |(index, name): (usize, String)| async move { (index, fetch(store, &name).await) };
-    // Unordered: a failing secret must not hold up the rest, or its retries alone would open the
-    // circuit for all.
+    // Fetch unordered, so that a failing secret does not hold up the rest. Otherwise its retries
+    // would be the only calls, and would open the circuit breaker for all secrets.
     let fetched = stream::iter(names)
         .enumerate()
         .map(numbered)
@@ -54,8 +54,8 @@ pub(super) fn keys_in(name: &str, value: &[u8]) -> Vec<Candidate> {
     }
 }
 
-/// The last segment of a listed secret's path, truncated so that an overlong name is still too
-/// long.
+/// The last segment of a listed secret's path. It is truncated to 256 characters, one more than a
+/// valid name has, so that an overlong name is still rejected.
 pub(super) fn last_segment(path: &str) -> String {
     path.trim_end_matches('/')
         .rsplit('/')

@@ -23,7 +23,8 @@ const FILE_BYTES_MAX: u64 = 32 << 20;
 pub(super) struct Definitions {
     path: PathBuf,
     definitions: Vec<Definition>,
-    /// By public key, and by [`short_path`] of the keystore: a definition may lack either.
+    /// Indices into `definitions`, by public key and by [`short_path`] of the keystore, because a
+    /// definition may lack either.
     by_name: HashMap<PathBuf, usize>,
     /// Permission bits, if they let others read the passwords.
     loose_mode: Option<u32>,
@@ -77,7 +78,7 @@ impl Definitions {
             public_key.map_err(|_| fields.wrong("voting_public_key", "not a public key"))?;
         let keystore = fields
             .optional("voting_keystore_path")
-            .map(|path| short_path(&self.beside(path)));
+            .map(|path| short_path(&self.resolve_path(path)));
 
         for name in public_key.as_ref().map(by_key).into_iter().chain(keystore) {
             let index = self.by_name.entry(name).or_insert(self.definitions.len());
@@ -100,7 +101,7 @@ impl Definitions {
                 let public_key = fields.optional("voting_public_key")?.parse().ok()?;
                 Some((
                     public_key,
-                    self.beside(fields.optional("voting_keystore_path")?),
+                    self.resolve_path(fields.optional("voting_keystore_path")?),
                 ))
             })
     }
@@ -111,7 +112,7 @@ impl Definitions {
         file: &KeystoreFile,
         public_key: Option<&PublicKey>,
     ) -> Result<(), SourceError> {
-        match self.of(file, public_key) {
+        match self.find_definition(file, public_key) {
             Some(Definition {
                 is_enabled: false, ..
             }) => Err(SourceError::Disabled(self.path.clone())),
@@ -119,14 +120,14 @@ impl Definitions {
         }
     }
 
-    /// The password that the definition of this keystore holds or whose file it names.
+    /// The password from this keystore's definition, given either inline or as the path of a file.
     pub(super) fn password(
         &self,
         file: &KeystoreFile,
         public_key: Option<&PublicKey>,
         loose: LoosePermissions,
     ) -> Result<Option<FoundPassword>, SourceError> {
-        let Some(Definition { fields, .. }) = self.of(file, public_key) else {
+        let Some(Definition { fields, .. }) = self.find_definition(file, public_key) else {
             return Ok(None);
         };
 
@@ -144,24 +145,30 @@ impl Definitions {
 
         let path = fields
             .optional("voting_keystore_password_path")
-            .map(|path| self.beside(path));
+            .map(|path| self.resolve_path(path));
         // The password file may have been left on another machine.
         path.filter(|path| path.is_file())
             .map(|path| passwords::read(&path, loose, Lines::All))
             .transpose()
     }
 
-    fn of(&self, file: &KeystoreFile, public_key: Option<&PublicKey>) -> Option<&Definition> {
+    fn find_definition(
+        &self,
+        file: &KeystoreFile,
+        public_key: Option<&PublicKey>,
+    ) -> Option<&Definition> {
         let names = public_key
             .map(by_key)
             .into_iter()
             .chain([short_path(&file.path)]);
         let found = names.filter_map(|name| self.definitions.get(*self.by_name.get(&name)?));
+        // `false` sorts first, so a definition that disables the validator wins.
         found.min_by_key(|definition| definition.is_enabled)
     }
 
-    /// A path that the file names; Lighthouse writes absolute ones.
-    fn beside(&self, path: &str) -> PathBuf {
+    /// Resolves a path from the definitions file relative to that file. Lighthouse itself writes
+    /// absolute paths.
+    fn resolve_path(&self, path: &str) -> PathBuf {
         self.path.parent().unwrap_or(&self.path).join(path)
     }
 }
@@ -170,7 +177,8 @@ fn by_key(public_key: &PublicKey) -> PathBuf {
     public_key.to_string().into()
 }
 
-/// Folder and file alone: the directory may have come from another machine.
+/// The last folder and the file name only, because the directory may have been copied from another
+/// machine, where its absolute path differed.
 fn short_path(keystore: &Path) -> PathBuf {
     let keystore = std::path::absolute(keystore).unwrap_or_default();
     let folder = keystore

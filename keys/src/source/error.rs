@@ -34,7 +34,7 @@ pub enum SourceError {
         /// The patterns of file names.
         looked_for: &'static str,
     },
-    /// This file of Lighthouse disables the validator.
+    /// The validator is disabled in this Lighthouse definitions file.
     #[error(
         "disabled in {}, perhaps because the validator moved elsewhere; if it no longer signs \
          anywhere, name the keystore file itself to import it",
@@ -45,7 +45,7 @@ pub enum SourceError {
     #[error("another signer runs with this key, as {} shows: stop it, export its history, then import \
              again with that{hint}", lock.display())]
     InUse {
-        /// Its lock.
+        /// The path of the lock.
         lock: PathBuf,
         /// An extra hint for the operator.
         hint: &'static str,

@@ -144,7 +144,8 @@ impl Store for Client {
             .decode_vec(encoded, &mut value)
             .map_err(|_| call.failed(Failure::Malformed, "it is not base64", None))?;
 
-        // Nearly any 64 digits are a key: a damaged one would pass for another validator.
+        // Almost any 64 hex digits are a valid key, so without the checksum a corrupted secret
+        // would be imported as another validator.
         if !payload.checksum.is_null() && number(&payload.checksum) != Some(crc32c(&value).into()) {
             return Err(call.failed(
                 Failure::Malformed,
@@ -157,7 +158,8 @@ impl Store for Client {
     }
 }
 
-/// CRC-32 with Castagnoli's polynomial, without a table: the bytes are secret.
+/// CRC-32C, computed without a lookup table so that memory accesses do not depend on the secret
+/// bytes.
 fn crc32c(bytes: &[u8]) -> u32 {
     let shift = |crc: u32, _| (crc >> 1) ^ (0x82f6_3b78 & (crc & 1).wrapping_neg());
     !bytes.iter().fold(u32::MAX, |crc, byte| {

@@ -64,7 +64,8 @@ const SECRETS: &[&str] = &[
     "voting_keystore_password",
 ];
 
-/// The values as text: a YAML number would lose the digits of `privateKey: 0x25...`.
+/// The known fields of a document. Values are kept as text, because parsing `privateKey: 0x25...`
+/// as a YAML number would lose digits.
 pub(super) struct KeyDocument(BTreeMap<&'static str, Zeroizing<String>>);
 
 /// Reads all documents of a file; empty ones are skipped.
@@ -120,7 +121,7 @@ impl KeyDocument {
             .filter(|text| !text.is_empty())
     }
 
-    /// A field with the blanks around it, which may belong to a password.
+    /// A field without trimming, because surrounding whitespace may be part of a password.
     pub(super) fn verbatim(&self, field: &'static str) -> Option<&str> {
         self.0
             .get(field)
@@ -128,7 +129,7 @@ impl KeyDocument {
             .filter(|text| !text.is_empty())
     }
 
-    /// A required field whose copy is erased, too.
+    /// A copy of a required field that is erased when dropped.
     pub(super) fn secret(&self, field: &'static str) -> Result<SecretText, SourceError> {
         self.required(field).map(|text| text.to_owned().into())
     }

@@ -15,8 +15,8 @@ use consigner_rules::PublicKey;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-/// Keystores that one directory may have; twice what the largest operators are known to run in one
-/// place.
+/// The most keystores accepted in one directory: twice what the largest operators are known to run
+/// in one place.
 pub const KEYSTORES_MAX: usize = 200_000;
 
 /// The patterns that [`find`] accepts, for the error about an empty directory.
@@ -40,7 +40,7 @@ pub(super) struct KeystoreFile {
     pub(super) path: PathBuf,
     /// The base name of its password file: the folder of the key, or the file name without `.json`.
     pub(super) name: String,
-    /// The directory beside which clients have their folder of passwords.
+    /// The keystore directory. Clients keep their password folder in or next to it.
     pub(super) root: PathBuf,
     /// Whether it is Prysm's wallet, which holds many keys.
     pub(super) is_wallet: bool,
@@ -145,9 +145,11 @@ fn keystores(directory: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
 /// Anything that ends in `.json` and is not a directory: a broken link must become an error, not be
 /// skipped.
 fn is_candidate(path: &Path) -> bool {
-    let other = OTHER_FILES.iter().any(|other| is_named(path, other))
+    let is_other_file = OTHER_FILES
+        .iter()
+        .any(|is_other_file| is_named(path, is_other_file))
         || name(path).starts_with(DEPOSIT_DATA_PREFIX);
-    path.extension() == Some(OsStr::new("json")) && !other && !path.is_dir()
+    path.extension() == Some(OsStr::new("json")) && !is_other_file && !path.is_dir()
 }
 
 /// The name of a folder that is named after a validator.

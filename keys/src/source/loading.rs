@@ -24,7 +24,7 @@ pub struct Progress {
     pub done: usize,
     /// Candidates in all; grows when a wallet or a remote secret turns out to hold several keys.
     pub total: usize,
-    /// Secrets loaded so far; they account for the elapsed time.
+    /// Secrets loaded so far. Loading them takes nearly all of the elapsed time.
     pub secrets: usize,
     /// Since the start of the run.
     pub elapsed: Duration,
@@ -48,35 +48,35 @@ impl Progress {
     }
 }
 
-/// A run over candidates; [`Self::next`] hands out one result after the other.
+/// Loads a list of candidates. [`Self::next`] returns the results one at a time.
 pub struct Loading {
     /// For each group, its number of candidates and its results.
     results: BoxStream<'static, (usize, Vec<Loaded>)>,
     ready: VecDeque<Loaded>,
-    /// Keys that this run has handed out, with their origin: wallets and vaults reveal duplicates
-    /// late.
+    /// The keys returned so far, with their origins. This catches duplicates in wallets and remote
+    /// secrets, whose public keys are unknown when candidates are grouped.
     seen: HashMap<PublicKey, String>,
     progress: Progress,
     started: Instant,
 }
 
 impl Loading {
-    /// Starts a run. Results come in the order of the candidates, except that those that claim the
-    /// same public key come together and are tried in turn until one opens. `known` is called just
+    /// Starts loading. Results come in the order of the candidates, except that candidates with the
+    /// same public key are grouped and tried in turn until one decrypts. `is_known` is called just
     /// before a candidate is loaded.
     #[must_use]
     pub fn new(
         candidates: Vec<Candidate>,
         pool: DecryptPool,
         fetch: Option<Fetch>,
-        known: impl Fn(&PublicKey) -> bool + Send + Sync + 'static,
+        is_known: impl Fn(&PublicKey) -> bool + Send + Sync + 'static,
     ) -> Self {
         let total = candidates.len();
         let concurrency = (pool.threads() * GROUPS_PER_THREAD).max(GROUPS_MIN);
         let resolver = Arc::new(Resolver {
             pool,
             fetch,
-            is_known: Box::new(known),
+            is_known: Box::new(is_known),
         });
         let load_group = move |group: Vec<Candidate>| {
             let resolver = Arc::clone(&resolver);
@@ -109,7 +109,7 @@ impl Loading {
         }
 
         let mut loaded = self.ready.pop_front()?;
-        self.note(&mut loaded);
+        self.record_result(&mut loaded);
         Some(loaded)
     }
 
@@ -122,7 +122,7 @@ impl Loading {
         }
     }
 
-    fn note(&mut self, loaded: &mut Loaded) {
+    fn record_result(&mut self, loaded: &mut Loaded) {
         self.progress.done += 1;
         let (Outcome::Secret(_), Some(public_key)) = (&loaded.outcome, loaded.public_key) else {
             return;

@@ -2,7 +2,8 @@
 //! key services.
 //!
 //! Reading a source yields [`Candidate`]s and decrypts nothing; [`Loading`] turns them into
-//! secrets. One bad key never fails its source: it becomes a candidate with the reason.
+//! secrets. One bad key never fails the whole source: it becomes a failed candidate that carries
+//! the reason.
 
 #[cfg(feature = "aws")]
 mod aws;

@@ -6,7 +6,7 @@ use crate::remote::CallError;
 use std::collections::HashSet;
 use std::time::Duration;
 
-/// Azure has 25 secrets to a page, and pages may be empty.
+/// The page limit is high because Azure returns only 25 secrets per page, and pages may be empty.
 const PAGES_MAX: usize = 20_000;
 /// The deadline for all pages together.
 const DEADLINE: Duration = Duration::from_secs(30 * 60);
@@ -53,6 +53,7 @@ where
 
         match page.next.filter(|token| !token.is_empty()) {
             None => return Ok(names),
+            // The same token again would loop forever.
             token if token == next => break,
             token => next = token,
         }

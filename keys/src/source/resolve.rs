@@ -19,7 +19,7 @@ pub type Fetch = Arc<dyn Fn(RemoteSecret) -> BoxFuture<'static, Vec<Candidate>> 
 pub struct Loaded {
     /// The file, or the name of the secret.
     pub origin: String,
-    /// The validator; only the source's claim unless the outcome is a secret.
+    /// The validator's public key. It is verified only if the outcome is a secret.
     pub public_key: Option<PublicKey>,
     /// Problems that an operator should fix.
     pub warnings: Vec<Warning>,
@@ -36,7 +36,7 @@ pub enum Outcome {
     Known,
     /// An earlier candidate of this run had the same key.
     Duplicate {
-        /// Its origin.
+        /// The origin of the earlier candidate.
         of: String,
     },
     /// No secret.
@@ -51,18 +51,18 @@ pub(super) struct Resolver {
 }
 
 impl Resolver {
-    /// Tries candidates for one public key until one opens; the rest are duplicates and are not
-    /// decrypted.
+    /// Tries the candidates for one public key until one decrypts. The rest are reported as
+    /// duplicates without being decrypted.
     pub(super) async fn load_group(&self, group: Vec<Candidate>) -> Vec<Loaded> {
         let has_alternatives = group.len() > 1;
         let mut results = Vec::with_capacity(group.len());
-        let mut opened: Option<String> = None;
+        let mut loaded_origin: Option<String> = None;
 
         for candidate in group {
             for candidate in self.expand(candidate).await {
-                let loaded = self.load(candidate, opened.as_deref()).await;
+                let loaded = self.load(candidate, loaded_origin.as_deref()).await;
                 if has_alternatives && matches!(loaded.outcome, Outcome::Secret(_)) {
-                    opened = Some(loaded.origin.clone());
+                    loaded_origin = Some(loaded.origin.clone());
                 }
                 results.push(loaded);
             }
@@ -134,7 +134,7 @@ impl Resolver {
         Ok(keys)
     }
 
-    async fn load(&self, candidate: Candidate, opened: Option<&str>) -> Loaded {
+    async fn load(&self, candidate: Candidate, loaded_origin: Option<&str>) -> Loaded {
         let Candidate {
             origin,
             mut public_key,
@@ -143,8 +143,9 @@ impl Resolver {
         } = candidate;
         let is_known = public_key.is_some_and(|public_key| (self.is_known)(&public_key));
 
-        let outcome = match (material, opened) {
-            // The other client has it disabled because it moved to this cluster.
+        let outcome = match (material, loaded_origin) {
+            // Not an error: the validator is disabled in the other client because it has moved to
+            // this cluster.
             (Material::Failed(SourceError::Disabled(_)), _) if is_known => Outcome::Known,
             (Material::Failed(error), _) => Outcome::Failed(error),
             (Material::Wallet { .. } | Material::Remote(_), _) => {

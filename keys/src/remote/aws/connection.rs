@@ -26,18 +26,19 @@ use tokio::time::{Instant, timeout, timeout_at};
 const REGION_DEADLINE: Duration = Duration::from_secs(10);
 /// How long calls wait for credentials; a `credential_process` may need seconds.
 const CREDENTIALS_DEADLINE: Duration = Duration::from_secs(20);
-/// The SDK never ends a `credential_process` that hangs, so the next one is started only after this
-/// time.
+/// How long to wait for a client build before starting another. It is long because the SDK never
+/// kills a hung `credential_process`, so each new build may leave another process behind.
 const ABANDONED_AFTER: Duration = Duration::from_secs(300);
 /// Credentials are replaced this long before they expire, so that they outlast a call.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 /// Credentials that do not expire are read again after this time, as the SDK does.
-const LIFE_DEFAULT: Duration = Duration::from_secs(900);
-/// A client, or the failure to build one, is kept at least this long, so thousands of secrets do
-/// not each start a process.
-const LIFE_MIN: Duration = Duration::from_secs(1);
-/// A denial with credentials this fresh means a missing permission.
-const TRUSTED_FOR: Duration = Duration::from_secs(5);
+const LIFETIME_DEFAULT: Duration = Duration::from_secs(900);
+/// A client, or the failure to build one, is cached at least this long, so that reading thousands
+/// of secrets does not start a `credential_process` for each.
+const LIFETIME_MIN: Duration = Duration::from_secs(1);
+/// If access is denied with credentials younger than this, a permission is missing and new
+/// credentials would not help.
+const FRESH_CREDENTIALS_AGE: Duration = Duration::from_secs(5);
 
 /// Makes guarded calls with a client of type `C`.
 pub(crate) struct Connection<C> {
@@ -63,7 +64,8 @@ struct Build<C> {
 struct Built<C> {
     /// The client, or why there are no credentials.
     client: Result<C, String>,
-    /// Wall-clock time, like the expiry of credentials: a laptop may sleep.
+    /// When to rebuild the client. This is wall-clock time, like the expiry of credentials, because
+    /// the monotonic clock stops while a laptop sleeps.
     until: SystemTime,
 }
 
@@ -111,7 +113,7 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
         &self.endpoint
     }
 
-    /// Makes a call, and once more with new credentials if older ones are refused.
+    /// Makes a call. If cached credentials are refused, retries once with new ones.
     pub(crate) async fn call<T, E, F>(
         &self,
         call: Call<'_>,
@@ -136,11 +138,11 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
         F: Future<Output = Result<T, SdkError<E, HttpResponse>>>,
         E: ProvideErrorMetadata + std::error::Error + 'static,
     {
-        let mut is_fresh = false;
+        let mut has_new_credentials = false;
         loop {
             let started = Instant::now();
             let build = self.current();
-            is_fresh |= build.began >= started;
+            has_new_credentials |= build.began >= started;
             let client = match timeout_at(build.began + CREDENTIALS_DEADLINE, build.outcome).await {
                 Ok(built) => built
                     .client
@@ -148,25 +150,25 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
                 Err(_) => return Err(errors::credentials_late(call, CREDENTIALS_DEADLINE)),
             };
 
-            let checked = || async {
+            let checked_attempt = || async {
                 let response = attempt(client.clone()).await;
                 check(response.map_err(|error| errors::failed(call, &self.endpoint, &error))?)
             };
-            let result = self.guard.call(call, checked).await;
+            let result = self.guard.call(call, checked_attempt).await;
 
             let age = build.began.elapsed();
-            let is_suspect = result.as_ref().is_err_and(|error| {
-                (error.failure == Failure::Unauthenticated && age >= LIFE_MIN)
-                    || (error.failure == Failure::Denied && age >= TRUSTED_FOR)
+            let credentials_may_be_stale = result.as_ref().is_err_and(|error| {
+                (error.failure == Failure::Unauthenticated && age >= LIFETIME_MIN)
+                    || (error.failure == Failure::Denied && age >= FRESH_CREDENTIALS_AGE)
             });
-            if is_suspect {
+            if credentials_may_be_stale {
                 self.build().take_if(|current| current.began == build.began);
             }
 
-            if !is_suspect || is_fresh {
+            if !credentials_may_be_stale || has_new_credentials {
                 return result;
             }
-            is_fresh = true;
+            has_new_credentials = true;
         }
     }
 
@@ -216,13 +218,13 @@ impl<C> Built<C> {
     fn new(client: Result<C, String>, until: SystemTime) -> Self {
         Self {
             client,
-            until: until.max(SystemTime::now() + LIFE_MIN),
+            until: until.max(SystemTime::now() + LIFETIME_MIN),
         }
     }
 }
 
 impl AwsConfig {
-    /// The configured region, or the chain's.
+    /// The configured region, or else the one from AWS's default provider chain.
     pub(crate) async fn find_region(&self) -> Result<String, Error> {
         if let Some(region) = &self.region {
             return Ok(region.clone());
@@ -276,7 +278,7 @@ async fn with_credentials(
         .map_err(|error| errors::with_causes(&error))?;
 
     let until = credentials.expiry().map_or_else(
-        || SystemTime::now() + LIFE_DEFAULT,
+        || SystemTime::now() + LIFETIME_DEFAULT,
         |end| end - EXPIRY_MARGIN,
     );
 

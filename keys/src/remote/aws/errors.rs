@@ -172,8 +172,8 @@ fn by_status<E>(error: &SdkError<E, HttpResponse>) -> Option<Failure> {
     }
 }
 
-/// Code and message of the service, or the chain of causes. Never `Debug`: that would hold the
-/// response's body.
+/// The service's error code and message, or else the chain of causes. Never uses `Debug`, which
+/// would include the response body.
 fn cause<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpResponse>) -> String {
     let text = match error.as_service_error() {
         Some(service) => {

@@ -1,7 +1,7 @@
 //! Sends the SDK's requests through a [`Transport`].
 //!
-//! The SDK's own client reads the CAs once in the life of a process, and spends its whole deadline
-//! on a slow lookup or on a host's first address.
+//! The SDK's own client is not used because it reads the CA certificates only once per process, and
+//! can spend its whole deadline on a slow DNS lookup or on a host's first address.
 
 use crate::remote::transport::{SendError, Transport};
 use aws_sdk_kms::config::http::{HttpRequest, HttpResponse};
@@ -90,8 +90,8 @@ impl Connector {
         let headers = std::mem::take(received.headers_mut());
         let body = received.bytes().await.map_err(SendError::from)?;
 
-        // As a stream: the SDK would write a body of plain bytes into its trace log, secrets
-        // included.
+        // Pass the body as a stream. The SDK would write an in-memory body to its trace log,
+        // secrets included.
         let mut response =
             HttpResponse::new(status, SdkBody::from_body_1_x(reqwest::Body::from(body)));
         *response.headers_mut() = headers.try_into()?;

@@ -1,5 +1,5 @@
-//! An HTTP client for the SDK that has the keyholder make the TLS connection, and only carries its
-//! bytes.
+//! An HTTP client for the AWS SDK whose TLS connection terminates in the keyholder. The node only
+//! relays the encrypted bytes.
 
 use crate::keyholder::kms::{NODE_HEADERS, Progress, SignedDecrypt};
 use crate::keyholder::{Answer, Keyholder, KeyholderError, Request};
@@ -25,15 +25,16 @@ type Exchange = (
     oneshot::Sender<Result<HttpResponse, ConnectorError>>,
 );
 
-/// Runs the one `Decrypt` that `send` makes with the given client. If KMS answers with 200, the
-/// data key is open in the keyholder and the SDK gets an empty response.
+/// Runs the single `Decrypt` call that `send` makes with the given client. If KMS returns 200, the
+/// keyholder keeps the decrypted data key and the SDK gets an empty response.
 pub(crate) async fn through<F: Future>(
     keyholder: &Keyholder,
     cluster_id: ClusterId,
     data_key: [u8; 16],
     send: impl FnOnce(SharedHttpClient) -> F,
 ) -> Result<F::Output, KeyholderError> {
-    // The SDK's client cannot borrow the keyholder, so it hands its request over.
+    // The SDK's HTTP client cannot borrow the keyholder, so it passes its request to this function
+    // through a channel.
     let (connector, mut exchanges) = mpsc::channel(1);
     let mut sdk_call = Box::pin(send(http_client_fn(move |_, _| {
         SharedHttpConnector::new(ChannelConnector(connector.clone()))

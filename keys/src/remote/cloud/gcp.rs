@@ -70,10 +70,10 @@ fn gcloud_file(variables: Variables<'_>) -> Option<PathBuf> {
 }
 
 fn metadata_login(variables: Variables<'_>) -> Result<Login, Error> {
-    let what = "GCE_METADATA_HOST";
-    let host = variables(what).unwrap_or_else(|| GOOGLE_METADATA_HOST.to_owned());
+    let host_variable = "GCE_METADATA_HOST";
+    let host = variables(host_variable).unwrap_or_else(|| GOOGLE_METADATA_HOST.to_owned());
     let server = request::metadata_address(
-        what,
+        host_variable,
         &if host.contains("://") {
             host
         } else {
@@ -105,7 +105,7 @@ fn metadata_login(variables: Variables<'_>) -> Result<Login, Error> {
     })
 }
 
-/// The fields of both kinds of file.
+/// The fields of a credentials file, for both `service_account` and `authorized_user`.
 #[derive(Deserialize)]
 struct Credentials {
     #[serde(rename = "type")]
@@ -125,7 +125,7 @@ impl Credentials {
     fn read(path: &Path) -> Result<Self, Error> {
         let text = consigner_base::text::decode(&files::bytes(FILE, path)?)
             .map_err(|reason| unusable(path, reason))?;
-        // The parser's reason may quote a secret.
+        // Report only the line number, because the parser's message may quote a secret.
         serde_json::from_str(&text).map_err(|error| {
             unusable(
                 path,

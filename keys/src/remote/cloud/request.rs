@@ -13,7 +13,8 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// A page of 1,000 secrets with all their labels fits; a secret has 64 KiB at most.
+/// The size limit of a response. It fits a page of 1,000 secrets with all their labels; a single
+/// secret has at most 64 KiB.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// The name of the metadata server inside Google Cloud.
 pub(super) const GOOGLE_METADATA_HOST: &str = "metadata.google.internal";
@@ -30,7 +31,7 @@ pub(crate) fn variable(name: &str) -> Option<String> {
 /// Parses an address that will receive credentials or tokens. Plain HTTP is allowed only to
 /// loopback.
 pub(super) fn address(what: &str, text: &str) -> Result<Url, Error> {
-    checked(what, text, |_| false)
+    parse_address(what, text, |_| false)
 }
 
 /// The address of a machine's metadata service, which speaks plain HTTP on a link-local address.
@@ -39,19 +40,23 @@ pub(super) fn metadata_address(what: &str, text: &str) -> Result<Url, Error> {
         host.parse()
             .is_ok_and(|address: Ipv4Addr| address.is_link_local())
     };
-    checked(what, text, |host| {
+    parse_address(what, text, |host| {
         is_link_local(host) || host == GOOGLE_METADATA_HOST
     })
 }
 
-fn checked(what: &str, text: &str, may_be_plain: impl Fn(&str) -> bool) -> Result<Url, Error> {
+fn parse_address(
+    what: &str,
+    text: &str,
+    allows_plain_http: impl Fn(&str) -> bool,
+) -> Result<Url, Error> {
     const ALLOWED: &str = "use https://HOST[:PORT], or http:// to this machine";
     if text.contains(['@', '?']) {
         bail!("{what}: an address must not contain a password or a query; {ALLOWED}");
     }
 
     let allows_http =
-        |url: &Url| http::is_loopback(url) || may_be_plain(url.host_str().unwrap_or_default());
+        |url: &Url| http::is_loopback(url) || allows_plain_http(url.host_str().unwrap_or_default());
     match Url::parse(text) {
         Ok(url) if url.scheme() == "https" || (url.scheme() == "http" && allows_http(&url)) => {
             Ok(url)
@@ -60,16 +65,16 @@ fn checked(what: &str, text: &str, may_be_plain: impl Fn(&str) -> bool) -> Resul
     }
 }
 
-/// Checks a name that becomes part of a URL: only letters, digits and these `marks`, and no leading
+/// Checks a name that becomes part of a URL: only letters, digits and these `punctuation`, and no leading
 /// dot.
-pub(crate) fn name<'t>(what: &str, text: &'t str, marks: &str) -> Result<&'t str, Error> {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || marks.contains(c);
-    if (1..=255).contains(&text.len()) && text.chars().all(is_plain) && !text.starts_with('.') {
+pub(crate) fn name<'t>(what: &str, text: &'t str, punctuation: &str) -> Result<&'t str, Error> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || punctuation.contains(c);
+    if (1..=255).contains(&text.len()) && text.chars().all(is_allowed) && !text.starts_with('.') {
         return Ok(text);
     }
 
     bail!(
-        "{what}: \"{:.80}\" is not allowed; use only letters, digits and {marks}",
+        "{what}: \"{:.80}\" is not allowed; use only letters, digits and {punctuation}",
         text.escape_debug().to_string()
     )
 }
@@ -78,7 +83,8 @@ pub(crate) fn name<'t>(what: &str, text: &'t str, marks: &str) -> Result<&'t str
 pub(super) fn client(server: &Url, ca: Option<PathBuf>) -> Result<Transport, Error> {
     let is_plain = server.scheme() == "http";
     Transport::new(move |builder| match &ca {
-        // A proxy could read plain HTTP, and no CA is needed.
+        // Bypass any proxy for plain HTTP, since it could read the credentials. No CA is needed
+        // either.
         _ if is_plain => Ok(builder.no_proxy().tls_certs_only([])),
         Some(file) => Ok(builder.tls_certs_only(authorities(file)?)),
         None => Ok(builder),
@@ -178,7 +184,7 @@ fn classify(refusal: &ErrorResponse, secret: Option<&SecretText>) -> RequestErro
         cause.push_str(text);
     }
 
-    // A server may quote the request.
+    // The server may have quoted the request in its error, so redact the secret.
     if let Some(SecretText(secret)) = secret.filter(|secret| !secret.0.is_empty()) {
         cause = cause
             .replace(secret.as_str(), "(hidden)")
