@@ -147,7 +147,7 @@ fn keystores(directory: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
 fn is_candidate(path: &Path) -> bool {
     let is_other_file = OTHER_FILES
         .iter()
-        .any(|is_other_file| is_named(path, is_other_file))
+        .any(|file_name| is_named(path, file_name))
         || name(path).starts_with(DEPOSIT_DATA_PREFIX);
     path.extension() == Some(OsStr::new("json")) && !is_other_file && !path.is_dir()
 }
