@@ -27,7 +27,7 @@ pub(crate) fn signature_format(headers: &HeaderMap) -> Format {
 
 /// Whether the client accepts JSON from an endpoint that offers nothing else. Without the header,
 /// it does.
-pub(crate) fn takes_json(headers: &HeaderMap) -> bool {
+pub(crate) fn accepts_json(headers: &HeaderMap) -> bool {
     !headers.contains_key(ACCEPT) || json_preference(headers) == Some(true)
 }
 
@@ -112,10 +112,10 @@ mod tests {
 
     #[test]
     fn json_only_endpoints_serve_clients_without_an_accept_header() {
-        assert!(takes_json(&accept(&[])));
-        assert!(takes_json(&accept(&["*/*"])));
-        assert!(takes_json(&accept(&["text/plain, application/json"])));
-        assert!(!takes_json(&accept(&["text/plain"])));
-        assert!(!takes_json(&accept(&["application/json;q=0"])));
+        assert!(accepts_json(&accept(&[])));
+        assert!(accepts_json(&accept(&["*/*"])));
+        assert!(accepts_json(&accept(&["text/plain, application/json"])));
+        assert!(!accepts_json(&accept(&["text/plain"])));
+        assert!(!accepts_json(&accept(&["application/json;q=0"])));
     }
 }

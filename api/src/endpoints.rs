@@ -199,7 +199,7 @@ const fn admin(
 /// Reloads, the status, members and backups.
 fn cluster_administration() -> Vec<Endpoint> {
     use AdminVerb::{Cluster, Reload, Status};
-    let membership = |path, read: members::Reader| {
+    let membership = |path, read: members::BodyParser| {
         admin(
             path,
             Cluster,

@@ -53,7 +53,7 @@ impl IdleWindow {
     }
 
     /// Why a validator with this attestation record is idle; `None` if it is not.
-    fn judge(self, mark: Option<AttestationMark>) -> Option<IdleReason> {
+    fn idle_reason(self, mark: Option<AttestationMark>) -> Option<IdleReason> {
         let Some(mark) = mark else {
             return Some(IdleReason::Never);
         };
@@ -141,7 +141,7 @@ pub(crate) fn summary(
     let mut stopped = Vec::new();
     let mut others = Vec::new();
     for (pubkey, mark) in &marks {
-        let (count, list) = match window.judge(*mark) {
+        let (count, list) = match window.idle_reason(*mark) {
             None if mark.is_some_and(|mark| mark.newest.is_some()) => {
                 (&mut counted.attesting, None)
             }
@@ -165,7 +165,7 @@ pub(crate) fn summary(
             let (_, mark) = marks[marks
                 .binary_search_by_key(&pubkey, |(pubkey, _)| *pubkey)
                 .ok()?];
-            Some(entry(clock, pubkey, mark, window.judge(mark)?))
+            Some(entry(clock, pubkey, mark, window.idle_reason(mark)?))
         });
 
     Validators {
@@ -197,7 +197,7 @@ pub(crate) fn report(
         };
         let mark = marks[found].1;
         let entry = |reason| entry(clock, *pubkey, mark, reason);
-        match window.judge(mark) {
+        match window.idle_reason(mark) {
             Some(reason) => data.push(entry(reason)),
             None if mark.is_some_and(|mark| mark.newest.is_none()) => {
                 waiting.push(entry(IdleReason::Imported))
@@ -231,7 +231,7 @@ impl IdleGauges {
         let clock = app.key_floor.clock.as_deref();
         let (count, named) = app
             .cluster
-            .read(|state| census(IdleWindow::new(state, clock, IDLE_EPOCHS), marks(state)));
+            .read(|state| count_idle(IdleWindow::new(state, clock, IDLE_EPOCHS), marks(state)));
 
         describe_gauge!(
             IDLE_COUNT,
@@ -256,7 +256,7 @@ impl IdleGauges {
 
 /// The number of idle validators, and the ones to list by key. Stopped validators come first, so
 /// that keys that await activation cannot crowd them out.
-fn census(
+fn count_idle(
     window: IdleWindow,
     marks: impl Iterator<Item = (PublicKey, Option<AttestationMark>)>,
 ) -> (u32, Vec<PublicKey>) {
@@ -265,7 +265,7 @@ fn census(
     let mut others = Vec::new();
 
     for (pubkey, mark) in marks {
-        let named = match window.judge(mark) {
+        let named = match window.idle_reason(mark) {
             None => continue,
             Some(IdleReason::Stopped | IdleReason::Ahead) => &mut stopped,
             Some(IdleReason::Never | IdleReason::Imported) => &mut others,
@@ -326,7 +326,7 @@ mod tests {
             (imported(103), Some(IdleReason::Ahead)),
             (signed(u64::MAX), Some(IdleReason::Ahead)),
         ] {
-            assert_eq!(WINDOW.judge(mark), expected, "{mark:?}");
+            assert_eq!(WINDOW.idle_reason(mark), expected, "{mark:?}");
         }
     }
 
@@ -338,7 +338,7 @@ mod tests {
             (PublicKey([201; 48]), signed(5)),
         ];
 
-        let (count, named) = census(WINDOW, never.chain(others));
+        let (count, named) = count_idle(WINDOW, never.chain(others));
         assert_eq!(
             (count, named.len(), named[0]),
             (201, NAMED_MAX, PublicKey([201; 48]))

@@ -28,11 +28,11 @@ const LAST_ENTRIES: u64 = 32;
 /// The age in epochs beyond which an imported history may be incomplete, about an hour on mainnet.
 /// A validator attests in every epoch, and exporting its history, stopping the old signer and
 /// moving the keys takes less time than this.
-const AGE_MAX: u64 = 10;
+const HISTORY_AGE_EPOCHS_MAX: u64 = 10;
 
 /// The age in epochs beyond which an attestation no longer shows whether the chain is justifying.
 /// This is five weeks on mainnet, by which time the inactivity leak has ended any stall.
-const STALL_MAX: u64 = 8_192;
+const STALL_EPOCHS_MAX: u64 = 8_192;
 
 /// Computes the floors that substitute for the history of new keys that are imported with no
 /// history or an outdated one.
@@ -96,7 +96,7 @@ impl KeyFloor {
         let keys: Vec<PublicKey> = batch.iter().map(|candidate| candidate.public_key).collect();
         // Another node may have imported some of the keys since the call began.
         let held_now = held_keys(cluster, &keys);
-        let now_ms = now_ms().max(agreed_ms(cluster).await);
+        let now_ms = now_ms().max(newest_committed_ms(cluster).await);
         let cluster_floor = cluster
             .read(|state| state.timeline().floor())
             .map(|floor| floor.marks);
@@ -231,7 +231,7 @@ impl KeyFloor {
         let recent_votes = imported_vote
             .into_iter()
             .chain(highest_vote)
-            .filter(|(source, _)| floor.target.saturating_sub(*source) < STALL_MAX);
+            .filter(|(source, _)| floor.target.saturating_sub(*source) < STALL_EPOCHS_MAX);
 
         history.is_none_or(|history| self.too_old(history, now_ms).is_some())
             && stalled_at(recent_votes).is_some()
@@ -263,7 +263,7 @@ impl KeyFloor {
         let age = clock
             .epoch_at_time(now_ms)?
             .saturating_sub(newest_epoch(clock, history)?);
-        Some(age).filter(|age| *age > AGE_MAX)
+        Some(age).filter(|age| *age > HISTORY_AGE_EPOCHS_MAX)
     }
 
     /// The floor that covers everything signed up to `now_ms`. There is none before genesis, when
@@ -349,7 +349,7 @@ fn first_duty(history: &HistoryImport) -> String {
 
 /// The newest timestamp in the last log entries, or 0. It is used because this node's clock may be
 /// behind those of the other nodes.
-async fn agreed_ms(cluster: &Cluster) -> u64 {
+async fn newest_committed_ms(cluster: &Cluster) -> u64 {
     // Prefer the timeline: unlike the log entries, it drops a wrong timestamp once the operator
     // corrects it.
     if let Some(newest_ms) =

@@ -129,7 +129,7 @@ impl Shared {
         match self.pass(request).await {
             Ok(response) => {
                 telemetry::answered(response.status);
-                passed_back(response)
+                client_response(response)
             }
             Err(denied) => {
                 telemetry::request(denied.outcome());
@@ -159,7 +159,7 @@ impl Shared {
             .read(body)
             .await?;
         let request = Request {
-            headers: passed_on(&head.headers),
+            headers: forwarded_headers(&head.headers),
             allowed,
             body: body.bytes(),
         };
@@ -200,7 +200,7 @@ impl Shared {
             .read(body)
             .await?;
         let request = Request {
-            headers: passed_on(headers),
+            headers: forwarded_headers(headers),
             allowed,
             body: body.bytes(),
         };
@@ -280,7 +280,7 @@ impl Denied {
     }
 }
 
-fn passed_on(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
+fn forwarded_headers(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
     let values_of = |name: HeaderName| {
         headers
             .get_all(&name)
@@ -307,7 +307,7 @@ fn completed_error(response: &Response) -> Option<Bytes> {
     Some(error_body(response.status, body).to_string().into())
 }
 
-fn passed_back(upstream: Response) -> http::Response<Full<Bytes>> {
+fn client_response(upstream: Response) -> http::Response<Full<Bytes>> {
     let mut response = http::Response::new(Full::new(
         completed_error(&upstream).unwrap_or(upstream.body),
     ));

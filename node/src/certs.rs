@@ -29,7 +29,7 @@ const NODE_SUBJECTS: [&str; 2] = ["127.0.0.1", "localhost"];
 
 /// From 2020 to the end of 2049: a development cluster must not stop because its certificates
 /// expired.
-const LASTING: Validity = Validity {
+const LONG_VALIDITY: Validity = Validity {
     from: 1_577_836_800,
     until: 2_524_521_600,
 };
@@ -434,7 +434,7 @@ impl CertificateDir {
 
         let key = Key::generate()?;
         let key_pem = key.pem();
-        let (authority, certificate) = Authority::create(name, key, LASTING)?;
+        let (authority, certificate) = Authority::create(name, key, LONG_VALIDITY)?;
         self.save("ca", &key_pem, &certificate)?;
         Ok(authority)
     }
@@ -445,7 +445,11 @@ impl CertificateDir {
         }
 
         let key = Key::generate()?;
-        self.save(stem, &key.pem(), &authority.issue(subject, &key, LASTING)?)
+        self.save(
+            stem,
+            &key.pem(),
+            &authority.issue(subject, &key, LONG_VALIDITY)?,
+        )
     }
 
     fn has(&self, stem: &str) -> bool {

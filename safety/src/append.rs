@@ -49,7 +49,7 @@ const fn author(position: LogPosition) -> (u64, u64) {
 
 /// Whether one log can hold both entries, given that `earlier` is not at a higher index. The author
 /// (term and node id) never decreases along a log.
-fn can_lead_to(earlier: LogPosition, later: LogPosition) -> bool {
+fn can_precede(earlier: LogPosition, later: LogPosition) -> bool {
     if earlier.index == later.index {
         earlier == later
     } else {
@@ -128,7 +128,7 @@ impl<C: PartialEq> Append<'_, C> {
                 // The entry may have been purged, but the committed position still shows a leader
                 // of another branch.
                 match log.commits(position) {
-                    Some(committed) if !can_lead_to(position, committed) => {
+                    Some(committed) if !can_precede(position, committed) => {
                         return Err(Conflict::LacksCommitted(committed));
                     }
                     Some(_) | None => continue,

@@ -14,7 +14,7 @@ use consigner_raft::BackupError;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 
-const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream");
+const OCTET_STREAM: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
 pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
     admin.take_history_permit()?;
@@ -40,7 +40,7 @@ pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
         .await?;
 
     metrics::backed_up(summary.taken_at_ms);
-    Ok(([(CONTENT_TYPE, OCTETS)], content).into_response())
+    Ok(([(CONTENT_TYPE, OCTET_STREAM)], content).into_response())
 }
 
 fn backup_error(error: BackupError) -> ApiError {

@@ -32,7 +32,7 @@ use std::collections::BTreeSet;
 const PAGE_RECORDS: usize = 50_000;
 
 /// How many outbox rows are read at a time. A row holds one log entry, at most 256 KiB.
-const ROWS_AT_ONCE: usize = 128;
+const ROWS_PER_READ: usize = 128;
 
 /// The most entries that one page scans, so that a query for one validator in a long log ends in
 /// time.
@@ -254,7 +254,7 @@ fn archived(app: &App, after: u64, since: u64) -> Option<(&dyn ArchiveAccess, u6
 /// database.
 async fn outbox_rows(app: &App, after: u64) -> Result<Option<Vec<Recorded>>, ApiError> {
     let reader = app.cluster.clone();
-    let rows = compute(move || reader.recorded_after(after, ROWS_AT_ONCE))
+    let rows = compute(move || reader.recorded_after(after, ROWS_PER_READ))
         .await?
         .map_err(failed)?;
 

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long an unlock waits for the keys to be unsealed; 100,000 keys take a few seconds.
-const OPENING_DEADLINE: Duration = Duration::from_secs(60);
+const UNSEAL_DEADLINE: Duration = Duration::from_secs(60);
 
 pub(crate) async fn get(
     admin: Admin,
@@ -95,7 +95,7 @@ pub(crate) async fn unlock(
 
             key_loader.unlock(parcel).await.map_err(to_api_error)?;
             // A timeout is not an error: the status shows how many keys are unsealed so far.
-            let _timed_out = tokio::time::timeout(OPENING_DEADLINE, key_loader.settled()).await;
+            let _timed_out = tokio::time::timeout(UNSEAL_DEADLINE, key_loader.settled()).await;
             let status = status(&admin.app, keyholder).await.map_err(to_api_error)?;
 
             // Probe now. Otherwise the sealer counts as failing, and imports are refused, until the

@@ -38,12 +38,12 @@ pub(super) fn is_cross_site(parts: &Parts) -> bool {
                 && parts
                     .headers
                     .get(ORIGIN)
-                    .is_some_and(|origin| !is_own(origin, parts))
+                    .is_some_and(|origin| !is_same_origin(origin, parts))
         }
     }
 }
 
-fn is_own(origin: &HeaderValue, parts: &Parts) -> bool {
+fn is_same_origin(origin: &HeaderValue, parts: &Parts) -> bool {
     let authority = parts
         .uri
         .authority()

@@ -13,13 +13,13 @@ use consigner_rules::policy::{self, Denial, Operation, Permission, Policy};
 use consigner_rules::{PublicKey, SignRequest, SigningType, Slot, State};
 use std::sync::Arc;
 
-const NO_ADMIN: &str = "this client certificate is not an administrator's (api.admins)";
-const NO_CLIENT: &str = "this client certificate may not sign (api.clients)";
+const NOT_AN_ADMIN: &str = "this client certificate is not an administrator's (api.admins)";
+const NOT_A_CLIENT: &str = "this client certificate may not sign (api.clients)";
 const NO_POLICY: &str = "this node admits clients only by the policy (api.clients), and the cluster has none: run \
     `consigner policy apply`";
 const NO_COMMITMENTS: &str =
     "the Commit-Boost API is off: grant COMMIT_BOOST to this client with `consigner policy apply`";
-const FOREIGN_CLIENT: &str = "api.clients of this node does not name this client";
+const UNLISTED_CLIENT: &str = "api.clients of this node does not name this client";
 const FOREIGN_CA: &str = "this client certificate was not issued by the administrators' CA";
 
 /// A permission, or a refusal that names the identity that was seen.
@@ -44,7 +44,7 @@ impl Authorizer<'_> {
             return self.without_policy(operation);
         };
 
-        self.check_bounds(policy, operation)?;
+        self.check_address_and_host(policy, operation)?;
         self.may_under(policy, state, operation, key)
     }
 
@@ -79,7 +79,7 @@ impl Authorizer<'_> {
             return self.without_policy(Operation::ListKeys);
         };
 
-        self.check_bounds(policy, Operation::ListKeys)?;
+        self.check_address_and_host(policy, Operation::ListKeys)?;
         self.decide(state, Operation::ListKeys, |credentials| {
             let rights = policy.rights(credentials)?;
             Ok(Permission {
@@ -103,7 +103,7 @@ impl Authorizer<'_> {
             return self.without_policy(operation);
         };
 
-        self.check_bounds(policy, operation)?;
+        self.check_address_and_host(policy, operation)?;
         self.decide(state, operation, |credentials| {
             policy.admit(credentials, request, now)
         })
@@ -117,7 +117,7 @@ impl Authorizer<'_> {
         mut keys: Vec<PublicKey>,
     ) -> Vec<PublicKey> {
         let credentials = self
-            .check_bounds(policy, operation)
+            .check_address_and_host(policy, operation)
             .and_then(|()| self.credentials(operation));
 
         match credentials
@@ -163,13 +163,13 @@ impl Authorizer<'_> {
             }
             Operation::Sign(_) | Operation::ListKeys => {
                 if self.caller.certificate().is_none() || !app.clients.allows(name) {
-                    return Err(self.refusal(NO_CLIENT));
+                    return Err(self.refusal(NOT_A_CLIENT));
                 }
                 "api.clients"
             }
             Operation::KeyManager(_) | Operation::Admin(_) => {
                 if !is_admin {
-                    return Err(self.refusal(NO_ADMIN));
+                    return Err(self.refusal(NOT_AN_ADMIN));
                 }
                 if !self.has_admin_issuer() {
                     return Err(self.refusal(FOREIGN_CA));
@@ -186,7 +186,11 @@ impl Authorizer<'_> {
     }
 
     /// Checks the policy's addresses and hosts.
-    fn check_bounds(&self, policy: &Arc<Policy>, operation: Operation) -> Result<(), String> {
+    fn check_address_and_host(
+        &self,
+        policy: &Arc<Policy>,
+        operation: Operation,
+    ) -> Result<(), String> {
         let source_rules = self.shared.bounds.of(policy);
         source_rules.check_address(operation, self.caller.peer.addr.ip())?;
 
@@ -207,7 +211,7 @@ impl Authorizer<'_> {
         let (is_accepted, reason) = match operation {
             Operation::Sign(_) | Operation::ListKeys => (
                 self.shared.app.clients.allows(self.common_name()),
-                FOREIGN_CLIENT,
+                UNLISTED_CLIENT,
             ),
             Operation::KeyManager(_) | Operation::Admin(_) => (self.has_admin_issuer(), FOREIGN_CA),
         };

@@ -156,15 +156,15 @@ impl SourceRulesCache {
 
     /// The rules of the newest policy that this node knows.
     pub(crate) fn now(&self) -> Arc<SourceRules> {
-        self.bounds_of(self.cluster.read(|state| state.policy().cloned()))
+        self.rules_of(self.cluster.read(|state| state.policy().cloned()))
     }
 
     /// The rules of `policy`. Safe to call under the state's lock.
     pub(crate) fn of(&self, policy: &Arc<Policy>) -> Arc<SourceRules> {
-        self.bounds_of(Some(Arc::clone(policy)))
+        self.rules_of(Some(Arc::clone(policy)))
     }
 
-    fn bounds_of(&self, current: Option<Arc<Policy>>) -> Arc<SourceRules> {
+    fn rules_of(&self, current: Option<Arc<Policy>>) -> Arc<SourceRules> {
         let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         if cached.policy.as_ref().map(Arc::as_ptr) != current.as_ref().map(Arc::as_ptr) {
             let rules = current.as_ref().map_or_else(

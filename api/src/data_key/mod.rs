@@ -89,7 +89,7 @@ pub(crate) async fn current_data_key(
     cluster: &Cluster,
     key_loader: &Arc<KeyLoader>,
 ) -> Result<[u8; 16], String> {
-    let mut views = survey(cluster, key_loader).await;
+    let mut views = collect_reports(cluster, key_loader).await;
     let mut failure = None;
 
     if views.wants_new() {
@@ -100,7 +100,7 @@ pub(crate) async fn current_data_key(
                     .barrier(BARRIER_DEADLINE)
                     .await
                     .map_err(|error| error.to_string())?;
-                views = survey(cluster, key_loader).await;
+                views = collect_reports(cluster, key_loader).await;
                 if views
                     .held
                     .iter()
@@ -140,7 +140,7 @@ pub(crate) async fn current_data_key(
 
 /// Why [`current_data_key`] would fail, as far as can be told without changing anything.
 pub(crate) async fn objection(cluster: &Cluster, key_loader: &KeyLoader) -> Option<String> {
-    let views = survey(cluster, key_loader).await;
+    let views = collect_reports(cluster, key_loader).await;
     match views.best() {
         _ if views.wants_new() => None,
         Some(best) => key_loader
@@ -153,7 +153,7 @@ pub(crate) async fn objection(cluster: &Cluster, key_loader: &KeyLoader) -> Opti
 
 /// Collects the reports of all members, and polls while one of them is still unsealing a better
 /// data key.
-async fn survey(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
+async fn collect_reports(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
     let deadline = Instant::now() + OPENING_DEADLINE;
     loop {
         let held = cluster.read(held);

@@ -114,13 +114,13 @@ pub(super) fn search(audit: &Auditor, question: &Question) -> Result<NodeEvidenc
     )?;
 
     if let Some(time_ms) = stopped_at_ms.filter(|time_ms| *time_ms < question.searched.to_ms) {
-        reader.note_gap(format!(
+        reader.record_gap(format!(
             "the search of its audit log ran out of time at {}",
             format_ms(time_ms)
         ));
     }
     if unreadable > 0 {
-        reader.note_gap(format!(
+        reader.record_gap(format!(
             "{unreadable} lines of its audit log are damaged; run `consigner audit verify`"
         ));
     }
@@ -176,7 +176,7 @@ impl<'a> Reader<'a> {
             ("event", _) => self.read_event(line),
             ("checkpoint", "first" | "start") => self.started(time_ms),
             ("checkpoint", "stop") => self.enter(State::Stopped { since_ms: time_ms }, time_ms),
-            ("left-out", _) | ("checkpoint", "gap") => self.note_left_out(time_ms),
+            ("left-out", _) | ("checkpoint", "gap") => self.record_dropped_lines(time_ms),
             _ => {}
         }
 
@@ -198,9 +198,9 @@ impl<'a> Reader<'a> {
                 time_ms,
             );
         } else if is(Operation::LeftOut) {
-            self.note_left_out(time_ms);
+            self.record_dropped_lines(time_ms);
         } else if is(Operation::Election) {
-            if self.is_about_due(time_ms) && self.evidence.elections.len() < ITEMS_MAX {
+            if self.is_near_due_time(time_ms) && self.evidence.elections.len() < ITEMS_MAX {
                 self.evidence.elections.push(DutyEvent {
                     time_ms,
                     text: line.reason,
@@ -216,7 +216,7 @@ impl<'a> Reader<'a> {
         } else if self.is_request_for_the_duty(&line)
             && !add_to_series(&mut self.evidence.requests, line, ITEMS_MAX)
         {
-            self.note_gap(format!(
+            self.record_gap(format!(
                 "it had more than {ITEMS_MAX} different requests, and only the first are shown"
             ));
         }
@@ -275,7 +275,7 @@ impl<'a> Reader<'a> {
                     from_ms: since_ms,
                     to_ms: time_ms,
                 }) {
-                    self.note_gap(
+                    self.record_gap(
                         "it ran an earlier version, which recorded neither outages nor failed attestations".to_owned(),
                     );
                 }
@@ -316,19 +316,19 @@ impl<'a> Reader<'a> {
             .is_some_and(|due| due.overlap(period).is_some())
     }
 
-    fn is_about_due(&self, time_ms: u64) -> bool {
+    fn is_near_due_time(&self, time_ms: u64) -> bool {
         self.question.due.is_some_and(|due| {
             (due.from_ms..due.to_ms.saturating_add(DELAY_MAX_MS)).contains(&time_ms)
         })
     }
 
-    fn note_left_out(&mut self, time_ms: u64) {
-        if self.is_about_due(time_ms) {
-            self.note_gap("it had too many events at that time to record each".to_owned());
+    fn record_dropped_lines(&mut self, time_ms: u64) {
+        if self.is_near_due_time(time_ms) {
+            self.record_gap("it had too many events at that time to record each".to_owned());
         }
     }
 
-    fn note_gap(&mut self, gap: String) {
+    fn record_gap(&mut self, gap: String) {
         if !self.evidence.gaps.contains(&gap) {
             self.evidence.gaps.push(gap);
         }

@@ -269,7 +269,7 @@ impl<'a> Evidence<'a> {
 
     fn judge(&self, duty: Duty) -> DutyVerdict {
         if let Some(record) = self.signature(duty) {
-            return self.judge_signature(duty, record);
+            return self.explain_signature(duty, record);
         }
         if let Some(entry) = self.first_request(duty, Outcome::Done) {
             return duty.verdict_by_request(DutyOutcome::Signed, entry, request_sentence(entry));
@@ -296,11 +296,11 @@ impl<'a> Evidence<'a> {
             return duty.verdict_by_request(DutyOutcome::Failed, entry, request_sentence(entry));
         }
 
-        self.judge_other_requests(duty)
-            .unwrap_or_else(|| self.judge_silence(duty))
+        self.explain_by_other_requests(duty)
+            .unwrap_or_else(|| self.explain_missing_request(duty))
     }
 
-    fn judge_signature(&self, duty: Duty, record: &Record) -> DutyVerdict {
+    fn explain_signature(&self, duty: Duty, record: &Record) -> DutyVerdict {
         let mut summary = record_sentence(record);
         if let Some(due) = self
             .question
@@ -356,7 +356,7 @@ impl<'a> Evidence<'a> {
 
     /// Explains a duty that has no record of its own, from a request that the duty depends on or a
     /// request of unknown type.
-    fn judge_other_requests(&self, duty: Duty) -> Option<DutyVerdict> {
+    fn explain_by_other_requests(&self, duty: Duty) -> Option<DutyVerdict> {
         let mut unsigned = self
             .requests
             .iter()
@@ -408,7 +408,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Explains a duty for which no request is on record.
-    fn judge_silence(&self, duty: Duty) -> DutyVerdict {
+    fn explain_missing_request(&self, duty: Duty) -> DutyVerdict {
         let due = self.question.due;
         if let Some(ahead_ms) = due.and_then(|due| due.from_ms.checked_sub(self.question.now_ms)) {
             let hint = if ahead_ms > YEAR_MS && !self.question.is_one_slot {
@@ -434,7 +434,7 @@ impl<'a> Evidence<'a> {
         if let Some(due) = due.filter(|_| duty != Duty::Block(None))
             && let Some(outage) = ClusterOutage::find(due, self.archive, self.members)
         {
-            return self.judge_outage(duty, due, &outage);
+            return self.explain_outage(duty, due, &outage);
         }
 
         let advice = self.advice(duty);
@@ -451,7 +451,7 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    fn judge_outage(&self, duty: Duty, due: Period, outage: &ClusterOutage) -> DutyVerdict {
+    fn explain_outage(&self, duty: Duty, due: Period, outage: &ClusterOutage) -> DutyVerdict {
         if duty != Duty::Attestation {
             let summary = "No request arrived. If the validator was the proposer, the cause is probably the outage.";
             return duty.verdict(DutyOutcome::Unknown, summary.to_owned());

@@ -104,7 +104,7 @@ impl<'a> SignAttempt<'a> {
         self.verdict_requested_at = Some(now);
     }
 
-    fn time_agreement(&mut self) {
+    fn record_verdict_latency(&mut self) {
         if let Some((signing_type, since)) = self.signing_type.zip(self.verdict_requested_at.take())
         {
             metrics::agreement(signing_type, since.elapsed());
@@ -113,7 +113,7 @@ impl<'a> SignAttempt<'a> {
 
     /// Records that the cluster permitted the signature.
     pub(super) fn permitted(&mut self, permit: &SignPermit) {
-        self.time_agreement();
+        self.record_verdict_latency();
         self.log_index = permit.log_index();
     }
 
@@ -133,7 +133,7 @@ impl<'a> SignAttempt<'a> {
             error,
             Some(ApiError::Refused { .. } | ApiError::Unavailable(_))
         ) {
-            self.time_agreement();
+            self.record_verdict_latency();
         }
 
         metrics::sign_answered(self.signing_type, error, self.started.elapsed());
@@ -168,7 +168,7 @@ impl<'a> SignAttempt<'a> {
             }
             Some(ApiError::TooMany { .. }) => (Outcome::Refused, Some(AuditRateLimit::TooMany)),
             None | Some(ApiError::NotLeader { .. }) => return,
-            Some(_) => (Outcome::Failed, Some(self.limit_of_failures())),
+            Some(_) => (Outcome::Failed, Some(self.failure_rate_limit())),
         };
 
         let reason = match error {
@@ -183,7 +183,7 @@ impl<'a> SignAttempt<'a> {
         self.write_audit_line(outcome, &reason, limit);
     }
 
-    fn limit_of_failures(&self) -> AuditRateLimit {
+    fn failure_rate_limit(&self) -> AuditRateLimit {
         let is_always_recorded = self
             .signing_type
             .and_then(limit_if_always_recorded)
@@ -289,10 +289,10 @@ impl Drop for SignAttempt<'_> {
         if !self.is_answered {
             // Requests whose client gave up are the slowest, so the latency metric must include
             // them.
-            self.time_agreement();
+            self.record_verdict_latency();
             metrics::sign_abandoned(self.signing_type, self.started.elapsed());
             record::abandoned(&self.client.shared.app.cluster, self.request());
-            self.write_audit_line(Outcome::Failed, ABANDONED, Some(self.limit_of_failures()));
+            self.write_audit_line(Outcome::Failed, ABANDONED, Some(self.failure_rate_limit()));
         }
     }
 }

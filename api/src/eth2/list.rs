@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 /// therefore read from the replicated state after a barrier: it includes keys that this node has
 /// not unsealed yet, and a lagging node answers 503.
 pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Response, ApiError> {
-    if !accept::takes_json(&headers) {
+    if !accept::accepts_json(&headers) {
         return Err(ApiError::NotAcceptable);
     }
 

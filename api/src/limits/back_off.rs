@@ -16,7 +16,7 @@ const ADDRESSES_MAX: usize = 16_384;
 
 /// The length of the IPv6 prefix that counts as one address: the owner of an address usually has
 /// its whole /64.
-const SITE_BITS: u32 = 64;
+const IPV6_PREFIX_BITS: u32 = 64;
 
 /// The back-off after failed credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -139,7 +139,7 @@ fn site(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
         IpAddr::V6(address) => {
-            let site = u128::from(address) & (u128::MAX << (u128::BITS - SITE_BITS));
+            let site = u128::from(address) & (u128::MAX << (u128::BITS - IPV6_PREFIX_BITS));
             IpAddr::V6(Ipv6Addr::from(site))
         }
     }

@@ -12,13 +12,13 @@ use std::cmp::Reverse;
 /// over all slots, so the limit for them is shorter.
 const QUIET_MINUTES: usize = 14;
 const QUIET_MINUTES_OF_MANY: usize = 4;
-const MANY: u64 = 32;
+const MANY_VALIDATORS: u64 = 32;
 
 /// Requests without a signature are reported for this many minutes.
 const RECENT_MINUTES: usize = 5;
 
 /// Fewer refusals or failures than this are a warning only if nothing is signed.
-const FEW: u64 = 10;
+const UNSIGNED_WARNING_MIN: u64 = 10;
 
 /// Entries that a member may lag; under load the members' answers are a few entries apart.
 const LAG_MAX: u64 = 1_000;
@@ -157,7 +157,7 @@ impl Facts<'_> {
 
         // Leave out the current minute, which may have only just begun.
         let whole = quiet.saturating_sub(1);
-        let limit = if attesting >= MANY {
+        let limit = if attesting >= MANY_VALIDATORS {
             QUIET_MINUTES_OF_MANY
         } else {
             QUIET_MINUTES
@@ -413,7 +413,8 @@ impl Facts<'_> {
         let recent = self.overview.total(RECENT_MINUTES);
         let request_finding = |unsigned: u64, failed: bool, verb: &str, cure: &str| {
             let is_significant = recent.signed == 0
-                || (unsigned >= FEW && unsigned.saturating_mul(100) > recent.signed);
+                || (unsigned >= UNSIGNED_WARNING_MIN
+                    && unsigned.saturating_mul(100) > recent.signed);
             let last = self
                 .overview
                 .refusals

@@ -33,7 +33,7 @@ static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
 /// several nodes in one.
 pub fn recorder() -> &'static PrometheusHandle {
     RECORDER.get_or_init(|| {
-        process::note_start();
+        process::record_start_time();
         // `set_quantiles` fails only for an empty list.
         let recorder = PrometheusBuilder::new()
             .set_quantiles(&QUANTILES)

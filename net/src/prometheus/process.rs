@@ -12,7 +12,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 static START: LazyLock<SystemTime> = LazyLock::new(SystemTime::now);
 
 /// Records the current time as the start of the process.
-pub(super) fn note_start() {
+pub(super) fn record_start_time() {
     LazyLock::force(&START);
 }
 

@@ -80,7 +80,7 @@ impl Crls {
             };
 
             let issuer: Arc<[u8]> = list.tbs_cert_list.issuer.as_raw().into();
-            let with_issuer = |serial: &[u8]| (issuer.clone(), significant(serial).into());
+            let with_issuer = |serial: &[u8]| (issuer.clone(), strip_leading_zeros(serial).into());
             revoked_serials.extend(
                 list.iter_revoked_certificates()
                     .map(|revoked| with_issuer(revoked.raw_serial())),
@@ -103,7 +103,7 @@ impl RevokedSerials {
     /// Whether a list names this certificate. One that cannot be parsed is on no list.
     pub(super) fn has(&self, leaf: &CertificateDer<'_>) -> bool {
         X509Certificate::from_der(leaf).is_ok_and(|(_, parsed)| {
-            let serial = significant(parsed.tbs_certificate.raw_serial());
+            let serial = strip_leading_zeros(parsed.tbs_certificate.raw_serial());
             self.0
                 .contains(&(parsed.issuer().as_raw().into(), serial.into()))
         })
@@ -111,7 +111,7 @@ impl RevokedSerials {
 }
 
 /// Strips leading zeros, in which encoders may differ.
-fn significant(serial: &[u8]) -> &[u8] {
+fn strip_leading_zeros(serial: &[u8]) -> &[u8] {
     &serial[serial.iter().take_while(|byte| **byte == 0).count()..]
 }
 

@@ -174,7 +174,7 @@ impl DatabaseArchive {
 
         if let Some(cursor) = cursor {
             let head = archive.head(&archived).await.map_err(away)?;
-            holds(&cursor, head.as_ref()).map_err(ArchiveAccessError::Away)?;
+            check_head_covers_cursor(&cursor, head.as_ref()).map_err(ArchiveAccessError::Away)?;
         }
 
         Ok((archive, archived))
@@ -182,7 +182,10 @@ impl DatabaseArchive {
 }
 
 /// Checks that a database whose chain ends at `head` can contain everything up to the cursor.
-fn holds(cursor: &ArchiveCursor, head: Option<&ArchiveCursor>) -> Result<(), String> {
+fn check_head_covers_cursor(
+    cursor: &ArchiveCursor,
+    head: Option<&ArchiveCursor>,
+) -> Result<(), String> {
     let head_index = head.map_or(0, |head| head.index);
     if head_index < cursor.index {
         return Err(format!(
@@ -364,16 +367,20 @@ mod tests {
             ..ArchiveCursor::begin(&ClusterId([2; 16]))
         };
 
-        assert_eq!(holds(&cursor, Some(&at(100))), Ok(()));
-        assert_eq!(holds(&cursor, Some(&at(101))), Ok(()), "the cursor follows");
+        assert_eq!(check_head_covers_cursor(&cursor, Some(&at(100))), Ok(()));
+        assert_eq!(
+            check_head_covers_cursor(&cursor, Some(&at(101))),
+            Ok(()),
+            "the cursor follows"
+        );
         assert!(
-            holds(&cursor, Some(&at(99)))
+            check_head_covers_cursor(&cursor, Some(&at(99)))
                 .unwrap_err()
                 .contains("up to log index 99 only")
         );
-        assert!(holds(&cursor, None).is_err());
+        assert!(check_head_covers_cursor(&cursor, None).is_err());
         assert!(
-            holds(&cursor, Some(&other))
+            check_head_covers_cursor(&cursor, Some(&other))
                 .unwrap_err()
                 .contains("another content")
         );

@@ -151,7 +151,7 @@ fn check_plan(
     // An earlier backfill wrote a gap and died before it moved the cursor.
     if gaps
         .iter()
-        .any(|gap| gap.reason.ends_with(&agreed_on(cursor)))
+        .any(|gap| gap.reason.ends_with(&gap_reason_suffix(cursor)))
     {
         return Ok(());
     }
@@ -162,7 +162,7 @@ fn check_plan(
     if has_more_rows && accept_gap {
         Ok(())
     } else {
-        Err(forked(expected, plan, has_more_rows))
+        Err(chain_conflict_error(expected, plan, has_more_rows))
     }
 }
 
@@ -200,7 +200,7 @@ async fn recover(
         position.skip(upto);
         let reason = format!(
             "neither the database nor a member that answered had it {}",
-            agreed_on(cursor)
+            gap_reason_suffix(cursor)
         );
         report.baseline = writer.write_gap(&before, &position, &reason).await?;
         report.gaps.push((after, upto));
@@ -220,7 +220,7 @@ async fn recover(
     if position == plan.reached {
         Ok(position)
     } else {
-        Err(forked(&position, &plan, false))
+        Err(chain_conflict_error(&position, &plan, false))
     }
 }
 
@@ -289,7 +289,7 @@ async fn hole_end(cluster: &Cluster, after: u64) -> Result<Option<u64>, ArchiveE
 
 /// The suffix of every gap's reason. It is stored in the database, where it lets a later run
 /// distinguish a gap left by an interrupted backfill from foreign content.
-fn agreed_on(cursor: &ArchiveCursor) -> String {
+fn gap_reason_suffix(cursor: &ArchiveCursor) -> String {
     format!(
         "when the cluster had agreed on log index {} with chain {}",
         cursor.index, cursor.chain
@@ -333,7 +333,11 @@ fn waiting_for_members_error(
     ))
 }
 
-fn forked(expected: &ArchiveCursor, plan: &RecoveryPlan, has_more_rows: bool) -> ArchiveError {
+fn chain_conflict_error(
+    expected: &ArchiveCursor,
+    plan: &RecoveryPlan,
+    has_more_rows: bool,
+) -> ArchiveError {
     let ArchiveCursor { index, rows, chain } = plan.reached;
     let mut error = ErrorKind::Conflict.error(format!(
         "the archive has different content than the cluster recorded (at log index {index} chain \
@@ -405,7 +409,7 @@ mod tests {
     fn another_chain_is_a_conflict_unless_a_gap_explains_it() {
         let cursor = at(100, 10, 2);
         let gap = |cursor| {
-            let reason = format!("lost {}", agreed_on(&cursor));
+            let reason = format!("lost {}", gap_reason_suffix(&cursor));
             [Gap {
                 after: 0,
                 upto: 20,

@@ -49,7 +49,7 @@ const HOUR: Duration = Duration::from_secs(60 * 60);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 const URL: &str = "archive.postgres.url";
-const KEEP: &str = "archive.postgres.keep-confirmed";
+const KEEP_CONFIRMED: &str = "archive.postgres.keep-confirmed";
 const RETENTION: &str = "archive.retention";
 
 impl Resolver<'_> {
@@ -68,7 +68,9 @@ impl Resolver<'_> {
                 .number_up_to("archive.outbox-share-percent", SHARE_PERCENT_MAX),
             retention,
             retention_bytes: self.optional("archive.retention-bytes", values::bytes),
-            keep_confirmed: self.time_span(KEEP, "hours", HOUR).unwrap_or_default(),
+            keep_confirmed: self
+                .time_span(KEEP_CONFIRMED, "hours", HOUR)
+                .unwrap_or_default(),
             postgres: self.postgres(),
         };
 
@@ -78,7 +80,7 @@ impl Resolver<'_> {
             "archive.retention-bytes",
         ] {
             let message = format!(
-                "set beside {URL}: rows leave the nodes when the database has them, after {KEEP}"
+                "set beside {URL}: rows leave the nodes when the database has them, after {KEEP_CONFIRMED}"
             );
             self.require(!(self.is_set(URL) && self.is_set(key)), key, message);
         }
@@ -103,7 +105,7 @@ impl Resolver<'_> {
         let count = u32::try_from(self.number::<u64>(&legacy_key)).unwrap_or(u32::MAX);
         // A retention of zero days was already reported as invalid, so do not report it twice. Zero
         // is valid for `keep-confirmed`.
-        Some(unit * count).filter(|span| path == KEEP || !span.is_zero())
+        Some(unit * count).filter(|span| path == KEEP_CONFIRMED || !span.is_zero())
     }
 
     fn postgres(&mut self) -> Option<PostgresConfig> {

@@ -44,7 +44,7 @@ const RETRY: Duration = Duration::from_secs(1);
 const REOPEN_PAUSE: Duration = Duration::from_secs(30);
 
 const LINES: &str = "consigner_audit_lines_total";
-const LEFT_OUT: &str = "consigner_audit_left_out_total";
+const DROPPED_LINES: &str = "consigner_audit_left_out_total";
 const WRITE_ERRORS: &str = "consigner_audit_write_errors_total";
 const BREAKS: &str = "consigner_audit_chain_breaks_total";
 const TORN: &str = "consigner_audit_torn_total";
@@ -230,7 +230,7 @@ impl NodeAudit {
     pub fn record(&self) {
         let stats = self.log.stats();
         counter!(LINES).absolute(stats.lines);
-        counter!(LEFT_OUT).absolute(stats.left_out);
+        counter!(DROPPED_LINES).absolute(stats.left_out);
         counter!(WRITE_ERRORS).absolute(stats.write_errors);
         counter!(BREAKS).absolute(stats.breaks);
         counter!(TORN).absolute(stats.torn);
@@ -248,7 +248,7 @@ pub fn describe() {
         "Lines of the audit that are on this node's disk, checkpoints included"
     );
     describe_counter!(
-        LEFT_OUT,
+        DROPPED_LINES,
         "Lines of the audit that were not written: queue full, or the disk failed"
     );
     describe_counter!(WRITE_ERRORS, "Writes of the audit that failed");

@@ -85,7 +85,7 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
 
     if let Some(root) = config
         .genesis_validators_root
-        .filter(|_| is_borrowed(config, network))
+        .filter(|_| borrows_public_schedule(config, network))
     {
         let owner = public().find(|public| public.genesis_validators_root() == Some(root));
         let owner = owner.map_or_else(
@@ -159,7 +159,7 @@ fn public_genesis_time(network: &Network) -> Option<u64> {
 
 /// Whether a public network is configured by name but with a different genesis validators root, as
 /// for a private chain that reuses its schedule.
-fn is_borrowed(config: &NetworkConfig, network: &Network) -> bool {
+fn borrows_public_schedule(config: &NetworkConfig, network: &Network) -> bool {
     let public =
         Network::by_name(&config.name_or_file).and_then(|public| public.genesis_validators_root());
     public.is_some() && network.genesis_validators_root() != public
@@ -182,7 +182,7 @@ fn has_clock(config: &NetworkConfig, network: &Network) -> bool {
     }
 
     config.genesis_time.is_some()
-        || (network.genesis_time().is_some() && !is_borrowed(config, network))
+        || (network.genesis_time().is_some() && !borrows_public_schedule(config, network))
 }
 
 /// The network, if its genesis time is known.

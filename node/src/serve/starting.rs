@@ -53,7 +53,7 @@ impl Watchdog {
             while started.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
                 let progress = Progress::now();
                 if stall.tick(progress) >= timeout {
-                    let cure = cure(progress.phase, &data_dir);
+                    let cure = stall_advice(progress.phase, &data_dir);
                     return on_fatal(&format!(
                         "the start has made no progress for {timeout:?} while {progress}; {cure}; if the disk is only \
                          slow, raise node.start-timeout"
@@ -92,7 +92,7 @@ impl Stall {
     }
 }
 
-fn cure(phase: Phase, data_dir: &Path) -> String {
+fn stall_advice(phase: Phase, data_dir: &Path) -> String {
     let check = |dir: &Path| {
         format!(
             "check the files, the mount and the disk of {}",

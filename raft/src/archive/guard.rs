@@ -45,7 +45,7 @@ impl OutboxGuard {
     }
 
     /// Stores a new status and computes its level. Returns the previous and the new level.
-    pub(crate) fn saw(&self, status: OutboxStatus) -> (OutboxLevel, OutboxLevel) {
+    pub(crate) fn record_status(&self, status: OutboxStatus) -> (OutboxLevel, OutboxLevel) {
         let mut latest = self.lock();
         let before = latest.level;
         let level = next(before, status.bytes, status.limit_bytes);
@@ -133,7 +133,7 @@ mod tests {
         let mut before = Fine;
         for (percent, level) in cases {
             assert_eq!(
-                guard.saw(status(percent << 10)),
+                guard.record_status(status(percent << 10)),
                 (before, level),
                 "{percent} %"
             );

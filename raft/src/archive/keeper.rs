@@ -117,7 +117,7 @@ impl Cluster {
             );
         }
 
-        let (before, level) = guard.saw(status);
+        let (before, level) = guard.record_status(status);
         let status = guard.status();
         if before != level {
             log_level_change(before, &status);

@@ -170,7 +170,7 @@ impl DiskGuard {
     }
 
     /// Records a measurement. Returns the previous and the new level.
-    pub(crate) fn saw(
+    pub(crate) fn record_measurement(
         &self,
         space: &DiskSpace,
         data: Option<&DataUse>,
@@ -284,7 +284,7 @@ mod tests {
         let mut before = Fine;
         for (percent, level) in cases {
             assert_eq!(
-                guard.saw(&space(percent), None, 0),
+                guard.record_measurement(&space(percent), None, 0),
                 (before, level),
                 "{percent} %"
             );
@@ -308,7 +308,7 @@ mod tests {
             (92, true),
             (10, true),
         ] {
-            guard.saw(&space(percent), None, 0);
+            guard.record_measurement(&space(percent), None, 0);
             assert_eq!(guard.has_room_for_repair(), has_room, "{percent} %");
         }
 
@@ -317,7 +317,7 @@ mod tests {
             used: GIB / 2,
             free: STOP_FREE * 2 - 1,
         };
-        guard.saw(&little, None, 0);
+        guard.record_measurement(&little, None, 0);
         assert!(
             !guard.has_room_for_repair(),
             "few bytes are left, whatever the percentage says"
@@ -333,23 +333,31 @@ mod tests {
             free,
         };
 
-        assert_eq!(guard.saw(&space(STOP_FREE), None, 0).1, DiskLevel::Fine);
         assert_eq!(
-            guard.saw(&space(STOP_FREE - 1), None, 0).1,
+            guard.record_measurement(&space(STOP_FREE), None, 0).1,
+            DiskLevel::Fine
+        );
+        assert_eq!(
+            guard.record_measurement(&space(STOP_FREE - 1), None, 0).1,
             DiskLevel::Stopped
         );
 
         assert!(!guard.is_starved());
-        guard.saw(&space(STARVED_FREE - 1), None, 0);
+        guard.record_measurement(&space(STARVED_FREE - 1), None, 0);
         assert!(guard.is_starved());
 
         assert_eq!(
-            guard.saw(&space(STOP_FREE * 2 - 1), None, 0).1,
+            guard
+                .record_measurement(&space(STOP_FREE * 2 - 1), None, 0)
+                .1,
             DiskLevel::Stopped,
             "not for a moment's room"
         );
         assert!(!guard.is_starved());
-        assert_eq!(guard.saw(&space(STOP_FREE * 2), None, 0).1, DiskLevel::Fine);
+        assert_eq!(
+            guard.record_measurement(&space(STOP_FREE * 2), None, 0).1,
+            DiskLevel::Fine
+        );
     }
 
     #[test]
@@ -363,14 +371,14 @@ mod tests {
             other: 4,
         };
 
-        guard.saw(&space(96), Some(&data), 7);
+        guard.record_measurement(&space(96), Some(&data), 7);
         let refusal = guard.refusal().unwrap_or_default();
         assert!(
             refusal.contains("96 % full, 4096 MiB are free: from 95 % on"),
             "{refusal}"
         );
 
-        guard.saw(&space(97), None, 8);
+        guard.record_measurement(&space(97), None, 8);
         let status = guard.status();
         assert_eq!(
             (

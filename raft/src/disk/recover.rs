@@ -203,7 +203,9 @@ fn open_store(
         Opened::Clean(loaded) => match verified(&loaded) {
             // An empty store beside a log with history means that an earlier rebuild was
             // interrupted.
-            Ok((_, applied_meta)) if applied_meta.applied.is_none() && has_past(wal, snapshots) => {
+            Ok((_, applied_meta))
+                if applied_meta.applied.is_none() && has_compacted_log(wal, snapshots) =>
+            {
                 tracing::warn!("the state store is empty; rebuilding from snapshot and log");
                 (store, None)
             }
@@ -268,7 +270,7 @@ fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
     Ok((state, applied_meta))
 }
 
-fn has_past(wal: &Wal, snapshots: &SnapshotStore) -> bool {
+fn has_compacted_log(wal: &Wal, snapshots: &SnapshotStore) -> bool {
     wal.purged().is_some() || snapshots.position().is_some()
 }
 

@@ -46,7 +46,7 @@ impl Cluster {
     pub(crate) async fn watch_disk(self) {
         let mut tick = Ticker::new(MEASURE_INTERVAL);
         let mut measurements = 0_u32;
-        let mut throttle = LogBound::default();
+        let mut throttle = SnapshotThrottle::default();
 
         loop {
             tick.tick().await;
@@ -84,7 +84,9 @@ impl Cluster {
 
         match result {
             Ok((space, data)) => {
-                let (before, level) = self.disk.saw(&space, data.as_ref(), self.outbox_rows());
+                let (before, level) =
+                    self.disk
+                        .record_measurement(&space, data.as_ref(), self.outbox_rows());
                 if before != level {
                     self.disk_changed(before, level).await;
                 }
@@ -166,7 +168,7 @@ impl Cluster {
 
     /// Takes a snapshot when enough log has accumulated, and limits the log kept behind it to the
     /// same size.
-    async fn bound_log(&self, throttle: &mut LogBound) {
+    async fn bound_log(&self, throttle: &mut SnapshotThrottle) {
         let limit = self.disk.options.snapshot_bytes;
         let wal = &self.consensus.wal;
         let snapshot = self
@@ -203,9 +205,9 @@ impl Cluster {
 /// Rate-limits snapshot requests. Holds the index of the newest snapshot when the last request was
 /// made, and the time of that request.
 #[derive(Debug, Default)]
-struct LogBound(Option<(Option<u64>, Instant)>);
+struct SnapshotThrottle(Option<(Option<u64>, Instant)>);
 
-impl LogBound {
+impl SnapshotThrottle {
     fn should_request(&mut self, snapshot: Option<u64>, now: Instant) -> bool {
         let is_pending = self.0.is_some_and(|(requested_at_snapshot, since)| {
             requested_at_snapshot == snapshot && now.duration_since(since) < SNAPSHOT_RETRY
@@ -241,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_asked_for_once_until_it_is_there_or_late() {
-        let mut bound = LogBound::default();
+        let mut bound = SnapshotThrottle::default();
         let now = Instant::now();
         assert!(bound.should_request(None, now));
         assert!(!bound.should_request(None, now + SNAPSHOT_RETRY / 2));

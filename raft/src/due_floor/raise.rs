@@ -35,14 +35,14 @@ pub async fn raise_due_floor(cluster: Cluster) {
             .filter(|_| cluster.rejoin.guard.is_open());
         let Some(floor) = due else { continue };
         if cluster.has_reached(floor) {
-            cluster.floor_is_reached(floor).await;
+            cluster.clear_due_floor(floor).await;
             continue;
         }
 
         match cluster.leadership() {
             Leadership::This => {
                 cluster
-                    .raise(cluster.read(|state| below(state, floor)))
+                    .raise(cluster.read(|state| commands_to_reach(state, floor)))
                     .await
             }
             // The leader may not know of the floor yet.
@@ -61,7 +61,7 @@ fn is_below(validator: &Validator, floor: Floor) -> bool {
 
 /// The commands that are still needed to reach the floor. Older rules versions have no cluster-wide
 /// floor, so there it is imported into each validator's history instead.
-fn below(state: &State, floor: Floor) -> Vec<Command> {
+fn commands_to_reach(state: &State, floor: Floor) -> Vec<Command> {
     if state.has_timeline() {
         let is_reached = state
             .timeline()
@@ -102,7 +102,8 @@ impl Cluster {
     /// Whether the floor is set. Requires a live lease, because otherwise the local state may be
     /// behind the log and proves nothing.
     fn has_reached(&self, floor: Floor) -> bool {
-        self.liveness.lease.is_alive() && self.read(|state| below(state, floor).is_empty())
+        self.liveness.lease.is_alive()
+            && self.read(|state| commands_to_reach(state, floor).is_empty())
     }
 
     async fn raise(&self, commands: Vec<Command>) {
@@ -115,9 +116,11 @@ impl Cluster {
         }
     }
 
-    async fn floor_is_reached(&self, floor: Floor) {
+    async fn clear_due_floor(&self, floor: Floor) {
         let cluster = self.clone();
-        if self.wrote_floor(tokio::task::spawn_blocking(move || cluster.floor.done(floor)).await) {
+        if self
+            .check_floor_write(tokio::task::spawn_blocking(move || cluster.floor.done(floor)).await)
+        {
             tracing::warn!(
                 slot = floor.slot,
                 epoch = floor.target,
@@ -128,7 +131,10 @@ impl Cluster {
 
     /// Returns whether the write of the floor file succeeded. A failure stops the node, which must
     /// not take part in the cluster unless it can remember a due floor.
-    fn wrote_floor(&self, write_result: Result<io::Result<()>, tokio::task::JoinError>) -> bool {
+    fn check_floor_write(
+        &self,
+        write_result: Result<io::Result<()>, tokio::task::JoinError>,
+    ) -> bool {
         match write_result {
             Ok(Ok(())) => return true,
             Ok(Err(error)) => self.tasks.stop_for(&error),
@@ -151,7 +157,9 @@ impl Cluster {
 
     async fn remember_floor(&self, floor: Floor) -> bool {
         let cluster = self.clone();
-        self.wrote_floor(tokio::task::spawn_blocking(move || cluster.floor.demand(floor)).await)
+        self.check_floor_write(
+            tokio::task::spawn_blocking(move || cluster.floor.demand(floor)).await,
+        )
     }
 
     /// Accepts the due floor that another member announced, and returns whether it was accepted.

@@ -75,10 +75,10 @@ impl Cluster {
         let mut wal_stats = self.consensus.wal.stats();
 
         loop {
-            wal_stats = self.note_disk(wal_stats);
+            wal_stats = self.record_disk_latency(wal_stats);
             let (view, leader) = self.view();
             self.perform(self.liveness.elections.step(Input::Look(view)));
-            connected_leader = self.watch_link(connected_leader, leader);
+            connected_leader = self.watch_leader_connection(connected_leader, leader);
 
             let link_closed = async {
                 match connected_leader {
@@ -108,7 +108,7 @@ impl Cluster {
     }
 
     /// Records the mean fsync time since `before` as this node's own write latency.
-    fn note_disk(&self, before: WalStats) -> WalStats {
+    fn record_disk_latency(&self, before: WalStats) -> WalStats {
         let stats = self.consensus.wal.stats();
         let writes = stats.fsyncs - before.fsyncs;
         let fsync_us = stats.fsync_total_us - before.fsync_total_us;
@@ -249,7 +249,7 @@ impl Cluster {
 
     /// Detects a dropped connection to the leader. `connected_leader` is the result of the previous
     /// call. Returns the leader if this node is connected to it.
-    fn watch_link(
+    fn watch_leader_connection(
         &self,
         connected_leader: Option<u64>,
         leader: Option<(u64, Member)>,

@@ -140,7 +140,7 @@ impl Cluster {
         let guard = TransferGuard::take(self)?;
         let result = timeout(
             deadline,
-            self.until_succeeded(is_operator_choice, successors),
+            self.until_successor_elected(is_operator_choice, successors),
         )
         .await;
         drop(guard);
@@ -202,7 +202,7 @@ impl Cluster {
 
     /// Asks the successors in turn to stand, and returns the new leader; `None` if all of them
     /// refuse or are disconnected.
-    async fn until_succeeded(
+    async fn until_successor_elected(
         &self,
         is_operator_choice: bool,
         successors: Vec<Successor>,

@@ -16,10 +16,10 @@ use tokio::time::Instant;
 const HAND_OVER_DEADLINE: Duration = Duration::from_millis(1_500);
 
 /// How long a stopping node waits for the last users of its store. Writing one segment takes less.
-const LAST_USE: Duration = Duration::from_secs(5);
+const STORE_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Polling interval for that wait.
-const LAST_USE_PAUSE: Duration = Duration::from_millis(5);
+const STORE_RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Cluster {
     /// [`Cluster::stop_raft`], then [`Cluster::close_storage`].
@@ -104,9 +104,9 @@ pub async fn close(
     drop((outbox, wal, snapshots));
 
     // The outbox keeper or a reader may still be using the store on another thread.
-    let until = Instant::now() + LAST_USE;
+    let until = Instant::now() + STORE_RELEASE_TIMEOUT;
     while Arc::strong_count(&store) > 1 && Instant::now() < until {
-        tokio::time::sleep(LAST_USE_PAUSE).await;
+        tokio::time::sleep(STORE_RELEASE_POLL_INTERVAL).await;
     }
 
     let closing = tokio::task::spawn_blocking(move || {

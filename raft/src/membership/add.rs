@@ -53,7 +53,7 @@ impl Cluster {
 
         // Check before making any change. The new node is not a member yet, so it is not probed and
         // counts as up: it will have caught up by the time it votes.
-        self.check_live_quorum(&successors(&view, old, new.node), &view.nodes)
+        self.check_live_quorum(&voters_after_replacing(&view, old, new.node), &view.nodes)
             .await?;
 
         if old == self.node_id() && view.voters.len() > 1 {
@@ -87,7 +87,7 @@ impl Cluster {
 
         // A node may have joined or left while the new one caught up.
         let view = MembersView::of(&self.consensus);
-        let new_voters = successors(&view, old, new.node);
+        let new_voters = voters_after_replacing(&view, old, new.node);
         self.check_live_quorum(&new_voters, &view.nodes).await?;
         self.agree_members(ChangeMembers::ReplaceAllVoters(new_voters))
             .await?;
@@ -236,7 +236,7 @@ impl Cluster {
             Some(Some(admitted_disk)) if admitted_disk == incarnation => {}
             Some(_) => return Err(MembershipRefusal::IdUsed { node: new.node }.into()),
             None => {
-                let token = self.token_shown(&identified, &request)?;
+                let token = self.verify_join_token(&identified, &request)?;
                 self.admit(new.node, &member, incarnation, token).await?;
             }
         }
@@ -311,7 +311,7 @@ impl Cluster {
 }
 
 /// The voters after `new` has replaced `old`.
-fn successors(view: &MembersView, old: u64, new: u64) -> BTreeSet<u64> {
+fn voters_after_replacing(view: &MembersView, old: u64, new: u64) -> BTreeSet<u64> {
     view.voters
         .iter()
         .copied()

@@ -93,7 +93,7 @@ impl Cluster {
         let checks = gossip
             .membership()
             .nodes()
-            .map(|(node, reported)| self.look_for_moved(*node, reported));
+            .map(|(node, reported)| self.check_for_move(*node, reported));
         futures::future::join_all(checks).await;
         Ok(())
     }
@@ -159,7 +159,7 @@ impl Cluster {
     }
 
     /// Switches to a member's new address if its disk answers there and no longer at the known one.
-    async fn look_for_moved(&self, node: u64, reported: &Member) {
+    async fn check_for_move(&self, node: u64, reported: &Member) {
         let Some(known) = self.peers.guard.member(node) else {
             return;
         };
@@ -195,14 +195,14 @@ impl Cluster {
 
         // Only an operator can rename a member, because a new name means a new certificate.
         match self.find_member(node, &known, &reported.peer_addr).await {
-            Ok(current) if current.name == known.name => self.note_moved(node, known, current),
+            Ok(current) if current.name == known.name => self.record_move(node, known, current),
             Ok(_) | Err(_) => {}
         }
     }
 
     /// Records a member's new address and announces it to the others, because the member that moved
     /// may not have reached all of them.
-    fn note_moved(&self, node: u64, known: Member, current: Member) {
+    fn record_move(&self, node: u64, known: Member, current: Member) {
         self.peers.links.moved.note(node, known, current);
         self.rejoin.guard.reannounce();
     }
@@ -287,7 +287,7 @@ impl Cluster {
         }
 
         if current != reached {
-            self.note_moved(node, known, current);
+            self.record_move(node, known, current);
         }
         Ok(())
     }

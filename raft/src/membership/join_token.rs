@@ -89,7 +89,7 @@ impl Cluster {
     }
 
     /// Verifies the node's proof of a join token, and returns the id of that token.
-    pub(super) fn token_shown(
+    pub(super) fn verify_join_token(
         &self,
         identified: &Identified,
         request: &Identify,

@@ -120,7 +120,7 @@ impl Clocks {
     }
 
     /// Whether to trust this peer's claims about rollbacks: see [`must_believe`].
-    pub fn believes(&self, node: u64) -> bool {
+    pub fn trusts_rollback_claims(&self, node: u64) -> bool {
         let vote = self
             .wal
             .vote()

@@ -241,7 +241,7 @@ impl Links {
             answer.headers(),
             wire::is_raft(path) && answer.status() == StatusCode::OK,
         );
-        self.check_time((node, member), seen_before, answer.headers())?;
+        self.check_for_rollback((node, member), seen_before, answer.headers())?;
 
         if answer.status() != StatusCode::OK {
             let status = answer.status();
@@ -249,8 +249,9 @@ impl Links {
             // Only a member can expel this node. The target of an `IDENTIFY` call may not be a
             // member, and may belong to an earlier cluster.
             let is_member = path != wire::IDENTIFY && sender(answer.headers()) == Some(node);
-            let is_credible =
-                is_member && named(answer.headers()).is_some() && self.clocks.believes(node);
+            let is_credible = is_member
+                && named(answer.headers()).is_some()
+                && self.clocks.trusts_rollback_claims(node);
             if is_credible && expels(self.me.node_id, status, &reason) {
                 self.expelled(node, &reason);
                 return Err(CallError::Expelled { node, reason });
@@ -278,7 +279,7 @@ impl Links {
     }
 
     /// Asks which boot is serving at a member's address, whether or not that boot is admitted.
-    pub async fn who(
+    pub async fn serving_boot(
         &self,
         (node, member): (u64, &Member),
         deadline: Duration,
@@ -440,7 +441,7 @@ impl Links {
         drop(seen);
 
         self.clocks.note(from, headers, false);
-        self.check_own_time(from, headers)
+        self.check_own_rollback(from, headers)
     }
 
     /// The longest serving lease of this node and all that have called it.
@@ -469,7 +470,7 @@ impl Links {
     }
 
     /// The sequence headers by which both ends detect a rollback.
-    pub fn time_headers(&self, to: u64) -> Vec<(HeaderName, HeaderValue)> {
+    pub fn sequence_headers(&self, to: u64) -> Vec<(HeaderName, HeaderValue)> {
         let number = self.sequence.load(Ordering::Relaxed);
         let mut headers = vec![(
             HeaderName::from_static(wire::HEADER_SEQUENCE),
@@ -489,7 +490,7 @@ impl Links {
 
     /// Fails if a peer has seen more calls from this boot than it has made: then this process was
     /// rolled back together with its memory.
-    fn check_own_time(&self, peer: u64, headers: &HeaderMap) -> Result<(), String> {
+    fn check_own_rollback(&self, peer: u64, headers: &HeaderMap) -> Result<(), String> {
         let header = headers
             .get(wire::HEADER_SEEN)
             .and_then(|seen| seen.to_str().ok()?.split_once('/'));
@@ -501,7 +502,7 @@ impl Links {
         if number
             .parse()
             .is_ok_and(|seen| is_rolled_back((tag, seen), (&self.me.boot.tag(), next)))
-            && self.clocks.believes(peer)
+            && self.clocks.trusts_rollback_claims(peer)
         {
             return Err(BootRefusal::PutBack {
                 node: self.me.node_id,
@@ -515,13 +516,13 @@ impl Links {
     /// Stops this node if the answer shows that it was rolled back, and discards the answer if the
     /// peer was. `seen_before` is the peer's boot and highest call number as known before this
     /// call.
-    fn check_time(
+    fn check_for_rollback(
         self: &Arc<Self>,
         (node, member): (u64, &Member),
         seen_before: Option<(Boot, u64)>,
         headers: &HeaderMap,
     ) -> Result<(), CallError> {
-        if let Err(reason) = self.check_own_time(node, headers) {
+        if let Err(reason) = self.check_own_rollback(node, headers) {
             self.stop_after_rollback(node, reason.clone());
             return Err(CallError::Expelled { node, reason });
         }

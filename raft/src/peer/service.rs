@@ -129,7 +129,9 @@ impl PeerService {
                 let links = &self.cluster.peers.links;
                 (
                     result,
-                    own_headers().chain(links.time_headers(from.node)).collect(),
+                    own_headers()
+                        .chain(links.sequence_headers(from.node))
+                        .collect(),
                 )
             }
         };
@@ -311,7 +313,7 @@ impl PeerService {
             .cluster
             .rejoin
             .guard
-            .may_back(candidate_last, self.cluster.consensus.wal.last())
+            .may_vote_for_or_follow(candidate_last, self.cluster.consensus.wal.last())
         {
             let reason =
                 "this node has just started, and votes only for a log that holds what it may have lost".to_owned();
@@ -485,7 +487,7 @@ impl PeerService {
             .cluster
             .rejoin
             .guard
-            .may_back(append.leader_last, self.cluster.consensus.wal.last())
+            .may_vote_for_or_follow(append.leader_last, self.cluster.consensus.wal.last())
         {
             let reason =
                 "this node has just started, and follows only a log that holds what it may have lost".to_owned();

@@ -5,7 +5,7 @@ use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire::{self, Hello, LogStatusReply, RejoinResponse, Welcome};
-use crate::rejoin::handshake::{HELLO_DEADLINE, WHO_DEADLINE};
+use crate::rejoin::handshake::{HELLO_DEADLINE, SERVING_BOOT_TIMEOUT};
 use crate::rejoin::incarnations::{BootOrder, BootRefusal};
 use crate::types::Member;
 use consigner_base::time::now_ms;
@@ -71,8 +71,13 @@ impl Cluster {
         if !hello.register {
             // The first round stores nothing. It only checks that no other boot of this node is
             // serving at the member's address.
-            let deadline = WHO_DEADLINE + self.peers.links.probes.round_trip(node);
-            let serving_boot = self.peers.links.who((node, &member), deadline).await.ok();
+            let deadline = SERVING_BOOT_TIMEOUT + self.peers.links.probes.round_trip(node);
+            let serving_boot = self
+                .peers
+                .links
+                .serving_boot((node, &member), deadline)
+                .await
+                .ok();
             return match serving_boot.filter(|serving_boot| *serving_boot != from.boot) {
                 Some(_) => Err(Refusal::TwoStarts {
                     node,

@@ -225,7 +225,11 @@ impl RejoinGuard {
 
     /// Whether this node, whose log ends at `last`, may vote for or follow one whose log ends at
     /// `other_last`.
-    pub fn may_back(&self, other_last: Option<LogPosition>, last: Option<LogPosition>) -> bool {
+    pub fn may_vote_for_or_follow(
+        &self,
+        other_last: Option<LogPosition>,
+        last: Option<LogPosition>,
+    ) -> bool {
         !self.lags(last) || !self.lags(other_last)
     }
 

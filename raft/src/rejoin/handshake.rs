@@ -28,7 +28,7 @@ use std::time::Duration;
 pub const HELLO_DEADLINE: Duration = Duration::from_millis(600);
 
 /// Timeout for asking which boot is serving at a member's address.
-pub(super) const WHO_DEADLINE: Duration = Duration::from_millis(200);
+pub(super) const SERVING_BOOT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Longest pause between two rounds.
 pub const PAUSE_MAX: Duration = Duration::from_millis(250);
@@ -42,7 +42,7 @@ pub const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 /// How long a sole voter waits for incoming calls before it takes part. If its disk is from before
 /// the cluster grew, the current leader's heartbeats arrive in this time and reveal that (see
 /// [`Refusal::Outgrown`]).
-const LISTEN: Duration = Duration::from_millis(500);
+const SOLE_VOTER_DELAY: Duration = Duration::from_millis(500);
 
 /// How long a sole voter waits for silent learners: one of them may have become a voter.
 const LEARNERS_WAIT: Duration = Duration::from_secs(5);
@@ -56,7 +56,7 @@ pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
     if !cluster.rejoin.guard.is_open() {
         // A sole voter is a quorum by itself, so no other voter can vouch for its disk.
         if rejoin_quorum.is_enough(&BTreeSet::new()) {
-            tokio::time::sleep(LISTEN).await;
+            tokio::time::sleep(SOLE_VOTER_DELAY).await;
             if cluster.nobody_objects(&rejoin_quorum).await && cluster.is_alone().await {
                 cluster.rejoin.guard.open(None);
             }
@@ -83,7 +83,7 @@ impl Cluster {
         let mut register = false;
 
         while !self.rejoin.guard.is_open() && !self.rejoin.guard.is_expelled() {
-            let round = self.ask_to_enter(rejoin_quorum, register).await;
+            let round = self.request_admission(rejoin_quorum, register).await;
             let action = handshake.step(&self.local_view(rejoin_quorum), &round);
             register = action == Action::Register;
 
@@ -126,13 +126,13 @@ impl Cluster {
     }
 
     /// Sends a hello to all other members, and asks each for its log status.
-    async fn ask_to_enter(&self, rejoin_quorum: &RejoinQuorum, register: bool) -> Round {
+    async fn request_admission(&self, rejoin_quorum: &RejoinQuorum, register: bool) -> Round {
         let calls = rejoin_quorum.others().map(|(id, member)| async move {
             (
                 id,
                 tokio::join!(
                     self.hello(id, member, register),
-                    self.ask_holdings(id, member)
+                    self.request_log_status(id, member)
                 ),
             )
         });
@@ -207,7 +207,7 @@ impl Cluster {
     }
 
     /// Requests a member's log status; `None` if the request fails.
-    async fn ask_holdings(&self, node: u64, member: &Member) -> Option<LogStatus> {
+    async fn request_log_status(&self, node: u64, member: &Member) -> Option<LogStatus> {
         let response = self
             .peers
             .links
@@ -310,7 +310,7 @@ impl Cluster {
             Ok(RejoinResponse::Welcome(welcome)) => self.learn(node, welcome).await,
             // The peer may be on an abandoned branch of the log, so its objection does not count.
             Ok(RejoinResponse::Behind { reason, .. })
-                if !self.peers.links.clocks.believes(node) =>
+                if !self.peers.links.clocks.trusts_rollback_claims(node) =>
             {
                 Answer::Silent(reason)
             }
@@ -361,7 +361,7 @@ impl Cluster {
     async fn learn(&self, from: u64, welcome: Welcome) -> Answer {
         let me = self.node_id();
         self.peers.guard.learn_members(from, welcome.members);
-        if !self.peers.links.clocks.believes(from) {
+        if !self.peers.links.clocks.trusts_rollback_claims(from) {
             return Answer::Welcome;
         }
 
@@ -443,7 +443,7 @@ impl Cluster {
 
         let rejoin_quorum =
             RejoinQuorum::from_membership(self.node_id(), &self.consensus.membership());
-        let round = self.ask_to_enter(&rejoin_quorum, false).await;
+        let round = self.request_admission(&rejoin_quorum, false).await;
 
         match handshake.give_up_reach(&self.local_view(&rejoin_quorum), &round) {
             Ok(terms) => {

@@ -17,14 +17,14 @@ use tokio::time::Instant;
 
 /// How often the leader records positions. A rollback by less than this may go unnoticed if every
 /// node that saw the lost entries is gone.
-const NOTE_EVERY: Duration = Duration::from_secs(2);
+const RECORD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How often to check for a gap. Short, because after an outage nodes are not ready until the next
 /// entry is written.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Timeout for recording positions; another attempt follows anyway.
-const NOTE_DEADLINE: Duration = Duration::from_secs(2);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Positions = BTreeMap<u64, NodePosition>;
 
@@ -47,7 +47,7 @@ pub async fn note_positions(cluster: Cluster) {
             continue;
         }
 
-        due = now + NOTE_EVERY;
+        due = now + RECORD_INTERVAL;
         if cluster.leadership() != Leadership::This
             || cluster.read(|state| state.rules_version()) < required_rules_version
         {
@@ -73,7 +73,7 @@ pub async fn note_positions(cluster: Cluster) {
             .chain(voters_returned_command)
             .collect();
 
-        match cluster.propose_logged(commands, NOTE_DEADLINE).await {
+        match cluster.propose_logged(commands, RECORD_TIMEOUT).await {
             Ok(outcomes) => {
                 last_record_index = outcomes
                     .first()

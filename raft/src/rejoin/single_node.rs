@@ -1,6 +1,6 @@
 //! Startup checks for a single-node cluster, which has no peers to detect that its disk is a copy.
 
-use super::handshake::{ANNOUNCE_EVERY, WHO_DEADLINE};
+use super::handshake::{ANNOUNCE_EVERY, SERVING_BOOT_TIMEOUT};
 use crate::cluster::Cluster;
 use crate::peer::refusal::Refusal;
 use crate::restore::old_members::is_other_machine_at;
@@ -14,7 +14,7 @@ const RESTART_MAX: Duration = Duration::from_secs(3);
 
 /// Timeout for asking which boot serves at the address stored on this disk, which may be at another
 /// site.
-const FAR_DEADLINE: Duration = Duration::from_secs(2);
+const REMOTE_BOOT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The observed state of the node from which a single node's disk may have been copied.
 #[derive(Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl Cluster {
         let boot = self
             .peers
             .links
-            .who((me.node_id, member), WHO_DEADLINE)
+            .serving_boot((me.node_id, member), SERVING_BOOT_TIMEOUT)
             .await
             .ok();
         if boot.is_some_and(|boot| boot != me.boot) {
@@ -107,7 +107,7 @@ impl Cluster {
         match self
             .peers
             .links
-            .who((me.node_id, member_at_old_address), FAR_DEADLINE)
+            .serving_boot((me.node_id, member_at_old_address), REMOTE_BOOT_TIMEOUT)
             .await
             .ok()
         {

@@ -48,12 +48,12 @@ impl Cluster {
         }
 
         if let Err(error) = self.read(|state| self.network.check_state(state)) {
-            return self.leave_for(&error);
+            return self.stop_for_wrong_network(&error);
         }
 
         while !self.rejoin.guard.is_expelled() {
             if self.compare_networks().await && !self.network.is_noted() {
-                self.note_network().await;
+                self.record_network().await;
             }
             tokio::time::sleep(if self.network.is_noted() {
                 POLL_INTERVAL
@@ -115,13 +115,13 @@ impl Cluster {
             && !network.is_noted()
             && let Some(other) = voter_conflicts.pop()
         {
-            self.leave_for(&WrongNetwork::Cluster(Box::new(other)));
+            self.stop_for_wrong_network(&WrongNetwork::Cluster(Box::new(other)));
         }
 
         agreeing * 2 > voters.len()
     }
 
-    async fn note_network(&self) {
+    async fn record_network(&self) {
         let cluster = self.clone();
         let write = move || {
             let network = &cluster.network;
@@ -140,7 +140,7 @@ impl Cluster {
         let _retried_later = tokio::task::spawn_blocking(write).await;
     }
 
-    fn leave_for(&self, error: &WrongNetwork) {
+    fn stop_for_wrong_network(&self, error: &WrongNetwork) {
         self.rejoin.guard.expel(&error.to_string());
         self.tasks.stop_for(error);
     }

@@ -174,11 +174,11 @@ impl Cluster {
         let probe = async {
             if !links.is_connected(node) {
                 // The handshakes are not part of the round trip.
-                links.who((node, &member), PROBE_DEADLINE).await?;
+                links.serving_boot((node, &member), PROBE_DEADLINE).await?;
             }
 
             let sent = Instant::now();
-            links.who((node, &member), PROBE_DEADLINE).await?;
+            links.serving_boot((node, &member), PROBE_DEADLINE).await?;
             Ok(sent.elapsed())
         };
 

@@ -54,7 +54,8 @@ pub enum NetworkError {
 }
 
 pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
-    let mut keys: Keys = parse(text).map_err(|error| NetworkError::Yaml(Box::new(error)))?;
+    let mut keys: ConfigValues =
+        parse(text).map_err(|error| NetworkError::Yaml(Box::new(error)))?;
     // No known key at the top level: this may be a beacon node's response, which wraps the keys in
     // `data`.
     if keys.values.is_empty()
@@ -96,7 +97,10 @@ pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
     Ok(network)
 }
 
-fn check_slot_length_is_constant(keys: &Keys, network: &Network) -> Result<(), NetworkError> {
+fn check_slot_length_is_constant(
+    keys: &ConfigValues,
+    network: &Network,
+) -> Result<(), NetworkError> {
     for (length_key, unit_ms) in SLOT_LENGTHS {
         let differs_from_initial =
             |length: u64| length.saturating_mul(unit_ms) != network.slot_duration_ms();
@@ -136,7 +140,7 @@ fn check_slot_length_is_constant(keys: &Keys, network: &Network) -> Result<(), N
     Ok(())
 }
 
-fn check_forks_are_known(keys: &Keys, network: &Network) -> Result<(), NetworkError> {
+fn check_forks_are_known(keys: &ConfigValues, network: &Network) -> Result<(), NetworkError> {
     for key in keys.values.keys() {
         let Some(fork) = key.strip_suffix("_FORK_EPOCH") else {
             continue;
@@ -157,7 +161,7 @@ fn check_forks_are_known(keys: &Keys, network: &Network) -> Result<(), NetworkEr
 /// The first epoch of a fork; `None` if the file omits it, leaves it empty or gives a value that
 /// means "never".
 fn scheduled_epoch(
-    keys: &Keys,
+    keys: &ConfigValues,
     network: &Network,
     fork: &str,
 ) -> Result<Option<Epoch>, NetworkError> {
@@ -187,7 +191,7 @@ fn parse<T: DeserializeOwned>(text: &str) -> Result<T, serde_saphyr::Error> {
     serde_saphyr::from_str_with_options(text, options)
 }
 
-fn preset(keys: &Keys) -> Result<Preset, NetworkError> {
+fn preset(keys: &ConfigValues) -> Result<Preset, NetworkError> {
     /// Keeps the product of two limits from overflowing; no network comes close.
     const LIMIT_MAX: u64 = 1 << 24;
 
@@ -220,7 +224,7 @@ fn preset(keys: &Keys) -> Result<Preset, NetworkError> {
     Ok(preset)
 }
 
-fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
+fn schedule(keys: &ConfigValues) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
     let genesis_version = keys.version(Fork::Phase0)?;
     if genesis_version.is_none() {
         return Err(NetworkError::Invalid(
@@ -267,12 +271,12 @@ fn version_key(fork: Fork) -> String {
 /// A beacon node's answer to `/eth/v1/config/spec`.
 #[derive(serde::Deserialize)]
 struct SpecResponse {
-    data: Keys,
+    data: ConfigValues,
 }
 
 /// The entries of a network file that Consigner uses, by their upper-case key.
 #[derive(Default)]
-struct Keys {
+struct ConfigValues {
     /// The values are kept as text, because parsing `0x00000001` as a YAML number would lose its
     /// form.
     values: BTreeMap<String, String>,
@@ -280,7 +284,7 @@ struct Keys {
     slot_schedule: Vec<Self>,
 }
 
-impl Keys {
+impl ConfigValues {
     fn is_known(key: &str) -> bool {
         const SINGLE: &[&str] = &[
             "PRESET_BASE",
@@ -356,22 +360,22 @@ impl Keys {
     }
 }
 
-impl<'de> Deserialize<'de> for Keys {
+impl<'de> Deserialize<'de> for ConfigValues {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct KeysVisitor;
 
         impl<'de> Visitor<'de> for KeysVisitor {
-            type Value = Keys;
+            type Value = ConfigValues;
 
             fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
                 formatter.write_str("a mapping of configuration keys to values")
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Keys, A::Error> {
-                let mut keys = Keys::default();
+            fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<ConfigValues, A::Error> {
+                let mut keys = ConfigValues::default();
                 while let Some(key) = access.next_key::<String>()? {
                     let key = key.to_ascii_uppercase();
-                    if Keys::is_known(&key) {
+                    if ConfigValues::is_known(&key) {
                         let value = access.next_value::<Option<String>>()?.unwrap_or_default();
                         if keys.values.insert(key.clone(), value).is_some() {
                             return Err(A::Error::custom(format!(
@@ -382,7 +386,7 @@ impl<'de> Deserialize<'de> for Keys {
                     } else if key == SLOT_SCHEDULE {
                         keys.slot_schedule.extend(
                             access
-                                .next_value::<Option<Vec<Keys>>>()?
+                                .next_value::<Option<Vec<ConfigValues>>>()?
                                 .unwrap_or_default(),
                         );
                     } else {

@@ -164,7 +164,7 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
     for scan in &without_intact_line {
         // A crash left even the first line of this file incomplete.
         let (saved_as, torn_record) =
-            torn_note(dir, scan.number, last + 1, &dir.read(&name(scan.number))?)?;
+            torn_tail_record(dir, scan.number, last + 1, &dir.read(&name(scan.number))?)?;
         dir.rename(&name(scan.number), &saved_as)?;
         torn.push(torn_record);
         numbers.pop();
@@ -184,7 +184,7 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
         newest.bytes,
         2 * BATCH_BYTES as u64,
         |tail| {
-            let (saved_as, torn_record) = torn_note(dir, newest.number, last + 1, tail)?;
+            let (saved_as, torn_record) = torn_tail_record(dir, newest.number, last + 1, tail)?;
             torn.push(torn_record);
             dir.replace(&saved_as, tail, GROUP_READABLE)
         },
@@ -282,7 +282,7 @@ fn break_cause(
 
 /// Returns the file name under which to save the torn bytes, and the audit line that records the
 /// cut.
-fn torn_note(
+fn torn_tail_record(
     dir: Directory<'_>,
     number: u64,
     before: u64,

@@ -326,7 +326,7 @@ impl Scan {
                     segment: number,
                     offset: (at + offset) as u64,
                 };
-                note_indexes(&mut self.segments, &record);
+                update_max_indexes(&mut self.segments, &record);
                 self.replay.record(record, location).map_err(corrupt)?;
             }
         }
@@ -337,7 +337,7 @@ impl Scan {
 
 /// Updates each segment's highest live index, which determines when a purge can delete the segment.
 /// `record` must belong to the last segment in the list.
-pub(crate) fn note_indexes(segments: &mut VecDeque<Segment>, record: &Record) {
+pub(crate) fn update_max_indexes(segments: &mut VecDeque<Segment>, record: &Record) {
     match record {
         Record::Entry(position, _) => {
             if let Some(segment) = segments.back_mut() {

@@ -12,7 +12,7 @@ use super::frame::{self, Expected, FRAME_HEADER};
 use super::index::Location;
 use super::queue::{Batch, Shared};
 use super::record::Record;
-use super::recover::{Segment, note_indexes};
+use super::recover::{Segment, update_max_indexes};
 use super::replay::Checkpoint;
 use super::segment::{self, FRAMES_START, SegmentHeader};
 use super::{WalError, repair};
@@ -107,7 +107,7 @@ impl Writer {
 
         self.locate(&records, &tickets, start);
         for record in &records {
-            note_indexes(&mut self.segments, record);
+            update_max_indexes(&mut self.segments, record);
             self.durable.note(record);
         }
 

@@ -182,7 +182,7 @@ impl Outbox {
         let segment_rows = match page.finish() {
             Err(SegmentError::Conflict(index)) => {
                 // Two segments differ; spilling continues anyway.
-                self.note_conflict(index);
+                self.record_conflict(index);
                 return Ok(None);
             }
             result => result?,
@@ -207,7 +207,7 @@ impl Outbox {
             };
             if !is_same {
                 conflicting.insert(index);
-                self.note_conflict(index);
+                self.record_conflict(index);
             }
         }
 
@@ -216,7 +216,7 @@ impl Outbox {
         Ok(Some(end))
     }
 
-    fn note_conflict(&self, index: u64) {
+    fn record_conflict(&self, index: u64) {
         if lock(&self.conflicts).insert(index) {
             tracing::error!(
                 index,

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The allowed numbers of members. An even number of voters tolerates no more failures than the odd
 /// number below it, and with more than seven voters every signature waits for at least five disks.
-const SIZES: [usize; 4] = [1, 3, 5, 7];
+const CLUSTER_SIZES: [usize; 4] = [1, 3, 5, 7];
 
 pub(crate) async fn post(
     admin: Admin,
@@ -45,7 +45,7 @@ pub(crate) async fn post(
 pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64, Member>, String> {
     let init: InitCluster = serde_json::from_slice(body).map_err(|reason| reason.to_string())?;
     let count = init.members.len();
-    if !SIZES.contains(&count) {
+    if !CLUSTER_SIZES.contains(&count) {
         return Err(format!(
             "members: a cluster has 1, 3, 5 or 7 of them, not {count}"
         ));

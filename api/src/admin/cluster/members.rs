@@ -26,13 +26,13 @@ pub(crate) struct ChangeRequest {
 }
 
 /// Parses the request body of one membership endpoint.
-pub(crate) type Reader = fn(&[u8]) -> Result<ChangeRequest, ApiError>;
+pub(crate) type BodyParser = fn(&[u8]) -> Result<ChangeRequest, ApiError>;
 
 /// The shared handler of the membership endpoints, which differ only in how the body is parsed.
 pub(crate) async fn change(
     admin: Admin,
     request: Request,
-    parse_body: Reader,
+    parse_body: BodyParser,
 ) -> Result<Json<MembershipChange>, ApiError> {
     let ChangeRequest {
         change,

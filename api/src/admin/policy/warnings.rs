@@ -14,7 +14,7 @@ const CALLERS_NAMED_MAX: usize = 10;
 /// One sentence per warning, for the operator who applies the policy.
 pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String> {
     // Warnings about lost duties come first.
-    let mut warnings = shut_out(app, policy);
+    let mut warnings = rejected_callers(app, policy);
     warnings.extend(balancers(app, policy));
     warnings.extend(future_slots(&app.network, policy));
     warnings.extend(unreached_keys(state, policy));
@@ -65,18 +65,18 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
         }));
     }
 
-    warnings.extend(unheld_keys(state, policy));
+    warnings.extend(unknown_keys(state, policy));
     warnings
 }
 
 /// Warns about recent callers of this node that the policy would reject.
-fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
+fn rejected_callers(app: &App, policy: &Policy) -> Vec<String> {
     let Ok(source_rules) = SourceRules::of(policy) else {
         return Vec::new();
     };
 
     let rejected = app.recent_callers.list().into_iter().filter_map(|recent| {
-        let reason = why_turned_away(app, policy, &source_rules, &recent)?;
+        let reason = rejection_reason(app, policy, &source_rules, &recent)?;
         let RecentCaller { purpose, caller, requests } = recent;
         let request_kind = match purpose {
             Purpose::Duties => "validator client requests",
@@ -101,7 +101,7 @@ fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
     warnings
 }
 
-fn why_turned_away(
+fn rejection_reason(
     app: &App,
     policy: &Policy,
     source_rules: &SourceRules,
@@ -236,7 +236,7 @@ fn attesting_keys<'p>(
 }
 
 /// Keys that the policy names but the cluster does not hold: not imported yet, or a typo.
-fn unheld_keys(state: &Agreed, policy: &Policy) -> Vec<String> {
+fn unknown_keys(state: &Agreed, policy: &Policy) -> Vec<String> {
     let tags = policy
         .tags
         .iter()

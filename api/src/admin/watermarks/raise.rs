@@ -26,7 +26,7 @@ const BODY: BodyLimits = BodyLimits {
     time_max: Duration::from_secs(60),
 };
 
-const RAISE: &str = "{\"slot\": \"N\", \"source_epoch\": \"N\", \"target_epoch\": \"N\", \"pubkeys\": [..] or \"all\": \
+const SHAPE: &str = "{\"slot\": \"N\", \"source_epoch\": \"N\", \"target_epoch\": \"N\", \"pubkeys\": [..] or \"all\": \
                      true, \"dry_run\": true or absent, \"allow_future\": true or absent}";
 
 /// A validated request.
@@ -126,7 +126,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     let body = read_body(request, BODY, None).await?;
 
     let raise = compute(move || {
-        parse::<RaiseWatermarks>(&body, RAISE)?
+        parse::<RaiseWatermarks>(&body, SHAPE)?
             .validate()
             .map_err(ApiError::BadRequest)
     })

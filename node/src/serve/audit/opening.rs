@@ -115,7 +115,7 @@ impl LazyLog {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note_failure(&self, error: &AuditError) {
+    fn record_failure(&self, error: &AuditError) {
         self.failed_attempts.fetch_add(1, Ordering::Relaxed);
         tracing::error!(%error, "the audit log cannot be opened; changes are refused until a retry succeeds");
         if let Some(pending) = &mut *self.pending() {
@@ -175,7 +175,7 @@ fn retry_until_open(
         match opened {
             Ok(log) => lazy.install(log),
             Err(error) if is_fatal(&error) && report.send(Err(error.clone())).is_ok() => return,
-            Err(error) => lazy.note_failure(&error),
+            Err(error) => lazy.record_failure(&error),
         }
         drop(lazy);
 

@@ -71,7 +71,7 @@ async fn give(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
 }
 
 /// Requests keys from the other members whenever this node's enclave lacks some. Never returns.
-pub(super) async fn keep_asking(
+pub(super) async fn request_missing_keys(
     cluster: &Cluster,
     key_loader: &KeyLoader,
     keyholder: &Keyholder,

@@ -14,7 +14,7 @@ const FAILED_CHECKS_MAX: u32 = 4;
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Transfers leadership whenever this node leads but cannot sign. Never returns.
-pub(super) async fn give_way_without_keys(cluster: &Cluster, key_loader: &KeyLoader) {
+pub(super) async fn transfer_leadership_without_keys(cluster: &Cluster, key_loader: &KeyLoader) {
     let mut failed_checks = 0;
     loop {
         if failed_checks == 0 {

@@ -120,13 +120,13 @@ impl Link {
     pub(super) async fn run(self, cluster: Cluster) {
         tokio::join!(
             self.keep_connected(),
-            hand_over::keep_asking(
+            hand_over::request_missing_keys(
                 &cluster,
                 &self.key_loader,
                 &self.configured.keyholder,
                 &self.reporter.audit
             ),
-            leadership::give_way_without_keys(&cluster, &self.key_loader),
+            leadership::transfer_leadership_without_keys(&cluster, &self.key_loader),
         );
     }
 

@@ -40,7 +40,7 @@ impl<S: Subscriber> Layer<S> for Noise {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let metadata = event.metadata();
         if metadata.target().starts_with("openraft") {
-            return is_fault_of_raft(metadata);
+            return is_raft_fault(metadata);
         }
 
         if *metadata.level() > Level::WARN
@@ -68,7 +68,7 @@ impl<S: Subscriber> Layer<S> for Noise {
 /// openraft logs failed calls as errors too, either from its replication module or with the peer in
 /// a `target` field. Dropping those hides no storage error, because openraft's core logs such an
 /// error again.
-fn is_fault_of_raft(metadata: &Metadata<'_>) -> bool {
+fn is_raft_fault(metadata: &Metadata<'_>) -> bool {
     let is_call = metadata.target().starts_with("openraft::replication")
         || metadata.fields().field("target").is_some();
     *metadata.level() == Level::ERROR && !is_call

@@ -13,7 +13,7 @@ use std::path::Path;
 const MADE_BY_SYSTEMD: [&str; 3] = ["/run", "/var/run", "/var/lib"];
 
 /// The paths below the data directory that startup opens for writing.
-const WRITTEN: [&str; 5] = ["lock", "log", "snapshots", "state", "state/db"];
+const WRITTEN_PATHS: [&str; 5] = ["lock", "log", "snapshots", "state", "state/db"];
 
 pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
     let data_dir = &config.node.data_dir;
@@ -23,7 +23,7 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
     };
 
     let unwritable_content = || {
-        WRITTEN
+        WRITTEN_PATHS
             .iter()
             .map(|name| data_dir.join(name))
             .find_map(|path| unwritable(&path, user))

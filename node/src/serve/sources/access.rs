@@ -13,7 +13,7 @@ use consigner_base::error::one_line;
 const NAMED_MAX: usize = 20;
 
 /// Audits a successful or failed read of a source.
-pub(super) fn of_source(audit: &Auditor, read: &SourceRead) {
+pub(super) fn record_source_read(audit: &Auditor, read: &SourceRead) {
     let SourceRead {
         source,
         offered,
@@ -56,7 +56,7 @@ pub(super) fn of_source(audit: &Auditor, read: &SourceRead) {
 
 /// Audits the files that were opened at startup: the master keys, the key manager's token and the
 /// development keys.
-pub(super) fn of_start(audit: &Auditor, config: &Config) {
+pub(super) fn record_startup_files(audit: &Auditor, config: &Config) {
     let actor = Actor::node();
     for SecretFile {
         key,
@@ -141,7 +141,7 @@ mod tests {
             ),
         ] {
             let sink = Arc::new(Lines::default());
-            of_source(&Auditor::new(sink.clone()), &read);
+            record_source_read(&Auditor::new(sink.clone()), &read);
 
             let lines = sink.0.lock().unwrap();
             for (outcome, count) in outcomes {

@@ -20,8 +20,8 @@ pub fn shortages(config: &Config) -> Vec<(&'static str, String)> {
 
     let mut shortages = of_sources(&config.keys.source, &memory_limit);
     if config.keymanager.is_some()
-        && let Err(shortage) =
-            beside(&memory_limit, BUSY_NODE_BYTES).admits(Kdf::SCRYPT.memory_bytes(), SPARE_BYTES)
+        && let Err(shortage) = with_usage_at_least(&memory_limit, BUSY_NODE_BYTES)
+            .admits(Kdf::SCRYPT.memory_bytes(), SPARE_BYTES)
     {
         shortages.push((
             "keymanager.enabled",
@@ -33,7 +33,7 @@ pub fn shortages(config: &Config) -> Vec<(&'static str, String)> {
 }
 
 fn of_sources(sources: &SourceConfig, memory_limit: &MemoryLimit) -> Vec<(&'static str, String)> {
-    let memory_limit = beside(memory_limit, FRESH_NODE_BYTES);
+    let memory_limit = with_usage_at_least(memory_limit, FRESH_NODE_BYTES);
     if memory_limit
         .clone()
         .admits(KDF_MEMORY_BYTES_MAX, SPARE_BYTES)
@@ -75,7 +75,7 @@ fn of_sources(sources: &SourceConfig, memory_limit: &MemoryLimit) -> Vec<(&'stat
 }
 
 /// The limit with at least `node_bytes` counted as in use.
-fn beside(memory_limit: &MemoryLimit, node_bytes: u64) -> MemoryLimit {
+fn with_usage_at_least(memory_limit: &MemoryLimit, node_bytes: u64) -> MemoryLimit {
     MemoryLimit {
         in_use: memory_limit.in_use.max(node_bytes),
         ..memory_limit.clone()

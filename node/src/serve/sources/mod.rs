@@ -48,7 +48,7 @@ impl Sources {
         parts: &Parts,
         key_floor: Arc<KeyFloor>,
     ) -> Arc<Self> {
-        access::of_start(&parts.audit, config);
+        access::record_startup_files(&parts.audit, config);
         Arc::new(Self {
             config: config.keys.source.clone(),
             cluster,

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// The number of secrets imported at a time. They fit in one command batch, and take a second or
 /// two to decrypt from fast keystores.
-const BATCH: usize = 100;
+const IMPORT_BATCH_SIZE: usize = 100;
 
 /// Keys that one run logs by name; the rest are only counted.
 const NAMED_MAX: usize = 20;
@@ -37,7 +37,7 @@ struct Summary {
 }
 
 /// A secret to import, with its origin.
-type Ready = (String, ImportCandidate);
+type PendingImport = (String, ImportCandidate);
 
 impl Sources {
     pub(super) async fn import_new(self: &Arc<Self>, sources: &mut [SourceState]) {
@@ -58,7 +58,7 @@ impl Sources {
                 .await;
 
         for read in &gathered.reads {
-            access::of_source(&self.audit, read);
+            access::record_source_read(&self.audit, read);
             summary.reading.check_id = read.check_id;
         }
         for leftover in gathered.leftovers.iter().take(NAMED_MAX) {
@@ -91,10 +91,10 @@ impl Sources {
             skips_decryption,
         );
 
-        let mut batch: Vec<Ready> = Vec::new();
+        let mut batch: Vec<PendingImport> = Vec::new();
         while let Some(loaded) = loading.next().await {
             batch.extend(self.select(loaded, summary));
-            if batch.len() >= BATCH {
+            if batch.len() >= IMPORT_BATCH_SIZE {
                 self.import(std::mem::take(&mut batch), summary).await;
                 let Progress { done, total, .. } = loading.progress();
                 tracing::info!(
@@ -111,7 +111,7 @@ impl Sources {
 
     /// Returns the secret if it should be imported. Otherwise records in `summary` why it was
     /// skipped.
-    fn select(&self, loaded: Loaded, summary: &mut Summary) -> Option<Ready> {
+    fn select(&self, loaded: Loaded, summary: &mut Summary) -> Option<PendingImport> {
         let Loaded {
             origin,
             public_key,
@@ -174,7 +174,7 @@ impl Sources {
         None
     }
 
-    async fn import(self: &Arc<Self>, batch: Vec<Ready>, summary: &mut Summary) {
+    async fn import(self: &Arc<Self>, batch: Vec<PendingImport>, summary: &mut Summary) {
         if batch.is_empty() {
             return;
         }

@@ -234,7 +234,10 @@ impl Node {
     }
 
     pub fn vote(&mut self, candidate: &Voted) -> Reply {
-        if !self.entry.may_back(candidate.last, self.disk.last()) {
+        if !self
+            .entry
+            .may_vote_for_or_follow(candidate.last, self.disk.last())
+        {
             return Reply::Closed;
         }
 
@@ -372,7 +375,10 @@ impl Node {
             };
         }
 
-        if !self.entry.may_back(append.leader_last, self.disk.last()) {
+        if !self
+            .entry
+            .may_vote_for_or_follow(append.leader_last, self.disk.last())
+        {
             return Reply::Closed;
         }
 
