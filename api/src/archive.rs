@@ -57,7 +57,7 @@ pub trait ArchiveAccess: Send + Sync {
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveAccessError {
     /// The database is unreachable, or refuses this node.
-    #[error("the archive's database gives no answer: {0}")]
+    #[error("the archive's database is unavailable: {0}")]
     Away(String),
     /// Only the leader can do it.
     #[error("this node does not lead; ask the leader: {0}")]

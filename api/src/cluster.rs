@@ -71,7 +71,7 @@ pub(crate) async fn wait_until_enforced(cluster: &Cluster, what: &str) -> Result
 fn log_unreached(settled: Result<Settlement, impl ToString>, what: &str) -> Result<(), String> {
     let unreached = settled.map_err(|error| error.to_string())?.unreached;
     if !unreached.is_empty() {
-        tracing::warn!(nodes = ?unreached, what, "nodes out of contact; they catch up before they serve");
+        tracing::warn!(nodes = ?unreached, what, "some nodes are out of contact; they will apply the change before they serve again");
     }
 
     Ok(())

@@ -68,7 +68,10 @@ pub(crate) enum ApiError {
     )]
     OtherChain { expected: Root, got: Root },
     /// The text names this node's cluster.
-    #[error("{0}, the request is for another one: take this node out of the client's list")]
+    #[error(
+        "{0}, but the request is for another cluster: remove this node from the client's \
+         endpoints"
+    )]
     OtherCluster(String),
     /// The request is encrypted for a keyholder that this node does not have.
     #[error("{0}")]
@@ -98,7 +101,7 @@ pub(crate) enum Exhausted {
     Identity,
     #[error("too many calls on this listener")]
     Listener,
-    #[error("too many failed credentials from this address, and no certificate")]
+    #[error("too many failed credentials from this address without a client certificate")]
     FailedCredentials,
     #[error("too many calls")]
     KeyManager,
@@ -273,18 +276,28 @@ impl From<SignError> for ApiError {
         match error {
             // The cluster permitted the signature, so it has the key: answer 503, never 404.
             SignError::UnknownKey => Self::Unavailable(
-                "the cluster has the key, but it is not opened on this node (yet): ask another node".to_owned(),
+                "the cluster has the key, but this node has not unsealed it yet: ask another node"
+                    .to_owned(),
             ),
-            SignError::Overloaded => Self::Unavailable("too many signatures are waiting on this node".to_owned()),
+            SignError::Overloaded => {
+                Self::Unavailable("too many signatures are waiting on this node".to_owned())
+            }
             SignError::Stopped => Self::Unavailable("this node is stopping".to_owned()),
             // The keyring has logged it as an ERROR, with the key.
             SignError::Mismatch => Self::Internal,
             SignError::Keyholder(KeyholderError::Refused(Refusal::Slashable(_, violation))) => {
-                Self::Refused { violation, log_index: None }
+                Self::Refused {
+                    violation,
+                    log_index: None,
+                }
             }
-            SignError::Keyholder(KeyholderError::Gone | KeyholderError::Silent) => Self::Unavailable(error.to_string()),
+            SignError::Keyholder(KeyholderError::Gone | KeyholderError::Silent) => {
+                Self::Unavailable(error.to_string())
+            }
             // Logged when the refusal arrived.
-            SignError::Keyholder(KeyholderError::Refused(_) | KeyholderError::Unexpected) => Self::Internal,
+            SignError::Keyholder(KeyholderError::Refused(_) | KeyholderError::Unexpected) => {
+                Self::Internal
+            }
         }
     }
 }

@@ -45,7 +45,8 @@ pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<Strin
     // An operator who moves a validator raises its history a little ahead on purpose.
     let ahead = ahead(clock, history, current.saturating_add(RESUME_MARGIN + 1))?;
     Some(format!(
-        "warning: epoch {} lies in the future, at {} (now is epoch {current}): nothing below it is signed",
+        "warning: epoch {} lies in the future, at {} (now is epoch {current}): the validator \
+         will sign nothing before that epoch",
         ahead.epoch, ahead.date
     ))
 }

@@ -22,9 +22,9 @@ use consigner_rules::{Epoch, HistoryImport, PublicKey, Root, State};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-const NEEDS_JUSTIFIED: &str = "it has no recent history, and the records show a chain that is not justifying, where \
-    its floor would stop its attestations: give the highest epoch that any of its beacon nodes has justified in \
-    \"justified_epoch\" (--justified-epoch)";
+const NEEDS_JUSTIFIED: &str = "the key has no recent history, and the cluster's records show that the chain is not \
+     justifying, so the key's floor would stop its attestations: give the highest epoch that any \
+     of its beacon nodes has justified in \"justified_epoch\" (--justified-epoch)";
 
 /// One key of a request.
 pub(crate) enum Item {
@@ -235,8 +235,8 @@ impl Protection {
         );
         permitted.extend(history_import.among(existing.clone()));
 
-        let reason = "it is held already, and keeps signing without its history from elsewhere: merging \
-             that history requires admin.history-import";
+        let reason = "the cluster already has this key, which keeps signing without the supplied history: \
+             merging that history requires admin.history-import";
         not_merged.extend(
             existing
                 .into_iter()

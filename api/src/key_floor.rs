@@ -114,7 +114,7 @@ impl KeyFloor {
                 // The cluster has an earlier history of this key, but the key may have signed
                 // elsewhere since.
                 None if cluster.read(|state| state.validator(public_key).is_some()) => {
-                    "no newer history came with it".to_owned()
+                    "no newer history was supplied with the key".to_owned()
                 }
                 None => "without a history".to_owned(),
                 // Our own exports raise the history of a deleted key to the cluster's floor, even

@@ -337,7 +337,7 @@ async fn seal_all(
 
     sealing.await.unwrap_or_else(|panic| {
         tracing::error!(error = %panic, "sealing keys panicked");
-        let error = "it could not be sealed; the log has the reason";
+        let error = "the key could not be sealed; see this node's log for the reason";
         batch
             .iter()
             .map(|_| {

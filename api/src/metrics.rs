@@ -91,7 +91,7 @@ pub fn describe() {
         Unit::Seconds,
         "Time from the request head to the answer, by type"
     );
-    describe_counter!(REFUSALS, "Sign requests refused for ever, by reason");
+    describe_counter!(REFUSALS, "Sign requests refused permanently, by reason");
     describe_counter!(
         UNKNOWN_FORK,
         "Sign requests answered 400 for a fork version that the network does not have"
@@ -100,14 +100,18 @@ pub fn describe() {
         SHED,
         "Requests answered 503 at once because a limit was reached, by limit"
     );
-    describe_counter!(LIMITED, "Requests answered 429, by what was used up");
+    describe_counter!(
+        LIMITED,
+        "Requests answered 429, by the limit that was reached"
+    );
     describe_counter!(
         AUDITED,
-        "Changes, decisions and refused attempts told to the audit, by operation and outcome"
+        "Changes, decisions and refused attempts reported to the audit log, by operation and \
+         outcome"
     );
     describe_counter!(
         AUDIT_NOT_KEPT,
-        "Lines about changes that are not known to be on the audit's disk"
+        "Audit records of changes that could not be confirmed as written to disk"
     );
 }
 

@@ -49,8 +49,8 @@ pub struct BenchArgs {
     /// synchronous standby
     #[arg(long)]
     compare_postgres: bool,
-    /// Compare nodes with and without a keyholder; the form that does not run yet is started as a
-    /// temporary cluster
+    /// Compare nodes with and without a keyholder; the variant that is not already running is
+    /// started as a temporary cluster
     #[arg(long)]
     compare_keyholder: bool,
     /// Compare with a temporary cluster of another consigner program, such as an earlier release

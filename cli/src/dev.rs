@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DevArgs {
-    /// Directory of the cluster; a second start resumes the cluster in it
+    /// Directory of the cluster; running again resumes the cluster in it
     #[arg(long, value_name = "DIR", default_value = "./consigner-dev")]
     dir: PathBuf,
     /// Number of nodes: 1, 3, 5 or 7 [default: 3, or what the directory holds]
@@ -22,13 +22,13 @@ pub struct DevArgs {
     /// Node i (from 1) uses the ports BASE+10(i-1) (API), +1 (peers), +2 (metrics) [default: 9000]
     #[arg(long, value_name = "PORT")]
     base_port: Option<u16>,
-    /// Interop validators to import; keys of an earlier start stay
+    /// Interop validators to import; keys from earlier runs are kept
     #[arg(long, value_name = "N", default_value_t = 4)]
     validators: u64,
     /// File of hexadecimal secrets to import as well, one per line
     #[arg(long, value_name = "FILE")]
     raw_keys: Option<PathBuf>,
-    /// Keep each node's keys in a keyholder, a sandboxed process of its own; holds for this start
+    /// Keep each node's keys in a keyholder, a sandboxed process of its own; applies to this run
     /// only
     #[arg(long)]
     keyholder: bool,

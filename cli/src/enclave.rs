@@ -80,7 +80,7 @@ impl Encryption {
     /// Prints a human-readable line.
     pub fn print(self) {
         output::line(match self {
-            Self::None => "secrets went inside TLS to a node without a keyholder",
+            Self::None => "secrets were sent over TLS to a node without a keyholder",
             Self::Unattested => {
                 "secrets were encrypted to the node's keyholder, which is not attested"
             }
@@ -143,8 +143,9 @@ impl std::fmt::Display for TrustError {
             ),
             Self::Unnamed(document) => write!(
                 formatter,
-                "its keyholder shows an attestation document with {}, and no measurement is named; compare that with what \
-                 `consigner keyholder image` prints for your image, and name it with --pcr0",
+                "its keyholder shows an attestation document with {}, but no expected \
+                 measurement was given; compare that with what `consigner keyholder image` prints \
+                 for your image, and name it with --pcr0",
                 measured(document)
             ),
             Self::Distrusted(reason) => reason.fmt(formatter),

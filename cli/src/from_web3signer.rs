@@ -305,8 +305,8 @@ impl Node {
         }
 
         if self.has_key_files() {
-            let note = "key files that other users can read are taken, as in Web3Signer: `chmod 600` them, then remove \
-                        keys.source.allow-loose-permissions";
+            let note = "key files that other users can read are accepted, as in Web3Signer: `chmod 600` \
+                 them, then remove keys.source.allow-loose-permissions";
             notes.push(note.to_owned());
         }
 
@@ -388,8 +388,8 @@ impl Node {
                     "stop the validator clients, then every Web3Signer with these keys, for good"
                         .to_owned();
                 let history = format!(
-                    "bring the history along: `consigner history import {profile} --from FILE` with the interchange \
-                     file of whatever protected the keys"
+                    "import the signing history: `consigner history import {profile} --from \
+                     FILE` with the interchange file from the keys' previous slashing protection"
                 );
                 vec![files, stop, run, init, history]
             }

@@ -287,7 +287,7 @@ impl Dispatch<'_> {
                 if nodes.prefer(node) {
                     tracing::info!(
                         node = nodes.url(node),
-                        "preferring this node: it answered for the cluster"
+                        "preferring this node: it served the last request"
                     );
                 }
 
@@ -394,7 +394,7 @@ impl Dispatch<'_> {
                 tracing::debug!(
                     path = self.request.allowed.path,
                     reasons,
-                    "the last answer of a node is passed on"
+                    "no node could serve the request; returning the last error response"
                 );
                 Ok(response)
             }

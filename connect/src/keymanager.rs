@@ -50,7 +50,7 @@ pub(super) struct KeyManager {
 /// Why a call got no response from a node.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum KeyManagerError {
-    #[error("no node took the call, and nothing was changed: {0}; try again")]
+    #[error("no node accepted the call, and nothing was changed: {0}; try again")]
     NotTaken(String),
     #[error(
         "the call may or may not have been carried out: {0}; repeat it: an import skips the keys that are held, and a \
@@ -153,8 +153,9 @@ impl KeyManager {
         let describe_error = |error: ChannelError| {
             let may_need_certificate =
                 matches!(error, ChannelError::Tls { .. }) && !self.has_certificate;
-            let advice = " (without --keymanager-cert, --keymanager-endpoint must name a keymanager.listen that asks \
-                          for no certificate)";
+            let advice = " (the node may require a client certificate: pass --keymanager-cert, or point \
+                 --keymanager-endpoint at a node's keymanager.listen address that does not \
+                 require one)";
             one_line(&error) + if may_need_certificate { advice } else { "" }
         };
 
@@ -182,7 +183,8 @@ impl KeyManager {
             .accepts(SeenInstance::of(ready.headers()))
         {
             return Err(format!(
-                "the responses of {addr} do not name the cluster of --endpoint"
+                "{addr} does not identify itself as part of the same cluster as the --endpoint \
+                 nodes"
             ));
         }
 
@@ -239,7 +241,7 @@ impl KeyManager {
             else {
                 let node = channel.addr();
                 let status = response.status.as_u16();
-                tracing::info!(method = %allowed.method, node, status, "a call of the key manager API was answered");
+                tracing::info!(method = %allowed.method, node, status, "forwarded a key manager API call");
                 return Ok(response);
             };
 

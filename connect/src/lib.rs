@@ -214,7 +214,10 @@ impl Sidecar {
         while let Some(result) = self.listeners.join_next().await {
             match result {
                 Ok(0) => {}
-                Ok(cut) => tracing::warn!(cut, "connections were cut"),
+                Ok(cut) => tracing::warn!(
+                    cut,
+                    "closed connections that were still open at the shutdown deadline"
+                ),
                 Err(error) => tracing::error!(%error, "a listener failed"),
             }
         }

@@ -233,7 +233,7 @@ impl Shared {
         } else if self.log_throttle.may_write() {
             let status = denied.status().as_u16();
             let suppressed = self.log_throttle.take_suppressed();
-            tracing::warn!(reason = %denied, status, unsaid = suppressed, "not answered by a node");
+            tracing::warn!(reason = %denied, status, unsaid = suppressed, "request failed in the sidecar without a response from any node");
         }
     }
 }

@@ -16,18 +16,18 @@ const RELOADS: &str = "consigner_connect_reloads_total";
 
 /// Registers the help texts; call once, after the recorder is installed.
 pub(super) fn describe() {
-    describe_counter!(REQUESTS, "Requests of clients by outcome");
+    describe_counter!(REQUESTS, "Client requests by outcome");
     describe_histogram!(
         DURATION,
-        "Time from the request head to the answer, of requests that were passed on"
+        "Time from receiving the request headers to the response, for forwarded requests"
     );
     describe_counter!(
         TRIES,
-        "Requests to nodes by outcome; more than requests of clients where it was tried again"
+        "Attempts sent to nodes, including retries, by outcome"
     );
     describe_counter!(
         HEDGES,
-        "Tries that began beside one that was silent, begun and won"
+        "Extra attempts started while an earlier one was still unanswered, by outcome (begun, won)"
     );
     describe_gauge!(NODE_UP, "1 while the node answers, by node");
     describe_gauge!(NODE_CURRENT, "1 for the node that is asked first, by node");

@@ -53,7 +53,10 @@ pub fn serve(parts: Parts) -> Result<()> {
         .build()?;
 
     let entered = runtime.enter();
-    let is_listener = parts.socket.is_listener().context("it has no socket")?;
+    let is_listener = parts
+        .socket
+        .is_listener()
+        .context("the keyholder was not given a usable socket")?;
     // When running as the node's child, ignore termination signals. A service manager signals both
     // processes at once, but the node still needs signatures while it shuts down.
     let signals = [

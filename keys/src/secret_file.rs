@@ -161,10 +161,13 @@ impl fmt::Display for SecretVariant {
             Self::FirstLine => "the first line of the secret alone",
             Self::AllLines => "all lines of the secret together",
             Self::Trimmed => "the secret without the spaces around it",
-            Self::Marked => "a byte-order mark before the secret, as in the file that it was made with",
-            Self::Utf16 => "the secret in UTF-16 with a byte-order mark, as in the file that it was made with",
+            Self::Marked => "a byte-order mark before the secret, as in the file originally used for \
+                 encryption",
+            Self::Utf16 => "the secret in UTF-16 with a byte-order mark, as in the file originally used for \
+                 encryption",
             Self::WithoutAccents => "the secret without its accents (u for ü), as old Prysm and ethdo encrypted it",
-            Self::NotNormalised => "the secret without the normalisation of EIP-2335, which its maker skipped",
+            Self::NotNormalised => "the secret without EIP-2335 normalisation, which the tool that created the \
+                 keystore did not apply",
         })
     }
 }

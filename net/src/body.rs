@@ -29,7 +29,7 @@ pub enum BodyError {
     #[error("the body did not arrive within {} s", .0.as_secs())]
     Slow(Duration),
     /// The connection broke off, or the framing is wrong.
-    #[error("the body broke off")]
+    #[error("the body is incomplete or malformed")]
     Broken(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 

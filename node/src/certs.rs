@@ -242,7 +242,8 @@ impl Authority {
             .is_none_or(|sample| sample.issuer != ca_certificate.subject)
         {
             bail!(
-                "its name repeats an attribute, such as DC or OU; make a CA whose name has each only once"
+                "its name repeats an attribute, such as DC or OU; create a CA whose name has \
+                 each attribute only once"
             );
         }
 

@@ -35,7 +35,7 @@ pub enum DecodeError {
     #[error("malformed record")]
     Malformed(#[source] rmp_serde::decode::Error),
     /// The body holds a command, or another variant, that this binary does not know.
-    #[error("written by a newer binary, or damaged: run a newer binary ({0})")]
+    #[error("the record was written by a newer release, or is damaged ({0}); run a newer binary")]
     Unknown(String),
     /// Bytes follow the record.
     #[error("{0} unexpected bytes follow the record")]

@@ -57,9 +57,9 @@ pub(crate) async fn backfill(
         .ok_or_else(|| ApiError::Conflict("this node has no archive in a database".to_owned()))?;
 
     let intent = if accept_gap {
-        "what is lost may become a gap"
+        "lost rows may be recorded as a gap"
     } else {
-        "a gap only if all members answer"
+        "a gap is recorded only if all members respond"
     };
     let report = admin.audited(Operation::ArchiveBackfill, intent.to_owned(), move |_| async move {
         let report = archive.backfill(accept_gap).await?;
@@ -67,7 +67,8 @@ pub(crate) async fn backfill(
         let gaps = if gaps.is_empty() { "none".to_owned() } else { gaps.join(", ") };
         let recovered: u64 = report.given.iter().map(|part| part.rows).sum();
         let reason = format!(
-            "{} rows written again, {recovered} of them as nodes still had them below the mark; gaps of the log: {gaps}",
+            "{} rows written again, {recovered} of them recovered from nodes that still had rows \
+             below the cursor; gaps of the log: {gaps}",
             report.rows
         );
         Ok(Audited::done(report).reason(reason))

@@ -115,12 +115,15 @@ fn line(
         Some(Ok(true)) => ("merged", counts(report)),
         Some(Ok(false)) => (
             "unchanged",
-            format!("{}: nothing newer than what is known", counts(report)),
+            format!(
+                "{}: nothing newer than the cluster's history",
+                counts(report)
+            ),
         ),
         Some(Err(reason)) => ("error", reason),
         None if report.blocks + report.attestations == 0 => (
             "unchanged",
-            "no records: the file says nothing of what it signed".to_owned(),
+            "no records: the file lists no blocks or attestations for this key".to_owned(),
         ),
         None => ("error", "no outcome".to_owned()),
     };

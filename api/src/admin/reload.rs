@@ -40,7 +40,8 @@ pub(crate) async fn post(admin: Admin) -> Result<(StatusCode, Json<Value>), ApiE
         ));
     }
 
-    let message = "the key sources are read in the background; GET /reload tells how it went";
+    let message =
+        "the key sources are being read in the background; GET /reload reports the result";
     let status = StatusCode::ACCEPTED;
     Ok((
         status,

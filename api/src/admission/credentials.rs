@@ -41,7 +41,9 @@ pub(crate) enum CredentialError {
     #[error("the Authorization header contains characters other than visible ASCII")]
     Characters,
     /// Another scheme, or none.
-    #[error("the Authorization header must be: Bearer, one space, the token")]
+    #[error(
+        "the Authorization header must be the word Bearer, followed by one space and the token"
+    )]
     Scheme,
     /// Not the Base64 of `user:password` in ASCII.
     #[error(

@@ -42,9 +42,9 @@ impl<'a> KeyAccess<'a> {
     /// Why the caller may not use a key.
     pub(crate) fn denial(&self, state: &State, key: &PublicKey) -> String {
         let decision = self.authorizer.may(state, self.operation, Some(key));
-        decision
-            .err()
-            .unwrap_or_else(|| format!("the policy has changed: ask again for {key}"))
+        decision.err().unwrap_or_else(|| {
+            format!("the policy has changed during the call: retry it for {key}")
+        })
     }
 
     /// Answers 403, naming the first denied key, unless the caller may use each of `keys`.
@@ -75,7 +75,7 @@ impl<'a> KeyAccess<'a> {
     ) -> Result<(), ApiError> {
         match requested_keys {
             Some(keys) => self.all_of(&keys.iter().copied().collect::<Vec<_>>()),
-            None => self.every_key_or("name yours"),
+            None => self.every_key_or("list the keys that you may access"),
         }
     }
 

@@ -201,7 +201,7 @@ fn summarise<T>(
             let reason = member
                 .error
                 .as_deref()
-                .unwrap_or("no endpoint leads to it; name it with --endpoint");
+                .unwrap_or("not reachable through any endpoint; name it with --endpoint");
             visits.push(Visit {
                 node: Some(member.id),
                 url: None,

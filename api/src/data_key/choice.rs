@@ -151,8 +151,9 @@ impl MemberViews {
         }
 
         format!(
-            "there is no data key that every member can open: {}; give all members the same keys.sealer, with the old \
-             master key beside the new one, and access to it, then import again",
+            "there is no data key that every member can open: {}; give all members the same \
+             keys.sealer, with both the old and the new master key, and make sure that they can \
+             access the sealer; then import again",
             reasons.join("; ")
         )
     }

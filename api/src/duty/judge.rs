@@ -337,7 +337,8 @@ impl<'a> Evidence<'a> {
             }
             if let Some(node) = self.maybe_dead_node(record) {
                 summary += &format!(
-                    " Nothing shows that node {node} was still running afterwards, so the signature may not have left it."
+                    " Nothing shows that node {node} was still running afterwards, so it may not \
+                     have sent the signature."
                 );
             }
         }
@@ -393,7 +394,7 @@ impl<'a> Evidence<'a> {
             .find(|entry| is_reveal(entry) && is_in_time(entry, RANDAO_LEAD_MS))
         {
             let summary = format!(
-                "{} A client needs that before it can ask for a block.",
+                "{} A client needs that signature before it can ask for a block.",
                 request_sentence(entry)
             );
             return Some(duty.verdict_by_request(outcome_of(entry), entry, summary));
@@ -467,7 +468,7 @@ impl<'a> Evidence<'a> {
         duty.verdict(
             DutyOutcome::Unknown,
             format!(
-                "{summary} That need not be the cause. {}",
+                "{summary} The outage may not be the cause. {}",
                 self.advice(duty)
             ),
         )

@@ -330,7 +330,7 @@ fn a_record_whose_signature_never_left_is_a_failure_but_a_retry_that_succeeds_is
 #[test]
 fn a_signature_is_in_doubt_until_its_node_is_known_to_have_lived_on() {
     let crashed = || Node::ready_until(4).start("start", 60).ready(70).evidence();
-    let doubt = "may not have left";
+    let doubt = "may not have sent the signature";
 
     let after_the_restart = explain(
         &[

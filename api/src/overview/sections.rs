@@ -71,7 +71,9 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
     let trouble = |node: &NodeStatus| {
         let state = match (waiting(node), sealer_errors(node)) {
             (0, None) => return None,
-            (0, Some(errors)) => format!("all open, but not after a restart ({errors})"),
+            (0, Some(errors)) => {
+                format!("all open, but they would stay closed after a restart ({errors})")
+            }
             (closed, None) => format!("{} closed", count(closed, "key")),
             (closed, Some(errors)) => format!("{} closed ({errors})", count(closed, "key")),
         };

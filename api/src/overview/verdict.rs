@@ -262,7 +262,8 @@ impl Facts<'_> {
             );
         }
 
-        let cure = "An election or a start takes seconds. If this lasts, read the nodes' logs and run `consigner doctor`.";
+        let cure = "An election or a restart takes only seconds. If this lasts, read the nodes' logs \
+             and run `consigner doctor`.";
         critical("no node is ready", reasons.join("; "), cure)
     }
 
@@ -425,7 +426,7 @@ impl Facts<'_> {
                 .unwrap_or_default();
 
             let detail = format!(
-                "In the last {RECENT_MINUTES} minutes, beside {}{cause}",
+                "In the last {RECENT_MINUTES} minutes, compared with {}{cause}",
                 count(recent.signed, "signature")
             );
             let what = format!("{} {verb}", count(unsigned, "request"));

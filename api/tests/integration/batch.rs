@@ -218,7 +218,7 @@ async fn a_malformed_batch_is_refused_as_a_whole_and_records_nothing() {
         ),
         (
             batch(&keys, &block(EPOCH * 32, 1)),
-            "signing_request.type: BLOCK_V2 is a message of one validator",
+            "signing_request.type: BLOCK_V2 is specific to one validator",
         ),
         (
             batch(&keys, &json!({"type": "VOLUNTARY_EXIT"})),

@@ -59,7 +59,8 @@ fn print(report: &BackfillReport) {
     };
 
     output::line(&format!(
-        "the archive had {}, and has {} now; {} rows were written again, and the export goes on from there",
+        "the archive had {}, and has {} now; {} rows were written again, and the export \
+         continues from there",
         describe(report.before.as_ref()),
         describe(report.after.as_ref()),
         report.rows

@@ -27,7 +27,7 @@ impl Database {
 
         match only {
             _ if !clusters.is_empty() => Ok(Self { archive, clusters }),
-            Some(cluster) => bail!("the archive holds nothing of cluster {cluster}"),
+            Some(cluster) => bail!("the archive has no rows for cluster {cluster}"),
             None => bail!("the archive is empty: no cluster has written to it"),
         }
     }

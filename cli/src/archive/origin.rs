@@ -63,9 +63,10 @@ impl Origins {
         };
 
         Some(format!(
-            "cluster {cluster} was restored, or has written nothing yet: what was signed before its first row is \
-             missing for all validators without a row{listed}; export the cluster before it, too (without --lineage, \
-             from its own database, or from the disk of a node), or raise the watermarks of the next signer"
+            "cluster {cluster} was restored, or has written nothing yet: what was signed before \
+             its first row is missing for all validators without a row{listed}; also export its \
+             predecessor cluster (without --lineage, from its own database, or from the disk of a \
+             node), or raise the watermarks of the next signer"
         ))
     }
 }

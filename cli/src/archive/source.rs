@@ -191,7 +191,8 @@ impl SourceArgs {
 
         let Some(config) = self.db.configured()? else {
             return Err(usage(
-                "name an archive: --url or --config for a database, --data-dir for a node's own",
+                "name an archive: --url or --config for a database, --data-dir for a node's \
+                 local archive",
             ));
         };
 

@@ -161,7 +161,9 @@ fn row(view: &ArchiveView) -> NodeStatus {
     if matches!(outbox.level, OutboxLevel::High | OutboxLevel::Full) {
         is_fine = false;
         notes.push(
-            "its outbox takes 80 % of archive.outbox-share-percent or more; it signs until the disk is full".to_owned(),
+            "its outbox takes 80 % of archive.outbox-share-percent or more; the node keeps \
+             signing until the disk is full"
+                .to_owned(),
         );
     }
 

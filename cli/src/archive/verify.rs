@@ -127,8 +127,9 @@ fn print(result: &ClusterReport) {
     list("GAP", &result.gaps);
     if let Some(newer) = &result.replaced_by {
         print_line(&format!(
-            "REPLACED: cluster {lineage} still runs, though cluster {newer} was adopted in its place and writes to this \
-             archive: stop one of the two at once, or their keys get slashed"
+            "REPLACED: cluster {lineage} is still running, although cluster {newer} was adopted \
+             as its successor and writes to this archive: stop one of the two at once, or their \
+             keys get slashed"
         ));
     }
     list("note", &result.notes);

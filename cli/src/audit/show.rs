@@ -37,7 +37,7 @@ pub(super) struct ShowArgs {
     /// Lines of callers whose identity contains this
     #[arg(long, value_name = "TEXT")]
     identity: Option<String>,
-    /// Include checkpoints and the log's own notes
+    /// Include checkpoints and the audit log's internal records
     #[arg(long)]
     all: bool,
     /// Show at most this many lines, the newest; 0 for all

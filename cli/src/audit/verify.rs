@@ -33,7 +33,7 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner audit verify --data-dir /var/lib/consigner
   consigner audit verify --config /etc/consigner/consigner.yaml \\
     --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem --key admin-key.pem
-  consigner audit verify --dir ./consigner-dev          every node, compared with what the cluster remembers
+  consigner audit verify --dir ./consigner-dev          every node, compared with the cluster's anchors
   consigner audit verify --data-dir ./copy --public-key \"$(cat node1-key.pub)\" --json
 
 If --endpoint, --profile or --dir names a cluster, its anchors are fetched: the lines that they cover cannot be truncated
@@ -163,11 +163,11 @@ fn summary(report: &VerifyReport) -> String {
     let from = format_with_millis(report.first_time_ms);
     let to = format_with_millis(report.last_time_ms);
     let anchor = match report.anchor {
-        Some(anchor) => format!("; the cluster remembers line {anchor}, and it is the same"),
-        None => "; not compared with what the cluster remembers".to_owned(),
+        Some(anchor) => format!("; line {anchor} matches the cluster's anchor"),
+        None => "; not compared with the cluster's anchors".to_owned(),
     };
     let unsigned = if *unsigned > 0 {
-        format!("; {unsigned} lines behind the last checkpoint")
+        format!("; {unsigned} lines after the last checkpoint")
     } else {
         String::new()
     };

@@ -32,8 +32,8 @@ pub(super) struct BackupArgs {
     command: Option<BackupCommand>,
     #[command(flatten)]
     access: AccessArgs,
-    /// File to write, which must not exist yet; or a directory, in which the file is named by the
-    /// time
+    /// File to write, which must not exist yet; or a directory, in which the file is named after
+    /// the current time
     #[arg(long, value_name = "FILE|DIR", required = true)]
     to: Option<PathBuf>,
     /// After a good backup into a directory, delete all but this many of the files that were named
@@ -72,7 +72,7 @@ const EXAMPLES: &str = "Examples:
   consigner cluster backup --profile backup --to /var/backups/consigner --keep 30 --passphrase-file backup.pass
   consigner cluster backup verify backup.consigner --passphrase-file backup.pass --key-file cluster/sealing.key
 
-The file holds sealed keys, histories and policy; no key in the clear. To sign with its keys one needs the passphrase and
+The file holds sealed keys, histories and the policy, but no plaintext keys. To sign with its keys one needs the passphrase and
 what the cluster's sealer needs (key file, KMS, Vault): keep those elsewhere. The cluster keeps signing meanwhile.
 Exit codes: 0 the backup is good, 1 it is not, 2 usage.";
 

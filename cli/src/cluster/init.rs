@@ -120,7 +120,8 @@ async fn form_without_retry(
     match existing(client, members).await {
         Ok(Some(found)) => Ok(found),
         Err(error) if all_must_answer => Err(failed(format!(
-            "{}. It may hold a cluster, so none is formed: start every node, then repeat",
+            "{}. That node may already belong to a cluster, so none is formed: start every node, \
+             then retry",
             one_line(&error)
         ))),
         Ok(None) | Err(_) => Ok(Outcome::Formed(admin::initialise(client, members).await?)),

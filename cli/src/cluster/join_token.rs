@@ -21,7 +21,7 @@ use std::time::Duration;
 pub(super) struct JoinTokenArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Id of the node that may join with it, once
+    /// Id of the node that may join with this single-use token
     #[arg(long, value_name = "ID", required_unless_present_any = ["list", "revoke"])]
     #[arg(conflicts_with_all = ["list", "revoke"])]
     id: Option<u64>,

@@ -25,7 +25,7 @@ struct NewNode {
         hide_default_value = true
     )]
     api_url: String,
-    /// How long it may take to catch up before it is removed again
+    /// How long the node may take to catch up before it is removed again
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = seconds)]
     catch_up: Duration,
     /// Retry this long (90s, 10m) while it is still starting, or the cluster is unavailable
@@ -46,7 +46,7 @@ pub(super) struct AddArgs {
     peer_addr: String,
     #[command(flatten)]
     new: NewNode,
-    /// Keep it a learner, which replicates the log but does not vote
+    /// Keep the node as a learner, which replicates the log but does not vote
     #[arg(long)]
     no_promote: bool,
 }
@@ -96,7 +96,7 @@ pub(super) struct PromoteArgs {
     /// Id of the learner; several are promoted in one step
     #[arg(long, value_name = "ID", required = true, value_delimiter = ',')]
     id: Vec<u64>,
-    /// How long it may take to catch up
+    /// How long the node may take to catch up
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = seconds)]
     catch_up: Duration,
 }
@@ -207,7 +207,10 @@ pub(super) async fn replace(args: &ReplaceArgs) -> CommandResult {
         id: args.id,
         with: args.new.member(args.with, args.peer_addr.clone(), true),
     };
-    let summary = format!("node {} votes, node {} is out", args.with, args.id);
+    let summary = format!(
+        "node {} is now a voter, node {} was removed",
+        args.with, args.id
+    );
 
     change_within(
         args.new.wait,
@@ -245,7 +248,7 @@ pub(super) async fn move_to(args: &MoveArgs) -> CommandResult {
 }
 
 pub(super) async fn remove(args: &RemoveArgs) -> CommandResult {
-    let summary = format!("node {} is out; its id is never used again", args.id);
+    let summary = format!("node {} was removed; its id cannot be reused", args.id);
     change(
         &args.access,
         path::MEMBERS_REMOVE,
@@ -305,7 +308,7 @@ fn describe(membership: &MembershipChange) -> String {
         format!("; learners {}", list(&membership.learners))
     };
     let leader = if membership.leader == 0 {
-        "nobody leads yet".to_owned()
+        "no leader yet".to_owned()
     } else {
         format!("node {} leads", membership.leader)
     };
@@ -341,6 +344,6 @@ mod tests {
             "voters 1, 2, 3; learners 4; node 2 leads"
         );
         membership.leader = 0;
-        assert!(describe(&membership).ends_with("; nobody leads yet"));
+        assert!(describe(&membership).ends_with("; no leader yet"));
     }
 }

@@ -21,8 +21,8 @@ use std::time::{Duration, Instant};
 pub(super) struct StatusArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Add the facts of the status page, and refresh every second until ctrl-c; with --json one
-    /// line each time
+    /// Also show the details from the status page, and refresh every second until ctrl-c; with
+    /// --json one line each time
     #[arg(long)]
     watch: bool,
     /// First wait up to this long (90s, 10m) until every member is ready, as between the restarts
@@ -450,7 +450,8 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
         let closed = node.description.keys_waiting;
         let all = node.keys;
         lines.push(format!(
-            "warning: node {id}: {closed} of {all} keys are closed; it answers 503 for them"
+            "warning: node {id}: {closed} of {all} keys are not decrypted; requests for them get \
+             a 503"
         ));
     }
 
@@ -459,7 +460,7 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
         .filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
     lines.extend(
         Sealing::disagreement(sealings)
-            .map(|what| format!("warning: {what}; give all the same keys.sealer")),
+            .map(|what| format!("warning: {what}; configure the same keys.sealer on all nodes")),
     );
 
     let versions: BTreeSet<&str> = nodes.iter().map(|node| node.version.as_str()).collect();

@@ -59,8 +59,8 @@ macro_rules! checks {
 
 checks! {
     CONFIG_VALID: "config.valid", Files, "The configuration would start a node";
-    GENERATION: "keys.generation", Keys, "Keys from good randomness";
-    ROTATION: "keys.rotation", Keys, "Rotation of the keys that seal";
+    GENERATION: "keys.generation", Keys, "Keys generated with secure randomness";
+    ROTATION: "keys.rotation", Keys, "Rotation of master and data keys";
     SEALER: "keys.sealer", Keys, "Keys in a vault";
     AT_REST: "keys.at-rest", Keys, "Encryption at rest";
     CREDENTIALS: "keys.credentials", Keys, "Roles or environment instead of literals";
@@ -74,7 +74,7 @@ checks! {
     TLS_FILES: "tls.files", Transit, "Certificates, keys and lists can be used";
     LIFETIMES: "tls.lifetimes", Transit, "Certificate lifetimes";
     NAMES: "tls.names", Transit, "Certificates name the node";
-    SEPARATE_CAS: "tls.separate-cas", Transit, "CAs of their own for clients, admins, peers";
+    SEPARATE_CAS: "tls.separate-cas", Transit, "Separate CAs for clients, admins, peers";
     REVOCATION: "tls.revocation", Transit, "Certificates can be revoked";
     ARCHIVE: "tls.archive", Transit, "Postgres over verified TLS";
     BIND: "access.bind", Access, "Narrow bind addresses and address allowlists";

@@ -50,7 +50,7 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
         Err(error) => {
             let result = CheckResult::fail(
                 one_line(&error),
-                "name endpoints of running nodes, with a certificate that may administrate",
+                "specify endpoints of running nodes, and a certificate with admin rights",
             );
             return ClusterFindings {
                 policy: None,

@@ -24,7 +24,7 @@ pub fn node_on(host: &Host, node: &NodeSetup, pid: Option<u32>) -> Vec<Finding> 
     let volume = match node.data_dir() {
         Some(dir) if is_in_memory(dir) => CheckResult::fail(
             format!(
-                "{} lies in memory (tmpfs or ramfs): a restart forgets what was signed",
+                "{} lies in memory (tmpfs or ramfs): the signing history is lost on a restart",
                 dir.display()
             ),
             "a directory on a disk",

@@ -27,7 +27,7 @@ pub fn text(report: &DoctorReport, all: bool, colour: bool) -> String {
     let summary = report.summary;
     lines.push(String::new());
     lines.push(format!(
-        "{}: {} passed, {} warnings, {} failed, {} not looked at",
+        "{}: {} passed, {} warnings, {} failed, {} skipped",
         report.subject, summary.pass, summary.warn, summary.fail, summary.skip
     ));
     if !all {
@@ -128,7 +128,7 @@ WARN  Swap off or encrypted (host.swap) [machine]
       swap on /dev/sda2
       fix: swapoff
 
-c.yaml: 2 passed, 1 warnings, 0 failed, 0 not looked at";
+c.yaml: 2 passed, 1 warnings, 0 failed, 0 skipped";
         assert_eq!(text(&report(), true, false), expected);
     }
 
@@ -139,7 +139,7 @@ WARN  Swap off or encrypted (host.swap) [machine]
       swap on /dev/sda2
       fix: swapoff
 
-c.yaml: 2 passed, 1 warnings, 0 failed, 0 not looked at
+c.yaml: 2 passed, 1 warnings, 0 failed, 0 skipped
 --all shows every check.";
         assert_eq!(text(&report(), false, false), expected);
     }

@@ -38,8 +38,9 @@ impl ExportSummary {
     pub(super) fn gap(&self) -> Option<String> {
         let from = self.complete_from.as_deref().filter(|from| *from != "1")?;
         Some(format!(
-            "node {} has every record from log index {from} on; of what was signed before, the file has the maxima of \
-             each validator. Another node may have more: name it with --endpoint",
+            "node {} has every record from log index {from} on; for earlier signatures, the file \
+             has only each validator's highest slot and epochs. Another node may have more: name \
+             it with --endpoint",
             self.node
         ))
     }

@@ -51,7 +51,8 @@ pub(super) struct ImportArgs {
     #[cfg(feature = "postgres")]
     #[command(flatten)]
     db: web3signer::DbArgs,
-    /// Adopt Web3Signer's high watermark even if the cluster holds keys, which it then stops too
+    /// Adopt Web3Signer's high watermark even if the cluster holds keys; it then applies to those
+    /// keys too
     #[cfg(feature = "postgres")]
     #[arg(long, requires = "web3signer_db")]
     high_watermark: bool,
@@ -73,9 +74,7 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
     }
 
     if report.data.is_empty() {
-        output::complain(
-            "WARNING: the file names no validator: nothing is known of what any has signed",
-        );
+        output::complain("WARNING: the file names no validator: it provides no signing history");
     }
     if let unrecorded @ 1.. = unrecorded(&report) {
         output::complain(&format!(

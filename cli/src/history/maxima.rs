@@ -168,7 +168,7 @@ fn raise_marks(known: &mut Marks, marks: Marks) {
 pub(crate) fn parse<T: std::str::FromStr>(text: &str) -> Result<T> {
     text.parse()
         .ok()
-        .with_context(|| format!("the cluster's answer is not understood: {text:?}"))
+        .with_context(|| format!("cannot parse the cluster's response: {text:?}"))
 }
 
 #[cfg(test)]

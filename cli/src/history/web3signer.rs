@@ -188,8 +188,8 @@ pub(crate) fn database_warnings(records: &SignerRecords, epochs_max: u64) -> Vec
         epochs_behind(records, time::now_secs()).filter(|epochs| *epochs > epochs_max)
     {
         warnings.push(format!(
-            "the newest attestation in the database is {epochs} epochs old: if this is a copy or a restored backup, \
-             what was signed since is not in it"
+            "the newest attestation in the database is {epochs} epochs old: if this is a copy or \
+             a restored backup, it lacks everything signed since then"
         ));
     }
 

@@ -82,9 +82,10 @@ impl Issuers {
         for (ca, authority) in &self.authorities {
             if first_to_distrust(holders, *ca, authority, batch).is_some() {
                 output::complain(&format!(
-                    "warning: the {0}' CA is a new one, and nobody trusts it yet. A running cluster signs nothing from \
-                     the first new folder that you hand out until the last. To avoid that, bring back your copy of this \
-                     directory and follow docs/runbooks/replace-a-ca.md",
+                    "warning: the {0}' CA is a new one, and nobody trusts it yet. A running \
+                     cluster stops signing once you deploy the first new folder, until you have \
+                     deployed the last one. To avoid that, bring back your copy of this directory \
+                     and follow docs/runbooks/replace-a-ca.md",
                     ca.name()
                 ));
             }
@@ -105,7 +106,7 @@ impl Issuers {
         let authority = self
             .authorities
             .get(&holder.issuer)
-            .context("its CA is not open")?;
+            .context("its CA is not loaded")?;
         place(
             holder,
             key,

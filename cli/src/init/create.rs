@@ -43,7 +43,7 @@ pub(super) struct CreateArgs {
     #[arg(long, value_name = "NAME|FILE", required = true)]
     network: Option<String>,
     /// 1, 3, 5 or 7 nodes, comma-separated: DNS name or IP address; the API's port (9000; peers and
-    /// metrics take the next two); the address to listen on, if it is another
+    /// metrics take the next two); the address to listen on, if different
     #[arg(long = "host", alias = "hosts", value_name = "HOST[:PORT][=IP]", required = true, num_args = 1..)]
     #[arg(value_delimiter = ',', value_parser = Host::parse_node)]
     hosts: Vec<Host>,
@@ -103,7 +103,7 @@ struct SealerArgs {
     /// Seal with this AWS KMS key (id, ARN or alias) instead of a key file
     #[arg(long, value_name = "KEY", value_parser = one_line_of_text, conflicts_with = "vault_transit")]
     aws_kms: Option<String>,
-    /// Its region [default: that of the ARN]
+    /// Region of the KMS key [default: that of the ARN]
     #[arg(long, value_name = "REGION", value_parser = one_line_of_text, requires = "aws_kms")]
     aws_region: Option<String>,
     /// Seal with the transit engine of this Vault server instead of a key file

@@ -72,8 +72,9 @@ pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> Co
             if master_keys.contains(&file) && path.exists() && batch::read_bytes(&path)? != content
             {
                 return Err(usage(format!(
-                    "{file} is a master key, and differs from its copy in {}, which may be the only one left. Copy that \
-                     back, and give a new key a new name",
+                    "{file} is a master key, and differs from its copy in {}, which may be the \
+                     only one left. Restore it from that copy, and use a new file name for a new \
+                     key",
                     path.display()
                 )));
             }

@@ -142,7 +142,7 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
     let id = args.id.unwrap_or(last.saturating_add(1));
     if id <= last {
         return Err(usage(format!(
-            "--id {id}: an id is used once, so give one above {last}"
+            "--id {id}: node ids cannot be reused, so give one above {last}"
         )));
     }
 

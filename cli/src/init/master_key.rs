@@ -30,8 +30,9 @@ pub(super) fn add(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     check_is_managed(plan)?;
     if let [current, _, ..] = plan.master_keys.as_slice() {
         return Err(usage(format!(
-            "the change to {current} is not finished, so no further key is made. Restart the nodes with their folders, \
-             then run `consigner keys rewrap` and `consigner init update --drop-old-master-keys`"
+            "the change to {current} is not finished, so another master key cannot be created \
+             yet. Restart the nodes with their folders, then run `consigner keys rewrap` and \
+             `consigner init update --drop-old-master-keys`"
         )));
     }
 
@@ -68,7 +69,7 @@ pub(super) async fn drop_old(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     let result = keys::data_keys(&admin_client(plan, plan.first_admin(), dir)?).await;
     let data_keys = result.map_err(|error| {
         failed(format!(
-            "the cluster cannot say whether it still needs the old master key: {}",
+            "could not check whether the cluster still needs the old master key: {}",
             one_line(&error)
         ))
     })?;

@@ -133,7 +133,7 @@ impl Plan {
             .map_err(|error| unreadable(dir, &error))?;
         serde_json::from_str(&text).map_err(|error| {
             usage(format!(
-                "{} is damaged: {error}. Take it from a backup",
+                "{} is damaged: {error}. Restore it from a backup",
                 file.display()
             ))
         })

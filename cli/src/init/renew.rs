@@ -40,7 +40,7 @@ pub(super) struct RenewArgs {
     /// ca/GROUP-next.key
     #[arg(long, value_name = "GROUP", group = "ca_step", conflicts_with = "days")]
     add_ca: Option<Ca>,
-    /// Issue the group's certificates by the CA that was added
+    /// Issue the group's certificates from the CA added with --add-ca
     #[arg(long, value_name = "GROUP", group = "ca_step")]
     switch_ca: Option<Ca>,
     /// Stop trusting the group's old CA, and delete it
@@ -195,7 +195,7 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
     let (plan, _lock) = Plan::open(dir)?;
     if plan.days.is_some() {
         return Err(usage(format!(
-            "{} has CAs of its own, and no requests: use `consigner init renew`",
+            "{} uses generated CAs, not certificate requests: use `consigner init renew`",
             dir.display()
         )));
     }

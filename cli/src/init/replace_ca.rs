@@ -143,7 +143,7 @@ pub(super) fn drop(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
 fn open_next(ca: Ca, dir: &Path) -> CommandResult<Authority> {
     let [cert_file, key_file] = ca.next_files().map(|file| dir.join(file));
     let advice = format!(
-        "Correct {} and {}, or delete both to have a CA made",
+        "Correct {} and {}, or delete both to generate a new CA",
         cert_file.display(),
         key_file.display()
     );

@@ -72,8 +72,9 @@ pub(super) fn revoke(plan: &Plan, name: &str, batch: &mut Batch) -> CommandResul
 
     if certificates.is_empty() {
         return Err(usage(format!(
-            "--revoke {name}: no certificate of that name is out of use. Give it another key first, with `consigner init \
-             renew --new-key {name}`, or take it out with --retire or --remove"
+            "--revoke {name}: there is no replaced or retired certificate of that name. Replace \
+             its key first, with `consigner init renew --new-key {name}`, or take it out with \
+             --retire or --remove"
         )));
     }
 

@@ -58,12 +58,12 @@ impl Steps<'_> {
         rows.extend(
             until
                 .as_ref()
-                .map(|_| row("ca", "the CAs' keys; they belong on no node")),
+                .map(|_| row("ca", "the CAs' keys; never copy them to a node")),
         );
         if matches!(plan.sealer, Sealer::Local) {
             rows.push(row(
                 SEALING_KEY,
-                "back it up: without it no validator key and no backup opens",
+                "back it up: without it, validator keys and backups cannot be decrypted",
             ));
         }
         output::print_table(&["WRITTEN", "FOR"], rows);
@@ -113,8 +113,9 @@ impl Steps<'_> {
             )
         });
         step(
-            "Have each request signed with its names and extensions, and save NAME.pem (leaf first, then intermediate \
-             CAs)\nbeside NAME.csr. Put the CAs' certificates where this list says; the nodes' CA should sign nobody else.",
+            "Have each request signed with its names and extensions, and save NAME.pem (leaf \
+             first, then intermediate CAs)\nbeside NAME.csr. Put the CAs' certificates where this \
+             list says; the nodes' CA should issue only node certificates.",
             requests,
         );
         step("Then put them into the folders:", [self.collect_command()]);
@@ -490,15 +491,17 @@ impl Steps<'_> {
         ));
 
         step(
-            "Stop every old node for good: two clusters with the same keys get them slashed. On a host that is used again,\n\
-             move /etc/consigner and the contents of /var/lib/consigner away. Erase no disk before the new cluster signs.",
+            "Stop every old node for good: two clusters with the same keys get them slashed. On \
+             a host that is used again,\nmove /etc/consigner and the contents of \
+             /var/lib/consigner away. Keep the old disks until the new cluster is signing.",
             [],
         );
 
         step(
-            "With Consigner installed on each host, restore the first node. Put in your backup and its passphrase file, and\n\
-             add every other source that is left (consigner cluster restore --help). The backup's policy comes back with\n\
-             everybody that it admitted: if somebody was shut out since, give the right one with --policy.",
+            "With Consigner installed on each host, restore the first node. Fill in your backup \
+             and its passphrase file, and\nadd every other source that is left (consigner cluster \
+             restore --help). The backup's policy comes back with\nevery client that it allowed: \
+             if you have revoked access since, pass the current policy with --policy.",
             self.restore_commands(first),
         );
 

@@ -117,7 +117,10 @@ pub(super) fn main(args: &ImageArgs) -> CommandResult {
     });
     output::line(&match pcr8.zip(expires) {
         Some((pcr8, expires)) => {
-            format!("PCR8 {pcr8}\nthe image starts until {expires}, when its certificate expires")
+            format!(
+                "PCR8 {pcr8}\nthe image can be started until {expires}, when its certificate \
+                 expires"
+            )
         }
         None => "PCR8 none: the image is not signed".to_owned(),
     });

@@ -17,14 +17,14 @@ pub(super) struct RunArgs {
     /// Socket to listen on; without it, the socket is standard input, as systemd passes it
     #[arg(long, value_name = "PATH")]
     listen: Option<PathBuf>,
-    /// File with its own record of what it has signed; created if it is missing
+    /// File in which the keyholder records what it has signed; created if it is missing
     #[arg(long, value_name = "FILE")]
     watermarks: PathBuf,
     /// Key file of the local sealer, so that the node needs none; keys are then sealed under no
     /// other master key
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Security module that attests it: /dev/nsm, or the socket of a test device
+    /// Security module that attests the keyholder: /dev/nsm, or the socket of a test device
     #[arg(long, value_name = "PATH")]
     nsm: Option<PathBuf>,
     /// The settings that an enclave has in its image

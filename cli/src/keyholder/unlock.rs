@@ -223,9 +223,10 @@ impl Unlocker {
         };
         let key = match (is_own, is_needed) {
             (true, _) => "is its own",
-            (false, true) => "is not its own, so it only opens keys",
+            (false, true) => "is not the keyholder's own, so it is used only to decrypt keys",
             (false, false) => {
-                "is not the one that it was started or built with, and opens nothing; check --key-file"
+                "is not the one that the keyholder was started or built with, and opens nothing; \
+                 check --key-file"
             }
         };
         let keys = match &status.why_closed {

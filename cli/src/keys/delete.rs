@@ -96,7 +96,10 @@ fn print(args: &DeleteArgs, public_keys: &[PublicKey], deletion: &Deletion) {
     });
     output::print_table(&["VALIDATOR", "STATUS", "MESSAGE"], rows);
     if let Some(file) = &args.slashing_protection_out {
-        output::line(&format!("{}: what they have signed", file.display()));
+        output::line(&format!(
+            "{}: signing history of these keys",
+            file.display()
+        ));
     }
 }
 

@@ -82,7 +82,8 @@ fn print(report: &IdleReport) {
     }
     if !has_clock {
         output::line(
-            "the chain's genesis time is not known (set genesis-time): the newest attestation stands in for the clock",
+            "the chain's genesis time is not known (set genesis-time): the current epoch is \
+             estimated from the newest attestation",
         );
     }
 }

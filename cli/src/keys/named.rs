@@ -12,7 +12,7 @@ pub(super) struct NamedKeys {
     /// Public keys of validators, comma-separated
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',', required_unless_present_any = ["public_keys", "from_file"])]
     pubkey: Vec<PublicKey>,
-    /// The same without the flag
+    /// Public keys as positional arguments, like --pubkey
     #[arg(value_name = "PUBKEY")]
     public_keys: Vec<PublicKey>,
     /// File with public keys, one per line; # begins a comment

@@ -416,8 +416,9 @@ fn check_master_keys_agree(kind: &str, views: &[View]) -> Result<()> {
         Some(format!("node {node} has {}", sealer_of(view, kind)?.master))
     });
     bail!(
-        "the members disagree on the master key of sealer {kind}: {}; no key was moved: give all the same \
-         keys.sealer.{kind}, restart those that change unless a sealer fails there, and repeat the command",
+        "the members disagree on the master key of sealer {kind}: {}; no key was moved: \
+         configure the same keys.sealer.{kind} on all nodes, restart the changed nodes (except \
+         any on which a sealer is failing), and repeat the command",
         lines.collect::<Vec<_>>().join(", ")
     )
 }

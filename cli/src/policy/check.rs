@@ -146,7 +146,7 @@ fn sentence(checked: &PolicyChecked) -> String {
                 .as_deref()
                 .map(|caveat| format!(", {caveat}"))
                 .unwrap_or_default();
-            format!("allowed: client {client} has it through role {role}{caveat}")
+            format!("allowed: client {client} has this permission through role {role}{caveat}")
         }
         PolicyChecked { allowed: true, .. } => "allowed".to_owned(),
         PolicyChecked {
@@ -221,7 +221,7 @@ mod tests {
         };
         assert_eq!(
             sentence(&allowed),
-            "allowed: client vc has it through role r"
+            "allowed: client vc has this permission through role r"
         );
         assert!(
             operation("attestation")

@@ -18,7 +18,7 @@ const EXAMPLES: &str = "Examples:
   consigner policy show --dir cluster > policy.yaml
   consigner policy show --endpoint https://node2:9000 --ca ca.pem --cert admin.pem --key admin-key.pem --json
 
-The document is that of the first node that answers, written out canonically: comments of the original are lost.";
+Prints the policy from the first node that answers, in canonical form: the original's comments are lost.";
 
 pub(super) async fn main(args: &ShowArgs) -> CommandResult {
     let current = args.access.admin()?.get(path::POLICY).await?;

@@ -146,7 +146,7 @@ async fn create(args: &CreateArgs) -> CommandResult {
         files::create(file, format!("{}\n", token.0).as_bytes(), files::SECRET).with_context(
             || {
                 format!(
-                    "revoke token {id} and make another: {} cannot be written",
+                    "revoke token {id} and create a new one: {} cannot be written",
                     file.display()
                 )
             },

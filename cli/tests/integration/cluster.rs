@@ -129,7 +129,7 @@ fn a_development_cluster_grows_and_its_members_are_changed() {
     let (code, stdout, stderr) = cluster(dir, &["remove", "--id", "3"]);
     assert_eq!(code, 0, "{stdout}{stderr}");
     assert!(
-        stdout.contains("node 3 is out") && stdout.contains("warning: 2 voters"),
+        stdout.contains("node 3 was removed") && stdout.contains("warning: 2 voters"),
         "{stdout}"
     );
     // The supervisor notices, and updates the file that the commands read.
@@ -392,7 +392,7 @@ fn a_machine_gets_a_new_disk_while_its_endpoint_is_first_in_the_profile() {
 
     let printed = done(dir, &["cluster", "replace", "--id", "1", "--with", "4"]);
     assert!(
-        printed.contains("node 4 votes, node 1 is out: voters 2, 3, 4"),
+        printed.contains("node 4 is now a voter, node 1 was removed: voters 2, 3, 4"),
         "{printed}"
     );
 

@@ -387,7 +387,7 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
         assert_eq!(of("host.memory-lock", "KiB are locked"), "PASS");
         assert_eq!(of("host.core-dumps", ""), "PASS");
         assert_eq!(of("keys.development", "interop keys"), "WARN");
-        assert_eq!(of("access.audit-verified", "lines hold"), "PASS");
+        assert_eq!(of("access.audit-verified", "lines verified"), "PASS");
     }
 
     assert_eq!(

@@ -227,7 +227,10 @@ fn explained(site: &Site, mine: &str, other: &str) {
     );
     assert_eq!(
         (code, stdout.as_str()),
-        (0, "allowed: client ops has it through role operator\n")
+        (
+            0,
+            "allowed: client ops has this permission through role operator\n"
+        )
     );
 
     let (code, _, stderr) = site.policy(

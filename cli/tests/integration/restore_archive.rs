@@ -176,7 +176,7 @@ async fn what_only_the_archive_knows_is_not_signed_again() {
         known,
     )
     .await;
-    refuses(&["--archive", &with], "holds nothing of cluster");
+    refuses(&["--archive", &with], "has no rows for cluster");
 
     postgres.sql(
         "postgres",

@@ -495,7 +495,7 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
     cluster.restart(1, "{key-file: ../new.key}", true).await;
     let printed = cluster.run(&["cluster", "status"]).1;
     assert!(
-        printed.contains("node 1: 3 of 6 keys are closed") && !printed.contains("disagree"),
+        printed.contains("node 1: 3 of 6 keys are not decrypted") && !printed.contains("disagree"),
         "{printed}"
     );
 

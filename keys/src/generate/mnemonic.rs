@@ -23,7 +23,7 @@ impl Mnemonic {
     pub fn generate() -> Result<Self, Error> {
         let mut entropy = Zeroizing::new([0_u8; ENTROPY_BYTES]);
         getrandom::fill(entropy.as_mut_slice())
-            .context("the operating system gives no random bytes")?;
+            .context("cannot get random bytes from the operating system")?;
 
         // The entropy has a valid BIP-39 length, so this cannot fail.
         bip39::Mnemonic::from_entropy(entropy.as_slice())

@@ -11,8 +11,9 @@ pub enum Refusal {
     #[error("a connection to the keyholder did not complete its TLS handshake")]
     Handshake,
     #[error(
-        "the keyholder serves another node key, the first that it saw; restart it if this node's data directory is new, \
-         and otherwise find out who connects to it"
+        "the keyholder serves another node key, the first one that connected; restart the \
+         keyholder if this node's data directory is new, and otherwise find out who else connects \
+         to it"
     )]
     ForeignNode,
     #[error("a frame between node and keyholder was truncated")]
@@ -43,11 +44,11 @@ pub enum Refusal {
     #[error("data key {} is not open in the keyholder", hex::encode(.0))]
     DataKeyClosed([u8; 16]),
     #[error(
-        "the keyholder seals keys only under the master key that it was started or built with; make that one \
-         keys.sealer.use, then run `consigner keys rewrap`"
+        "the keyholder seals keys only under the master key that it was started or built with; \
+         set keys.sealer.use to that key's sealer, then run `consigner keys rewrap`"
     )]
     ForeignMasterKey,
-    #[error("a key does not open in the keyholder: it was altered, or is another cluster's")]
+    #[error("the keyholder cannot decrypt a key: it was altered, or belongs to another cluster")]
     Damaged,
     #[error(
         "a secret was encrypted for another keyholder, or for this one before its restart; send it again"

@@ -115,10 +115,10 @@ impl KeyLoaderStatus {
         });
 
         let failed_message = || {
-            let reason = self.failure.as_deref().unwrap_or("the log says why");
+            let reason = self.failure.as_deref().unwrap_or("see the log for details");
             (self.failed_keys > 0).then(|| {
                 format!(
-                    "{} keys of the cluster do not open here: {reason}",
+                    "this node cannot decrypt {} of the cluster's keys: {reason}",
                     self.failed_keys
                 )
             })
@@ -454,7 +454,7 @@ impl KeyLoader {
             }
             Err(error) => {
                 metrics::counter!("consigner_keys_not_opened_total").increment(1);
-                tracing::error!(validator = %sealed.public_key, %error, "a key of the cluster does not open here");
+                tracing::error!(validator = %sealed.public_key, %error, "this node cannot decrypt one of the cluster's keys");
                 if !self.keyring.is_usable(&sealed.public_key) {
                     index.failed(sealed.public_key, error);
                 }

@@ -82,7 +82,7 @@ impl KeyLoader {
                         sealer = record.sealer,
                         why = reason,
                         again_s,
-                        "a data key does not open"
+                        "cannot unwrap a data key"
                     );
                 }
             }

@@ -51,7 +51,7 @@ pub(super) fn create(path: &Path) -> Result<(), KeyFileError> {
     let mut key = Zeroizing::new([0_u8; 32]);
     getrandom::fill(key.as_mut_slice()).map_err(|cause| {
         KeyFileError::Unusable(format!(
-            "the operating system gives no random bytes: {cause}"
+            "cannot get random bytes from the operating system: {cause}"
         ))
     })?;
 

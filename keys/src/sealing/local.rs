@@ -93,9 +93,10 @@ impl LocalSealer {
     pub fn warning(&self) -> Option<String> {
         (!self.current.is_plain()).then(|| {
             format!(
-                "{} has a byte-order mark, is UTF-16 or has a second line, and all its bytes are the passphrase: keep a \
-                 copy of this very file. To change that, name a file with one line of plain UTF-8, put this one into \
-                 previous-passphrase-files, and run `consigner keys rewrap`",
+                "{} has a byte-order mark, is UTF-16 or has a second line, and all its bytes are \
+                 the passphrase: keep an exact copy of this file. To change that, configure a \
+                 file with one line of plain UTF-8, list this one in previous-passphrase-files, \
+                 and run `consigner keys rewrap`",
                 self.current.path.display()
             )
         })

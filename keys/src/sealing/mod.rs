@@ -199,7 +199,7 @@ pub(crate) fn unseal_with(
     };
 
     SecretKey::from_bytes(&secret)
-        .with_context(|| format!("what was sealed for {public_key} is not a secret key"))
+        .with_context(|| format!("the data sealed for {public_key} is not a secret key"))
 }
 
 pub(crate) fn missing_data_key(sealed: &SealedKey) -> Error {

@@ -47,7 +47,7 @@ impl Definitions {
         Self::read_file(&path).map_err(|error| {
             let error = one_line(&error);
             SourceError::Invalid(format!(
-                "cannot use {}, which says what validators are disabled: {error}",
+                "cannot use {}, which lists the disabled validators: {error}",
                 path.display()
             ))
         })

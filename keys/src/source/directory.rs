@@ -92,7 +92,8 @@ impl DirectorySource {
             (candidates.first_mut(), scan.loose_keystores.first())
         {
             first.warnings.push(Warning::Other(format!(
-                "{} keystore(s) can be read by others, {} (mode {mode:03o}) first: chmod 600 them",
+                "{} keystore(s) can be read by others, starting with {} (mode {mode:03o}): chmod \
+                 600 them",
                 scan.loose_keystores.len(),
                 path.display()
             )));

@@ -42,8 +42,8 @@ pub enum SourceError {
     )]
     Disabled(PathBuf),
     /// Another signer has locked the keystore.
-    #[error("another signer runs with this key, as {} shows: stop it, export its history, then import \
-             again with that{hint}", lock.display())]
+    #[error("another signer runs with this key, as {} shows: stop it, export its history, then \
+         import again with that history{hint}", lock.display())]
     InUse {
         /// The path of the lock.
         lock: PathBuf,

@@ -697,7 +697,7 @@ fn definitions_that_cannot_be_read_are_an_error_of_the_source() {
         assert!(
             error
                 .to_string()
-                .contains(&format!("are disabled: {reason}")),
+                .contains(&format!("the disabled validators: {reason}")),
             "{error}"
         );
     }

@@ -125,7 +125,7 @@ async fn serve_http(
         why = close(connection, activity, timeouts, &shared.limits) => why,
         // The connection was evicted from its slot, so a request that starts now must not keep it
         // open.
-        () = async { slot.evicted().await; sleep(CLOSE_GRACE).await } => Some("others waited".to_owned()),
+        () = async { slot.evicted().await; sleep(CLOSE_GRACE).await } => Some("evicted to make room for other connections".to_owned()),
     }
 }
 

@@ -181,7 +181,7 @@ fn refuse(error: HeaderError) -> Refused {
 }
 
 fn broken(error: io::Error) -> Refused {
-    Refused::because(format!("PROXY header broke off: {error}"))
+    Refused::because(format!("incomplete PROXY header: {error}"))
 }
 
 /// Whether a header with these bytes would be accepted.

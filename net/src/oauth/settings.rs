@@ -63,7 +63,10 @@ impl OAuth {
             return refuse("issuer", "it is empty");
         }
         if self.audiences.is_empty() || self.audiences.iter().any(String::is_empty) {
-            return refuse("audience", "one is needed, and none may be empty");
+            return refuse(
+                "audience",
+                "at least one is required, and none may be empty",
+            );
         }
         if self.leeway > LEEWAY_MAX {
             return refuse("leeway", &format!("more than {LEEWAY_MAX:?}"));

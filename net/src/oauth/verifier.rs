@@ -252,7 +252,7 @@ impl TokenVerifier {
                 issuer,
                 reason,
                 is_usable,
-                "the issuer's keys were not renewed: the old ones stay in use"
+                "could not refresh the issuer's keys; the old ones stay in use"
             );
         }
         *last = Some(reason);

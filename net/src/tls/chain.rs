@@ -46,7 +46,7 @@ pub fn verify_chain(chain: &Path, ca: &Path, side: Side) -> Result<(), TlsError>
 
     let refused = |error| {
         format!(
-            "whoever trusts {} refuses {} ({error})",
+            "a peer that trusts the CA bundle {} refuses {} ({error})",
             ca.display(),
             chain.display()
         )

@@ -83,7 +83,7 @@ fn system_roots() -> Result<Arc<RootCertStore>, TlsError> {
 
     if roots.is_empty() {
         return Err(TlsError::Unusable(
-            "the system has no usable CA certificate: name a bundle".to_owned(),
+            "the system has no usable CA certificate: specify a CA bundle".to_owned(),
         ));
     }
     Ok(Arc::new(roots))

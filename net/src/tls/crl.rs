@@ -412,7 +412,8 @@ fn warn_about_cas_without_list(authorities: &Authorities, lists: &[Crl]) {
             let subject = parsed.subject().to_string();
             tracing::warn!(
                 subject,
-                "no revocation list of this CA: every certificate below it is refused; add its list"
+                "this CA has no revocation list, so every certificate issued under it is \
+                 refused; add its list"
             );
         }
     }

@@ -169,7 +169,7 @@ impl DatabaseArchive {
             .into_iter()
             .find(|archived| archived.cluster_id == cluster_id);
         let archived = archived.ok_or_else(|| {
-            ArchiveAccessError::Away("the database holds nothing of this cluster".to_owned())
+            ArchiveAccessError::Away("the database has no records of this cluster".to_owned())
         })?;
 
         if let Some(cursor) = cursor {
@@ -189,8 +189,8 @@ fn check_head_covers_cursor(
     let head_index = head.map_or(0, |head| head.index);
     if head_index < cursor.index {
         return Err(format!(
-            "the database holds rows up to log index {head_index} only, and had confirmed them up to {}; see `consigner archive \
-             status`",
+            "the database holds rows up to log index {head_index} only, although it had earlier \
+             confirmed rows up to {}; see `consigner archive status`",
             cursor.index
         ));
     }
@@ -198,7 +198,7 @@ fn check_head_covers_cursor(
     let chains_differ =
         head.is_some_and(|head| head.index == cursor.index && head.chain != cursor.chain);
     if chains_differ {
-        Err("the database holds another content than was written to it".to_owned())
+        Err("the database's content differs from what was written to it".to_owned())
     } else {
         Ok(())
     }
@@ -382,7 +382,7 @@ mod tests {
         assert!(
             check_head_covers_cursor(&cursor, Some(&other))
                 .unwrap_err()
-                .contains("another content")
+                .contains("content differs")
         );
     }
 }

@@ -301,8 +301,8 @@ fn check_not_ahead(head: &ArchiveCursor, applied: u64) -> Result<(), ArchiveErro
         return Ok(());
     }
     Err(ErrorKind::Conflict.error(format!(
-        "the archive is ahead of the cluster: at log index {}, the cluster at {applied}; another cluster with the same id \
-         writes there, or this one lost its log",
+        "the archive is ahead of the cluster: at log index {}, the cluster at {applied}; either \
+         another cluster with the same id writes to the archive, or this cluster has lost its log",
         head.index
     )))
 }
@@ -323,9 +323,9 @@ fn waiting_for_members_error(
         .map(|(node, reason)| format!("; node {node} may have some: {reason}"));
 
     ErrorKind::Behind.error(format!(
-        "the archive is at log index {}, the cluster's cursor at {}, and no member that answers has the records of the log \
-         indexes {}{}; the export goes on when all members answer, or at once and with a gap after `consigner archive \
-         backfill --accept-gap`",
+        "the archive is at log index {}, the cluster's cursor at {}, and no member that answers \
+         has the records of the log indexes {}{}; the export resumes once all members answer. To \
+         resume now and leave a gap, run `consigner archive backfill --accept-gap`",
         head.index,
         cursor.index,
         lost_ranges.join(", "),
@@ -347,8 +347,8 @@ fn chain_conflict_error(
     ));
 
     if has_more_rows {
-        error.message += "; if it is a backup that has the rows of an earlier gap, `consigner archive \
-             backfill --accept-gap` continues from it";
+        error.message += "; if the database was restored from a backup that still has the rows of an earlier \
+             gap, run `consigner archive backfill --accept-gap` to continue from it";
     } else if !plan.sources.is_empty() {
         let sources: Vec<String> = plan.sources.iter().map(ToString::to_string).collect();
         error.message += &format!(

@@ -187,7 +187,8 @@ impl SharedStatus {
     pub(super) fn backfilled(&self, head: u64, cursor: u64, rows: u64) {
         counter!(BACKFILLED).increment(rows);
         let reason = format!(
-            "the database had fallen back from log index {cursor} to {head}; {rows} rows were written again"
+            "the database had been rolled back from log index {cursor} to {head}; {rows} rows \
+             were written again"
         );
         tracing::info!(reason, "the archive accepts records again");
 

@@ -212,10 +212,10 @@ async fn check_rules(cluster: &Cluster) -> Result<(), ArchiveError> {
     let lagging_nodes = cluster.members_lacking_rules(required_version).await;
     let lagging_nodes: Vec<String> = lagging_nodes.iter().map(ToString::to_string).collect();
     let reason = format!(
-        "the cluster runs version {current} of its rules, the archive needs {required_version}; nodes that do not know it or \
-         do not answer: {}",
+        "the cluster uses rules version {current}, but the archive needs {required_version}; \
+         nodes that do not support that version or do not answer: {}",
         if lagging_nodes.is_empty() {
-            "none, it is about to be raised".to_owned()
+            "none, so the version will be raised shortly".to_owned()
         } else {
             lagging_nodes.join(", ")
         }

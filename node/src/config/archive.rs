@@ -99,7 +99,7 @@ impl Resolver<'_> {
         self.require(
             !self.is_set(path),
             &legacy_key,
-            format!("set beside {path}, which replaces it: remove it"),
+            format!("cannot be set together with {path}, which replaces it: remove it"),
         );
 
         let count = u32::try_from(self.number::<u64>(&legacy_key)).unwrap_or(u32::MAX);
@@ -181,8 +181,8 @@ impl Resolver<'_> {
 
         if self.switch("archive.postgres.insecure-no-tls") {
             for key in [CA, CERT, KEY] {
-                let message = "set beside archive.postgres.insecure-no-tls: without TLS no certificate is \
-                     used";
+                let message = "cannot be set together with archive.postgres.insecure-no-tls: without TLS \
+                     no certificate is used";
                 self.require(!self.is_set(key), key, message);
             }
             return ServerProof::None;
@@ -194,8 +194,8 @@ impl Resolver<'_> {
             }
         }
 
-        let reason = "the CAs that may issue the server's certificate (only archive.postgres.insecure-no-tls: true does \
-                   without, for a database on this machine)";
+        let reason = "the CAs that may issue the server's certificate (optional only with \
+             archive.postgres.insecure-no-tls: true, for a database on this machine)";
         self.needs(CA, reason);
 
         ServerProof::Tls {
@@ -208,7 +208,7 @@ impl Resolver<'_> {
         const FILE: &str = "archive.postgres.password-file";
         const VARIABLE: &str = "archive.postgres.password-env";
 
-        self.excludes(VARIABLE, FILE, "the password is in one place");
+        self.excludes(VARIABLE, FILE, "choose one source for the password");
         let variable = self
             .optional(VARIABLE, values::variable)
             .map(PasswordSource::Env);

@@ -150,7 +150,7 @@ const MISTAKES: &[(&str, &str, &str)] = &[
     (
         "retention-days: 1, postgres: {%, ca: c}",
         "archive.retention-days",
-        "beside archive.postgres.url",
+        "together with archive.postgres.url",
     ),
     #[cfg(feature = "postgres")]
     (

@@ -196,7 +196,10 @@ impl Resolver<'_> {
         self.require(
             !is_attested_child,
             ADDRESS,
-            format!("a child cannot attest itself; remove {PCR0} and {PCR8}"),
+            format!(
+                "a keyholder that runs as a child process cannot attest itself; remove {PCR0} \
+                 and {PCR8}"
+            ),
         );
 
         Some(KeyholderConfig {

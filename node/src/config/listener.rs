@@ -314,7 +314,8 @@ impl Resolver<'_> {
 
         // Problems with inherited values were already reported for the API.
         if self.is_set(&key("crl")) || self.is_set(&key("known-clients")) {
-            let message = "revocation lists need a CA (client-ca): remove known clients from their file instead";
+            let message = "revocation lists need a CA (client-ca): to revoke a known client, remove it \
+                 from the known-clients file instead";
             self.require(
                 tls.crls.is_empty() || tls.trust.ca().is_some() || tls.admin_ca.is_some(),
                 &key("crl"),
@@ -348,10 +349,7 @@ impl Resolver<'_> {
             [None, None, None, Some(_)] => self.needs(pkcs12, &format!("{password} is set")),
             [found, _, None, None] => {
                 let missing = if found.is_none() { cert } else { key };
-                self.needs(
-                    missing,
-                    &format!("{cert} and {key} are set together, or neither"),
-                );
+                self.needs(missing, &format!("{cert} and {key} must be set together"));
             }
             _ => self.complain(
                 pkcs12,

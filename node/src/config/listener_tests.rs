@@ -143,7 +143,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
         "{cert: a, client-ca: c}",
         "",
         "api.tls.key",
-        "set together, or neither",
+        "must be set together",
     ),
     (
         "{cert: a, key: k, client-ca: c, pkcs12: p, pkcs12-password-file: w}",
@@ -252,7 +252,7 @@ const MISTAKES_BESIDE: &[(&str, &str, &str)] = &[
     (
         "admin: {listen: 127.0.0.1:9004, tls: {cert: c}}",
         "admin.tls.key",
-        "set together, or neither",
+        "must be set together",
     ),
     (
         "token-door: {listen: 127.0.0.1:9004, tls: {pkcs12: p}}",

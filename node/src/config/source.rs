@@ -109,7 +109,7 @@ impl Resolver<'_> {
             );
         }
 
-        self.excludes(FILE, DIRECTORY, "the passwords are in one place");
+        self.excludes(FILE, DIRECTORY, "choose one source for the passwords");
         Some(DirectorySource {
             keystores: self.path(PATH)?,
             passwords: directory.or(file).unwrap_or(Passwords::Beside),
@@ -217,7 +217,7 @@ impl Resolver<'_> {
         let memory_max = self.value("keys.decrypt.memory-max", values::bytes);
 
         let message = format!(
-            "must be at least {} MiB, what one scrypt keystore takes",
+            "must be at least {} MiB, which is the memory needed to decrypt one scrypt keystore",
             DECRYPT_MEMORY_MIN >> 20
         );
         self.require(

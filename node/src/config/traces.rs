@@ -52,7 +52,8 @@ impl Resolver<'_> {
             ca,
             headers_file,
         };
-        let message = "set with an http:// endpoint, which shows no certificate; use https://";
+        let message =
+            "has no effect with an http:// endpoint, which presents no certificate; use https://";
         self.require(traces.ca.is_none() || traces.is_tls(), "traces.ca", message);
 
         Some(traces)

@@ -95,8 +95,8 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
         warnings.push((
             "genesis-validators-root",
             format!(
-                "{root} is that of {owner}, not of {name}, so {name} duties are refused; remove \
-                 the key unless this is a chain of your own"
+                "{root} is the root of {owner}, not of {name}, so {name} duties are refused; \
+                 remove the key unless this is a chain of your own"
             ),
         ));
     }
@@ -126,8 +126,8 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
         warnings.push((
             "genesis-time",
             format!(
-                "{} is when {} began, which is another chain; set the time of this one (`curl \
-             BEACON-NODE/eth/v1/beacon/genesis`)",
+                "{} is the genesis time of {}, which is a different chain; set this chain's \
+                 genesis time (`curl BEACON-NODE/eth/v1/beacon/genesis`)",
                 with_date(configured),
                 owner.name()
             ),
@@ -319,14 +319,14 @@ mod tests {
 
         let (time, message) = loaded("hoodi", mainnet.genesis_validators_root());
         assert!(
-            time == 1_742_213_400 && message.contains("is that of mainnet, not of hoodi"),
+            time == 1_742_213_400 && message.contains("is the root of mainnet, not of hoodi"),
             "{time} {message}"
         );
 
         for (name, root) in [("lukso", None), ("minimal", Some(Root([7; 32])))] {
             let (time, message) = loaded(name, root);
             assert!(
-                time == 1_606_824_023 && message.contains("is when mainnet began"),
+                time == 1_606_824_023 && message.contains("is the genesis time of mainnet"),
                 "{time} {message}"
             );
         }

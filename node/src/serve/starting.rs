@@ -110,8 +110,9 @@ fn stall_advice(phase: Phase, data_dir: &Path) -> String {
         Phase::Log => check(&data_dir.join("log")),
         Phase::Snapshots | Phase::Rebuild => check(&data_dir.join("snapshots")),
         Phase::StateStore => format!(
-            "{}; if they are sound and the next start stops here too, move that directory away and keep it: the \
-             state is rebuilt, but its newest rows for the archive only come back from other members",
+            "{}; if they are intact and the node hangs here again after a restart, move that \
+             directory away and keep it: the node then rebuilds its state, but can recover its \
+             newest archive rows only from other members",
             check(&data_dir.join("state"))
         ),
         Phase::Outbox | Phase::Replay | Phase::Listeners => check(data_dir),

@@ -128,7 +128,8 @@ impl Consensus {
         if response.is_ok_and(|response| response.vote_granted) {
             tracing::info!(
                 term,
-                "took the term from the clock, to outrank the log of an absent voter"
+                "advanced to a Raft term derived from the clock, so that an absent voter cannot \
+                 win an election with its older log"
             );
         }
     }

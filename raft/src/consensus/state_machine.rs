@@ -31,7 +31,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 const UNWRITABLE: &str = "the snapshot cannot be written";
-const STORE_FAILED: &str = "the state store cannot take the snapshot";
+const STORE_FAILED: &str = "the state store failed while saving a snapshot";
 
 /// The log position and membership of the state, stored beside its records. [`codec`] adds the
 /// format version.
@@ -344,8 +344,9 @@ impl StateMachine {
 pub enum ApplyError {
     /// A node whose state differs from the proposer's at the same index (invariant S8) must stop.
     #[error(
-        "state differs from the proposer's: after index {index} the digest here is {here}, there {there}; the majority is \
-         right (`consigner cluster status`): start its nodes with --accept-digest {index}, and replace the other one",
+        "state differs from the proposer's: after index {index} the digest here is {here}, there \
+         {there}; compare the digests in `consigner cluster status`: start the nodes that are in \
+         the majority with --accept-digest {index}, and replace the node that differs",
         index = .0.index, here = .0.here, there = .0.there
     )]
     Divergence(Divergence),

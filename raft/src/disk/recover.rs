@@ -97,8 +97,9 @@ pub fn recover(
         .context("the file `rolled-back` cannot be read")?
     {
         bail!(
-            "{DATA_DIR}: an earlier start found that it was rolled back: {}. If a majority of \
-             the nodes says this, use `consigner cluster restore --survivor DATA_DIR`",
+            "{DATA_DIR}: an earlier run of this node found that it was rolled back: {}. If a \
+             majority of the nodes reports this error, use `consigner cluster restore --survivor \
+             DATA_DIR`",
             reason.trim_end()
         );
     }

@@ -45,7 +45,10 @@ impl DueFloor {
     pub fn open(note: Note, floor_at: FloorAt) -> io::Result<Self> {
         let due = note
             .read()?
-            .map(|body| parse(&body).ok_or_else(|| io::Error::other("it holds no floor")))
+            .map(|body| {
+                parse(&body)
+                    .ok_or_else(|| io::Error::other("the file does not contain a valid floor"))
+            })
             .transpose()?;
         Ok(Self {
             floor_at,

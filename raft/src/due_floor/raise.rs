@@ -107,7 +107,7 @@ impl Cluster {
     }
 
     async fn raise(&self, commands: Vec<Command>) {
-        tracing::warn!("records may be lost: a floor is set before anything is signed");
+        tracing::warn!("records may be lost: setting a floor before signing anything");
         for chunk in commands.chunks(CHUNK) {
             if let Err(error) = self.propose(chunk.to_vec(), RAISE_DEADLINE).await {
                 tracing::warn!(error = one_line(&error), "the floor is not set yet");

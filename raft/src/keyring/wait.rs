@@ -91,7 +91,8 @@ impl Cluster {
             let expiry = Instant::now() + (grace - since_departure);
             if expiry > until {
                 return Err(Unavailable::because(
-                    "a node that has just left the cluster may still serve",
+                    "a node that has just left the cluster may still be signing until its lease \
+                     expires",
                 ));
             }
             tokio::time::sleep_until(expiry).await;
@@ -212,7 +213,10 @@ impl Cluster {
                     );
                     return Ok(false);
                 }
-                Err(error) => format!("may still serve and gives no answer: {}", one_line(&error)),
+                Err(error) => format!(
+                    "does not answer and may still be signing: {}",
+                    one_line(&error)
+                ),
             };
 
             if Instant::now() >= until {

@@ -78,7 +78,7 @@ impl Cluster {
             // A copy of the state might use up the space that the next startup needs.
             if is_full {
                 store.flush_durable()?;
-                bail!("the disk is too full for a copy of the state");
+                bail!("the disk is too full to save the state");
             }
             applied.save(store)
         };

@@ -305,7 +305,7 @@ impl Cluster {
             Err(reason) => reason,
         };
         Some(format!(
-            "node {node} votes, but does not serve yet: {reason}"
+            "node {node} is now a voter, but is not ready to sign yet: {reason}"
         ))
     }
 }
@@ -385,6 +385,7 @@ fn incarnation(hexadecimal: &str) -> Result<[u8; 16], MembershipError> {
         .ok()
         .and_then(|bytes| bytes.try_into().ok());
     decoded.ok_or_else(|| {
-        MembershipRefusal::Rejected("the node reports no incarnation of its disk".to_owned()).into()
+        MembershipRefusal::Rejected("the node did not report a valid disk incarnation".to_owned())
+            .into()
     })
 }

@@ -391,7 +391,7 @@ impl Links {
                 // A refusal from another node or another version.
                 return Ok(());
             }
-            let reason = "the answer does not come from this node".to_owned();
+            let reason = "the answer did not come from the node that was called".to_owned();
             return Err(CallError::Refused {
                 node,
                 status: StatusCode::BAD_GATEWAY,

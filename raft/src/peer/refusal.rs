@@ -74,8 +74,8 @@ pub enum Refusal {
     },
     /// A leader calls a node whose own membership lists it as the only voter.
     #[error(
-        "node {leader} leads this cluster, but the disk of node {here} knows only itself: it is from before the cluster \
-         grew; {}",
+        "node {leader} leads this cluster, but the disk of node {here} lists no other voter: the \
+         disk is from before the cluster grew; {}",
         replacement_advice(*here)
     )]
     Outgrown {
@@ -106,7 +106,8 @@ pub enum Refusal {
     /// The sender was deposed and its log now follows its successor's, so it may send entries that
     /// were never committed.
     #[error(
-        "an append under the vote of node {node} in term {term} comes from a log that ends at {last:?}, after that vote"
+        "an append under the vote of node {node} in term {term} comes from a log that ends at \
+         {last:?}, which a later leader wrote: the sender was deposed"
     )]
     Deposed {
         /// The term of the vote.
@@ -141,7 +142,7 @@ pub enum Refusal {
     /// A leader that lost entries of its own term must not be followed.
     #[error(
         "the log of the leader of term {term} ends at {theirs:?}, although it sent {here:?} in \
-         the same term"
+         the same term: the leader has lost entries"
     )]
     LostLog {
         term: u64,

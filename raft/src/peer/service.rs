@@ -316,7 +316,9 @@ impl PeerService {
             .may_vote_for_or_follow(candidate_last, self.cluster.consensus.wal.last())
         {
             let reason =
-                "this node has just started, and votes only for a log that holds what it may have lost".to_owned();
+                "this node has just started, and votes only for a candidate whose log has the \
+                 entries that this node may have lost"
+                    .to_owned();
             return Err(ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
 
@@ -490,7 +492,9 @@ impl PeerService {
             .may_vote_for_or_follow(append.leader_last, self.cluster.consensus.wal.last())
         {
             let reason =
-                "this node has just started, and follows only a log that holds what it may have lost".to_owned();
+                "this node has just started, and follows only a leader whose log has the entries \
+                 that this node may have lost"
+                    .to_owned();
             return Err(ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
 

@@ -276,7 +276,7 @@ pub enum Settling {
     #[error("has not applied the newest commands yet")]
     Applying,
     /// The index is applied, but the keyring has not caught up yet.
-    #[error("has not opened all keys yet, or is still signing with removed keys")]
+    #[error("has not decrypted all keys yet, or is still signing with removed keys")]
     Keys,
     /// Too many callers are already waiting at that node.
     #[error("has too many callers waiting")]

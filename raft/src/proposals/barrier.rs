@@ -41,7 +41,9 @@ impl Cluster {
             let attempt = Box::pin(self.proposals.barriers.ask(self.ask_commit_index()));
             let attempt = tokio::time::timeout_at(deadline, attempt).await;
 
-            match attempt.unwrap_or_else(|_| Err("no quorum confirmed in time".to_owned())) {
+            match attempt
+                .unwrap_or_else(|_| Err("no quorum confirmed the commit index in time".to_owned()))
+            {
                 Ok(index) => {
                     return self
                         .consensus

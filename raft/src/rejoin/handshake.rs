@@ -381,7 +381,7 @@ impl Cluster {
                 Answer::Expelled
             }
             Err(_) => Answer::HeldBack(
-                "this node could not store the starts that a member reported".to_owned(),
+                "this node could not store the boot IDs that a member reported".to_owned(),
             ),
         }
     }

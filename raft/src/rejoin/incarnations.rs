@@ -73,13 +73,13 @@ pub enum BootRefusal {
     },
     /// The node remembers making fewer calls than this node has received from it.
     #[error(
-        "node {node} resumed from an earlier point of the same start: its machine was rolled \
-         back to a snapshot with its memory; {}",
+        "node {node} resumed from an earlier point in the life of the same process: its machine \
+         was rolled back to a snapshot with its memory; {}",
         replacement_advice(*node)
     )]
     PutBack { node: u64 },
     /// This node's own disk failed.
-    #[error("failed to store a peer's start on disk")]
+    #[error("failed to store a peer's boot ID on disk")]
     Memory(#[source] io::Error),
 }
 

@@ -37,12 +37,15 @@ fn way_out(wait: &Wait) -> Option<String> {
         ),
         Wait::Clocks(nodes) => {
             format!(
-                "its clock differs from that of node {}: set the clocks, or start the silent members",
+                "this node's clock differs from that of node {}: set the clocks, or start the \
+                 silent members",
                 list(nodes)
             )
         }
-        Wait::Upgrade => format!("a floor needs a quorum of upgraded members; {MANUALLY}"),
-        Wait::GenesisTime => format!("a floor needs genesis-time; {MANUALLY}"),
+        Wait::Upgrade => {
+            format!("a floor can only be set by a quorum of upgraded members; {MANUALLY}")
+        }
+        Wait::GenesisTime => format!("a floor cannot be set without genesis-time; {MANUALLY}"),
     })
 }
 

@@ -172,8 +172,9 @@ impl std::fmt::Display for Ahead {
 /// A history that would keep its validator from signing for long.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the history of {public_key} ends in epoch {epoch}{}, but by the clock the last plausible epoch is {latest}: it \
-     would keep the validator from signing until then, and nothing lowers it again",
+    "the history of {public_key} ends in epoch {epoch}{}, but by the clock the last plausible \
+     epoch is {latest}: it would keep the validator from signing until then, and a history can \
+     never be lowered again",
     date.as_ref().map(|date| format!(" ({date})")).unwrap_or_default()
 )]
 pub struct FarAhead {

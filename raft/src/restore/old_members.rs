@@ -41,8 +41,8 @@ enum ProbeResult {
     Unresolved(String),
 }
 
-/// Probes the addresses of all old members at once. `new_cluster` is the restored cluster, whose nodes may
-/// have taken over the old addresses.
+/// Probes the addresses of all old members at once. `new_cluster` is the restored cluster, whose
+/// nodes may have taken over the old addresses.
 pub async fn ask_old_members(
     members: &BTreeSet<OldMember>,
     new_cluster: ClusterId,
@@ -57,10 +57,10 @@ pub async fn ask_old_members(
             ProbeResult::Nobody => {}
             ProbeResult::OldCluster(description) => old_nodes.push(description),
             ProbeResult::ThirdCluster(description) => bail!(
-                "a node of another cluster runs in the place of {description}. If it comes from \
-                 an earlier restore, it holds the same keys: stop that cluster for good, and name \
-                 its newest backup or disk as the source. If it has other keys, keep this machine \
-                 from reaching that address. Then retry"
+                "a node of another cluster is running at the address of {description}. If it \
+                 comes from an earlier restore, it holds the same keys: stop that cluster for \
+                 good, and name its newest backup or disk as the source. If it has other keys, \
+                 keep this machine from reaching that address. Then retry"
             ),
             ProbeResult::Unclear(description) => unidentified.push(description),
             ProbeResult::Unresolved(description) => bail!(
@@ -243,8 +243,8 @@ impl Cluster {
         };
         Err(error).with_context(|| {
             format!(
-                "the restore left a note on one node, and node {node} does not answer: start it \
-                 and retry"
+                "cannot check that it is safe to resume: only one node has the record of the \
+                 restore, and node {node} does not answer: start it and retry"
             )
         })
     }

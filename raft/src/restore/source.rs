@@ -88,8 +88,9 @@ impl Source {
         };
 
         bail!(
-            "{diverged}: snapshot or log was altered, or that leader was wrong. If its last \
-             records are nowhere else, also pass it to --accept-digest-of to use its histories"
+            "{diverged}: snapshot or log was altered, or that leader was wrong. If no other \
+             source has this survivor's last records, also pass it to --accept-digest-of to use \
+             its histories"
         )
     }
 
@@ -137,7 +138,7 @@ impl Source {
             // This cluster came from a restore and was never resumed, so nobody has checked that
             // its predecessor is gone. Carry that restore's record over.
             let earlier = Restored::read(dir)
-                .context("its note of that restore (`restored`) cannot be read")?;
+                .context("the file `restored`, left by an earlier restore, cannot be read")?;
             restored.merge(earlier.unwrap_or_default());
         }
 

@@ -51,7 +51,7 @@ const LOST_AND_FOUND: &str = "lost+found";
 pub fn check_vacant(dir: &Path) -> Result<(), Error> {
     if !RealDisk
         .exists(dir)
-        .with_context(failed(dir, "looking for it"))?
+        .with_context(failed(dir, "checking whether it exists"))?
     {
         return Ok(());
     }
@@ -89,7 +89,7 @@ pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), E
     let result = fill(&restoring, node, state).and_then(|()| {
         restored
             .write(&restoring)
-            .with_context(failed(dir, "noting its sources"))
+            .with_context(failed(dir, "writing the file `restored`"))
     });
     if result.is_err() {
         // Safe to remove: the directory was empty a moment ago. The first error matters more than
@@ -100,7 +100,7 @@ pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), E
 
     let names = RealDisk
         .list(&restoring)
-        .with_context(failed(dir, "listing what was made"))?;
+        .with_context(failed(dir, "listing the restored files"))?;
     let (marker, others): (Vec<_>, Vec<_>) = names
         .into_iter()
         .filter(|name| name != LOCK)
@@ -115,7 +115,7 @@ pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), E
         }
         RealDisk
             .rename(&restoring.join(name), &dir.join(name))
-            .with_context(failed(dir, "moving what was made"))?;
+            .with_context(failed(dir, "moving the restored files into place"))?;
     }
 
     RealDisk

@@ -56,7 +56,7 @@ pub fn changes(changes: &[Change]) {
         }
 
         if let Change::RulesRaised(version) = change {
-            tracing::info!(version, "the cluster moved to newer rules");
+            tracing::info!(version, "the cluster's rules version was raised");
         } else if let Change::NodeAdmitted { node, name, .. } = change {
             tracing::info!(node, name, "a node was admitted");
         } else if let Change::NodeRetired { node } = change {

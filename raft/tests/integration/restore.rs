@@ -407,7 +407,8 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
         .unwrap_err()
         .to_string();
     assert!(
-        second.starts_with("a node of another cluster runs") && second.contains(&addresses[1]),
+        second.starts_with("a node of another cluster is running")
+            && second.contains(&addresses[1]),
         "{second}"
     );
 

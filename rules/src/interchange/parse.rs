@@ -145,7 +145,8 @@ fn check_deleted(data: &Given<List<raw::Validator>>) -> Result<(), InterchangeEr
 
     match keys.iter().position(has_failed) {
         Some(index) => Err(Path::Root.field("data").index(index).refuse(
-            "the other signer could not delete this key and may still sign with it: repeat the deletion there",
+            "the other signer could not delete this key and may still sign with it; delete the \
+             key from that signer again",
         )),
         None => Ok(()),
     }

@@ -93,7 +93,8 @@ fn check_batchable(type_field: &Cursor<'_, '_>) -> Result<(), ParseError> {
         .map(|known| known.name())
         .collect();
     Err(type_field.error(format!(
-        "{requested} is a message of one validator: send it to /api/v1/eth2/sign/{{identifier}}. A batch takes {}",
+        "{requested} is specific to one validator and cannot be batched: send it to \
+         /api/v1/eth2/sign/{{identifier}}. A batch takes {}",
         batchable.join(", ")
     )))
 }

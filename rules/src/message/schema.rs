@@ -196,7 +196,9 @@ fn bitvector_root(at: &Cursor<'_, '_>, bits: u64) -> Result<Chunk, ParseError> {
     let bits_in_last_byte = bits % 8;
     // SSZ requires the unused high bits of the last byte to be zero.
     if bits_in_last_byte > 0 && last_byte(at, digits)? >> bits_in_last_byte != 0 {
-        return Err(at.error(format!("bits beyond the length of {bits} bits are set")));
+        return Err(at.error(format!(
+            "the bit vector has {bits} bits, so the remaining bits of its last byte must be zero"
+        )));
     }
 
     let mut tree = Tree::bounded(bits.div_ceil(CHUNK_BITS));

@@ -165,7 +165,10 @@ fn vectors_of_bits_have_no_bits_beyond_their_length() {
     assert!(root(&schema, "\"0x0f\"").is_ok());
     assert_eq!(
         root(&schema, "\"0x1f\""),
-        Err("x: bits beyond the length of 4 bits are set".to_owned())
+        Err(
+            "x: the bit vector has 4 bits, so the remaining bits of its last byte must be zero"
+                .to_owned()
+        )
     );
     assert_eq!(
         root(&schema, "\"0x0f00\""),

@@ -30,8 +30,9 @@ pub enum NetworkError {
     Invalid(String),
     /// The signatures of an unknown fork cannot be computed, and it may change the chain's clock.
     #[error(
-        "{fork}_FORK_EPOCH schedules the fork {fork} for epoch {epoch}, which this version of Consigner does not know; \
-         upgrade Consigner. If that epoch is still ahead, you can remove the key and upgrade before it begins"
+        "{fork}_FORK_EPOCH schedules the fork {fork} for epoch {epoch}, which this version of \
+         Consigner does not know; upgrade Consigner. If that epoch is still in the future, you \
+         can remove the key for now, but you must upgrade before the epoch begins"
     )]
     UnknownFork {
         /// The fork's name in the file.
@@ -41,9 +42,10 @@ pub enum NetworkError {
     },
     /// With a wrong slot length, floors would not cover what was signed.
     #[error(
-        "{key} changes the slot length at epoch {epoch}, which this version of Consigner cannot follow; upgrade \
-         Consigner. If that epoch is still ahead, you can remove the key and upgrade before it begins: after it, a \
-         restore or an import could sign twice"
+        "{key} changes the slot length at epoch {epoch}, which this version of Consigner cannot \
+         follow; upgrade Consigner. If that epoch is still in the future, you can remove the key \
+         for now, but you must upgrade before the epoch begins: with a wrong slot length, a \
+         validator could sign twice after a restore or an import"
     )]
     SlotLengthChanges {
         /// The key that has the new length.
@@ -340,8 +342,9 @@ impl ConfigValues {
         match (readings.settle(&all_versions), readings.decimal) {
             (Some(version), _) => Ok(Some(version)),
             (None, Some(decimal)) => Err(NetworkError::Invalid(format!(
-                "{key}: {text} is {decimal} if a program saved it as a decimal number, or 0x{text} without its prefix; \
-                 write each fork version with 0x, as the network's own config.yaml does"
+                "{key}: {text} is ambiguous: it could be {decimal} written as a decimal number, \
+                 or 0x{text} without its prefix; write each fork version with 0x, as the \
+                 network's own config.yaml does"
             ))),
             (None, None) => Err(self.invalid(&key, "4 bytes such as 0x01000000")),
         }

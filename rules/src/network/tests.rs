@@ -412,8 +412,9 @@ fn versions_are_read_as_other_programs_save_them() {
 fn a_version_with_two_readings_or_none_is_refused() {
     assert_eq!(
         with_versions(&["16871424", "33648641"]).unwrap_err(),
-        "GENESIS_FORK_VERSION: 16871424 is 0x01017000 if a program saved it as a decimal number, or 0x16871424 without \
-         its prefix; write each fork version with 0x, as the network's own config.yaml does"
+        "GENESIS_FORK_VERSION: 16871424 is ambiguous: it could be 0x01017000 written as a \
+         decimal number, or 0x16871424 without its prefix; write each fork version with 0x, as \
+         the network's own config.yaml does"
     );
 
     for saved in [

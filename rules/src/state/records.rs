@@ -71,7 +71,8 @@ pub enum CorruptRecord {
     /// The state uses a rules version unknown to this binary, whose verdicts could differ from
     /// other nodes'.
     #[error(
-        "the state asks for rules version {found}, this binary knows up to {}; run a newer binary",
+        "the state requires rules version {found}, but this binary supports only up to {}; run a \
+         newer binary",
         supported_rules()
     )]
     NewerRules {

@@ -46,7 +46,8 @@ pub(super) const INITIAL_RULES_VERSION: u32 = 1;
 /// verdicts that differ from those of other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the cluster moves to rules version {found}, this binary knows up to {}; run a newer binary",
+    "the cluster is moving to rules version {found}, but this binary supports only up to {}; run \
+     a newer binary",
     supported_rules()
 )]
 pub struct TooNew {

@@ -163,7 +163,7 @@ impl Marks {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProjectionError {
     /// The encoded change cannot be decoded.
-    #[error("its content is damaged, or of a newer binary: {0}")]
+    #[error("its content is damaged, or was written by a newer release: {0}")]
     Content(String),
     /// A column contradicts the encoded change.
     #[error("its columns do not agree with its content")]

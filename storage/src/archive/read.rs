@@ -61,7 +61,8 @@ pub(super) fn index_of(index: u64) -> i64 {
 
 /// Converts a column that is never negative.
 pub(super) fn unsigned(number: i64) -> Result<u64, ArchiveError> {
-    u64::try_from(number).map_err(|_| ArchiveError::content("a number is below zero"))
+    u64::try_from(number)
+        .map_err(|_| ArchiveError::content("a stored number is unexpectedly negative"))
 }
 
 pub(super) async fn gaps(

@@ -179,7 +179,7 @@ pub(super) fn column<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<T
 /// A `bytea` column of a fixed length.
 pub(super) fn fixed<const N: usize>(row: &Row, index: usize) -> Result<[u8; N], ArchiveError> {
     let bytes: &[u8] = column(row, index)?;
-    bytes
-        .try_into()
-        .map_err(|_| ArchiveError::content(format!("{} bytes where {N} should be", bytes.len())))
+    bytes.try_into().map_err(|_| {
+        ArchiveError::content(format!("a column has {} bytes, expected {N}", bytes.len()))
+    })
 }

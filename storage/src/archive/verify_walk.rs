@@ -104,7 +104,7 @@ impl<'a> Walk<'a> {
             }
             Some(Break::Forks) => self.fault(
                 location,
-                "its chain does not begin where that of the batch before it ends",
+                "its chain does not begin where the previous batch's chain ends",
             ),
         }
 
@@ -255,7 +255,7 @@ impl<'a> Walk<'a> {
         for gap in ranges.iter().filter(|gap| !batches.contains(gap)) {
             self.fault(
                 location(Some("gaps"), gap),
-                "the table gaps has it, and no batch is a gap there",
+                "this gap is listed in the table `gaps`, but no batch marks it as a gap",
             );
         }
 

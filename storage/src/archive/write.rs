@@ -159,7 +159,7 @@ fn check(
     }
     if after.index <= before.index {
         return Err(ArchiveError::bad_batch(
-            "it does not go beyond the cursor before it",
+            "its end cursor is not after its start cursor",
         ));
     }
 

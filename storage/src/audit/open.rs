@@ -252,7 +252,9 @@ fn break_cause(
         .flatten()
         .any(|signer| signer != key.public)
     {
-        return Some("the key file holds another key than the one that signed before".to_owned());
+        return Some(
+            "the key file holds another key than the one that signed the earlier lines".to_owned(),
+        );
     }
 
     let Some(HeadFile { seq, .. }) = head else {

@@ -53,7 +53,7 @@ impl AuditOptions {
         let invalid = |reason: String| Err(AuditError::Options(reason));
         if self.rotate_bytes < MIN_ROTATE_BYTES {
             return invalid(format!(
-                "files of {} bytes are too small, at least {MIN_ROTATE_BYTES}",
+                "files of {} bytes are too small; the minimum is {MIN_ROTATE_BYTES}",
                 self.rotate_bytes
             ));
         }

@@ -136,7 +136,7 @@ impl BootFiles {
         let counter = self
             .counter()?
             .checked_add(1)
-            .context("the start counter is exhausted: replace this node")?;
+            .context("the boot counter is exhausted: replace this node")?;
         let nonce = random()?;
         self.write_boot(counter, nonce)?;
 

@@ -220,7 +220,7 @@ impl Outbox {
         if lock(&self.conflicts).insert(index) {
             tracing::error!(
                 index,
-                "the outbox has two different rows of one log index; both are kept"
+                "the outbox has two different rows for the same log index; both are kept"
             );
         }
     }

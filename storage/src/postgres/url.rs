@@ -33,7 +33,7 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
         Some("verify-ca") => Verify::Ca,
         None | Some("verify-full" | "require") => Verify::Full,
         Some(_) if *server == ServerProof::None => Verify::Full,
-        Some(_) => return refuse("its sslmode asks for less than verify-ca; leave it out"),
+        Some(_) => return refuse("its sslmode is weaker than verify-ca; remove that parameter"),
     };
 
     // The parser's own error could repeat a part of the URL, in which somebody may have put a

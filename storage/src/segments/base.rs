@@ -61,7 +61,7 @@ pub(super) fn read_base(
     check_seal(&bytes, LEN, MAGIC, "content").map_err(fault)?;
     let found = ClusterId(array_at(&bytes, 16));
     if found != *cluster_id {
-        return Err(fault(format!("it is of another cluster, {found}")));
+        return Err(fault(format!("it belongs to another cluster, {found}")));
     }
 
     Ok(Some(cursor_at(&bytes, 32, 40)))

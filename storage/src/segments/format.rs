@@ -336,7 +336,7 @@ pub(super) fn check_seal(
     match u32_at(bytes, 8) {
         VERSION => Ok(()),
         found => Err(format!(
-            "it is of format {found}; this binary reads {VERSION}"
+            "it has format {found}; this binary reads {VERSION}"
         )),
     }
 }

@@ -46,7 +46,7 @@ impl Segment {
 
         if header.cluster_id != *cluster_id {
             let reason = format!(
-                "it is of another cluster, {}: it does not belong in this directory",
+                "it was written by another cluster, {}: it does not belong in this directory",
                 header.cluster_id
             );
             return Err(SegmentFault {

@@ -39,7 +39,7 @@ pub(super) fn open(dir: &Path) -> Result<(StateStore, Opened), StateError> {
         {
             Ok((fresh(dir)?, Opened::Clean(Loaded::default())))
         }
-        (false, None) => reset_store(dir, "an earlier rebuild was cut off".into(), true),
+        (false, None) => reset_store(dir, "an earlier rebuild was interrupted".into(), true),
         (false, Some(_)) => reset_store(
             dir,
             "the database is gone although the last stop was clean".into(),

@@ -233,7 +233,8 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
                 coverage.remove(index.saturating_sub(1), index);
                 tracing::error!(
                     index,
-                    "an outbox row of the old state store is damaged and left behind"
+                    "an outbox row of the old state store is damaged and was not copied to the \
+                     new store"
                 );
             }
         }

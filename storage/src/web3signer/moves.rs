@@ -157,8 +157,8 @@ pub async fn known(
         }
 
         let missing_grants = transaction.query_opt(MISSING_GRANTS, &[&(way == Way::Back), &CREATE]).await;
-        if let Some(row) = missing_grants.map_err(reading("the rights of the role"))? {
-            let text = |index| row.try_get::<_, &str>(index).map_err(reading("the rights of the role"));
+        if let Some(row) = missing_grants.map_err(reading("the role's privileges"))? {
+            let text = |index| row.try_get::<_, &str>(index).map_err(reading("the role's privileges"));
             return Err(Web3SignerError::permanent(format!(
                 "the role {} lacks privileges that a move needs; have the owner of the database \
                  run this once: {}",

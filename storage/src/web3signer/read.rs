@@ -38,7 +38,8 @@ const METADATA: &str = "SELECT genesis_validators_root, high_watermark_epoch::te
 pub(super) const NO_ROOT: &str =
     "the database has records but no genesis validators root: their chain is unknown";
 
-const NOT_WEB3SIGNER: &str = "this is no slashing-protection database of Web3Signer: it has no table \"database_version\" with a row";
+const NOT_WEB3SIGNER: &str = "this is not a Web3Signer slashing-protection database: it has no table \"database_version\" \
+     with a row";
 
 pub(super) async fn all(
     client: &mut Client,

@@ -223,7 +223,7 @@ impl Credentials {
 
 fn set_once<T>(slot: &mut Option<T>, value: T) -> Result<(), String> {
     if slot.is_some() {
-        return Err("a caller has only one of these".to_owned());
+        return Err("a caller can have only one credential of this kind".to_owned());
     }
 
     *slot = Some(value);

@@ -81,7 +81,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
 
         // The token already exists and is shown only once, so return it even if a node is lagging.
         if let Err(why) = wait_until_applied(&admin.app.cluster, "token").await {
-            tracing::warn!(%why, "not every node knows a new token yet");
+            tracing::warn!(%why, "could not confirm that every node has applied the new token");
         }
         Ok(Audited::done(()).log_index(Some(logged.index)))
     });

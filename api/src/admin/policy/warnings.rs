@@ -117,7 +117,7 @@ fn rejection_reason(
             .is_some_and(|hosts| !hosts.allows(host))
     }) {
         return Some(format!(
-            "hosts does not include {host:?}, the name that it calls; add it"
+            "hosts does not include {host:?}, the host name that this caller uses; add it"
         ));
     }
 

@@ -51,7 +51,7 @@ impl RaiseWatermarks {
             return Err("source_epoch and target_epoch are raised together; give both".to_owned());
         }
         if source > target {
-            return Err("source_epoch lies after target_epoch".to_owned());
+            return Err("source_epoch must not be after target_epoch".to_owned());
         }
         if slot.is_none() && source.is_none() {
             return Err("nothing to raise: give slot, or source_epoch and target_epoch".to_owned());
@@ -61,7 +61,9 @@ impl RaiseWatermarks {
             (Some(keys), false) if !keys.is_empty() => Some(keys),
             (None, true) => None,
             (Some(_) | None, _) => {
-                return Err("say which validators: pubkeys, or all: true".to_owned());
+                return Err(
+                    "specify which validators to raise: either pubkeys, or all: true".to_owned(),
+                );
             }
         };
 
@@ -205,7 +207,7 @@ fn plans(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
             && (raise.to.slot > Some(high.slot) || raise.to.target > Some(high.epoch))
         {
             return Err(format!(
-                "that lies above the high watermark (slot {}, epoch {})",
+                "the requested watermark is above the high watermark (slot {}, epoch {})",
                 high.slot, high.epoch
             ));
         }
@@ -254,7 +256,10 @@ fn line(
             ),
         ),
         Ok(true) => ("raised", warning.unwrap_or_default()),
-        Ok(false) => ("unchanged", "already there or above".to_owned()),
+        Ok(false) => (
+            "unchanged",
+            "already at or above the requested watermarks".to_owned(),
+        ),
         Err(reason) => ("error", reason),
     };
 

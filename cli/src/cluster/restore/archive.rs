@@ -94,7 +94,7 @@ async fn records(
             || "any cluster".to_owned(),
             |old| format!("cluster {}", old.cluster_id),
         );
-        bail!("the archive {name} holds nothing of {wanted}");
+        bail!("the archive {name} has no rows for {wanted}");
     };
 
     let identity = Some(ClusterIdentity {
@@ -126,8 +126,9 @@ async fn records(
 /// The error message for a restore that reuses the lost cluster's ID.
 pub(super) fn same_cluster(new: &ClusterIdentity) -> String {
     format!(
-        "cluster.id of the configuration is {}, that of the lost cluster: a restored cluster needs a new one, so that no \
-         old node can ever talk to it (16 random bytes, e.g. `openssl rand -hex 16`)",
+        "cluster.id in the configuration is {}, the same as the lost cluster's: a restored \
+         cluster needs a new one, so that no old node can ever talk to it (16 random bytes, e.g. \
+         `openssl rand -hex 16`)",
         new.cluster_id
     )
 }

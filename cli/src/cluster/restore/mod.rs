@@ -41,7 +41,7 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
     let passphrases = args.passphrase_files.len();
     if !args.backups.is_empty() && passphrases != 1 && passphrases != args.backups.len() {
         return Err(usage(
-            "name one --passphrase-file for all backups, or one for each in their order",
+            "give one --passphrase-file for all backups, or one per backup in the same order",
         ));
     }
 

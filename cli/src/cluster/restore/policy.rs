@@ -28,10 +28,10 @@ impl Administrators {
             only.as_ref()
                 .map_or_else(String::new, |only| format!(", {what} {}", only.join(", ")))
         };
-        let hosts = describe_restriction("if they call a node by", &self.hosts);
+        let hosts = describe_restriction("when connecting to the hosts", &self.hosts);
         let addresses = describe_restriction("from", &self.addresses);
         format!(
-            "administrated by {}{hosts}{addresses}; another policy: --policy",
+            "administrated by {}{hosts}{addresses}; use --policy to apply a different policy",
             self.clients.join(", ")
         )
     }
@@ -77,7 +77,7 @@ pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Ad
         if allowed.is_empty() {
             bail!(
                 "the policy does not give admin.cluster and admin.policy-write to any client, \
-                 and the old cluster's tokens are left behind: nobody could resume the new \
+                 and the old cluster's tokens are not restored: nobody could resume the new \
                  cluster. Use --policy FILE with a policy that grants them"
             );
         }

@@ -64,11 +64,12 @@ impl RestoreReport {
         output::line(&format!("all sources together: {}", describe(maxima)));
         output::line(&if self.sources.iter().any(|source| source.base) {
             format!(
-                "{keys} keys sealed anew by the sealer {sealer}; tokens and join tokens were left behind"
+                "{keys} keys sealed anew by the sealer {sealer}; tokens and join tokens were not \
+                 restored"
             )
         } else {
-            "no key and no policy was restored: keys come from their sources or `consigner keys import`, and keep these \
-             histories"
+            "no key and no policy was restored: load the keys from their key sources or with \
+             `consigner keys import`; the restored histories will apply to them"
                 .to_owned()
         });
 
@@ -88,8 +89,8 @@ impl RestoreReport {
             let keys: Vec<String> = self.missing_keys.iter().map(ToString::to_string).collect();
             let keys = keys.join(" ");
             output::line(&format!(
-                "held by the old cluster but found in no source, so without a signer until \
-                 `consigner keys import`: {keys}"
+                "keys that the old cluster held but that no source contains; they cannot sign \
+                 until you run `consigner keys import`: {keys}"
             ));
         }
 
@@ -143,14 +144,15 @@ impl RestoreReport {
     fn next_steps(&self) -> Vec<String> {
         let config = self.config.display();
         let mut steps = vec![format!(
-            "make sure that no node of {} ever starts again: revoke its access to KMS or Vault, lock its disks and its key \
-                 file away; erase no disk before the new cluster signs",
+            "make sure that no node of {} ever starts again: revoke its access to KMS or Vault, \
+             lock its disks and its key file away; keep the old disks until the new cluster is \
+             signing",
             self.old()
         )];
         steps.extend(self.owner_warning.clone());
         steps.push(format!("consigner run --config {config}"));
 
-        let resume = "it signs nothing before: consigner cluster resume --at-epoch";
+        let resume = "the cluster does not sign until you run: consigner cluster resume --at-epoch";
         steps.push(
             match (
                 self.signs_from_epoch.zip(self.wait.as_ref()),
@@ -165,7 +167,8 @@ impl RestoreReport {
         );
 
         steps.push(
-            "grow it: consigner cluster join-token and consigner cluster add, once per node"
+            "add the other nodes: consigner cluster join-token and consigner cluster add, once \
+             per node"
                 .to_owned(),
         );
         steps

@@ -102,7 +102,7 @@ fn check(
 }
 
 fn other_chain(name: impl std::fmt::Display) -> String {
-    format!("{name} signs for the chain of another network than the configuration names")
+    format!("{name} belongs to another network than the one in the configuration")
 }
 
 /// Refuses a file with a record far ahead of the clock, unless a backup or a survivor already has

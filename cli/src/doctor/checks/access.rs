@@ -40,7 +40,7 @@ pub fn policy(version: u64) -> CheckResult {
 
     CheckResult::warn(
         "no policy is applied: every client of api.clients may sign everything for every key, or none if it is @policy",
-        "write who may do what and run `consigner policy apply policy.yaml`",
+        "write an access policy and run `consigner policy apply policy.yaml`",
     )
 }
 
@@ -118,7 +118,7 @@ pub fn key_manager(config: &Config) -> CheckResult {
 
     CheckResult::worst(
         results.into_iter().flatten(),
-        "on, on a narrow listener of its own, with certificate and token",
+        "enabled on a separate, restricted listener that requires a certificate and a token",
     )
 }
 
@@ -190,14 +190,14 @@ pub fn record(verified: &Result<VerifyReport, AuditError>, has_anchors: bool) ->
     match verified {
         // A self-consistent chain proves nothing against an attacker who has the node's key.
         Ok(VerifyReport { lines, .. }) if !has_anchors => CheckResult::warn(
-            format!("{lines} lines hold; not compared with the cluster's anchors"),
+            format!("{lines} lines verified; not compared with the cluster's anchors"),
             "`consigner audit verify --config FILE --endpoint URL,URL`, with other nodes' URLs",
         ),
         Ok(VerifyReport { lines, anchor, .. }) => CheckResult::pass(match anchor {
             Some(sequence) => {
-                format!("{lines} lines hold; the cluster remembers line {sequence} of it")
+                format!("{lines} lines verified; the cluster has an anchor for line {sequence}")
             }
-            None => format!("{lines} lines hold; the cluster remembers none of it yet"),
+            None => format!("{lines} lines verified; the cluster has no anchor for this log yet"),
         }),
         Err(AuditError::Broken(failure)) => {
             let fix = "keep a copy of the record, find out who could write there, then `consigner audit verify --from`";

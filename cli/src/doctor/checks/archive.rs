@@ -19,7 +19,7 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> CheckResult {
         return CheckResult::fail(
             "archive.postgres.insecure-no-tls: anyone on the network path can read and change \
              the archive",
-            "TLS on the server, archive.postgres.ca; remove the switch",
+            "enable TLS on the server, set archive.postgres.ca, and remove insecure-no-tls",
         );
     };
 
@@ -35,13 +35,13 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> CheckResult {
     let binding = is_unbound.then(|| {
         CheckResult::warn(
             "archive.postgres.channel-binding is prefer: any holder of a certificate of the CA could relay the login",
-            "require, unless PgBouncer is in between, which lacks channel binding",
+            "set it to require, unless you connect through PgBouncer, which lacks channel binding",
         )
     });
 
     CheckResult::worst(
         certificate.into_iter().chain(binding),
-        "verified certificate and name; this node shows its own",
+        "the server's certificate and name are verified; this node presents a client certificate",
     )
 }
 
@@ -134,7 +134,7 @@ fn check_outbox(node: &str, view: &ArchiveView) -> CheckResult {
             fix,
         ),
         OutboxLevel::High | OutboxLevel::Full => CheckResult::warn(
-            format!("{node}: its outbox has 80 % of its share of the disk, or more"),
+            format!("{node}: its outbox uses 80 % of its share of the disk, or more"),
             fix,
         ),
         OutboxLevel::Half | OutboxLevel::Fine => CheckResult::pass(""),

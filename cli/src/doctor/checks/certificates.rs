@@ -107,8 +107,8 @@ fn length(listener: &str, certificate: &CertificateInfo, is_ca: bool) -> CheckRe
     CheckResult::warn(
         reason,
         format!(
-            "a {what} for at most {max} days: a stolen key stays usable for that long; renewing \
-             needs no restart"
+            "use a {what} that is valid for at most {max} days: a stolen key stays usable until \
+             expiry; renewing needs no restart"
         ),
     )
 }
@@ -182,7 +182,8 @@ pub fn files_and_lifetimes(config: &Config) -> (CheckResult, CheckResult) {
                         .map(|flaw| CheckResult::warn(format!("{section}: {flaw}"), fix)),
                 );
                 files.push(CheckResult::pass(format!(
-                    "{section}: key and certificate fit, CAs and lists can be used"
+                    "{section}: the key matches the certificate; the CAs and revocation lists \
+                     are usable"
                 )));
             }
             Err(error) => {
@@ -226,7 +227,8 @@ pub fn names(config: &Config) -> CheckResult {
                     "node.name is {}, but the common name of peer.tls.cert is {}",
                     config.node.name, certificate.name
                 ),
-                "a peer certificate with the node's name as common name: the others refuse this one",
+                "use a peer certificate whose common name is the node's name; the other nodes \
+                 reject the current one",
             )
         });
     }
@@ -266,10 +268,11 @@ pub fn separate_cas(config: &Config) -> CheckResult {
     let shared_ca = clients.iter().find(|ca| peers.contains(ca)).map(|ca| {
         CheckResult::warn(
             format!(
-                "{} issues clients and nodes: a client's certificate gets through a peer handshake",
+                "{} issues both client and node certificates, so a client certificate passes the \
+                 peer handshake",
                 ca.name
             ),
-            "a CA for peer.tls.ca that signs nobody but nodes",
+            "set peer.tls.ca to a CA that issues only node certificates",
         )
     });
 
@@ -292,8 +295,8 @@ pub fn admin_ca(config: &Config) -> CheckResult {
     let fix = "api.tls.admin-ca: a separate CA for administrators";
     if tls.admin_ca.is_none() {
         return CheckResult::warn(
-            "one CA issues clients and administrators: anyone who obtains a certificate for a \
-             name gets that name's rights",
+            "one CA issues both client and administrator certificates: anyone who obtains a \
+             certificate for a name gets that name's rights",
             fix,
         );
     }
@@ -310,7 +313,7 @@ pub fn admin_ca(config: &Config) -> CheckResult {
         );
     }
 
-    CheckResult::pass("a certificate of the clients' CA cannot administer")
+    CheckResult::pass("certificates from the client CA cannot be used for administration")
 }
 
 /// Whether a client's certificate can be revoked.
@@ -320,7 +323,8 @@ pub fn revocation(config: &Config) -> CheckResult {
         0 => CheckResult::warn(
             format!("{section}: no revocation list; a stolen certificate stays valid until it expires"),
             format!(
-                "after a leak, `consigner init update --revoke`; with a CA of your own, its list in {section}.tls.crl"
+                "after a leak, `consigner init update --revoke`; with your own CA, put its \
+                 revocation list in {section}.tls.crl"
             ),
         ),
         lists => CheckResult::pass(format!("{section}: {lists} file(s) of revocation lists")),

@@ -29,7 +29,8 @@ pub fn one(endpoints: &[Endpoint]) -> CheckResult {
                 "the endpoints belong to different clusters: {}",
                 ids.join("; ")
             ),
-            "stop all clusters but one: each of them may sign; empty their disks and let their nodes join it",
+            "stop all clusters but one: each of them may sign; wipe the disks of the stopped \
+             nodes and add those nodes to the remaining cluster",
         ),
     }
 }
@@ -44,11 +45,13 @@ pub fn size(voters: usize, answering: usize) -> CheckResult {
         1 => CheckResult::warn(
             "one node: every duty is missed while it is down; its disk is the only record, and if \
              it is restored from an older copy, only its clock keeps it from signing twice",
-            "three nodes on three machines; until then never start it on a restored disk, use `consigner cluster restore`",
+            "run three nodes on three machines; until then, never start this node from a \
+             restored disk, but use `consigner cluster restore`",
         ),
         _ if answering < quorum => CheckResult::fail(
             format!(
-                "{answering} of {voters} nodes answer; {quorum} are needed to sign what can be slashed"
+                "{answering} of {voters} nodes answer; {quorum} are needed to sign blocks and \
+                 attestations"
             ),
             "bring the others back",
         ),
@@ -157,8 +160,8 @@ pub fn state(nodes: &[MemberStatus]) -> CheckResult {
 /// Checks that the ceiling and the gap rule are active on every node, since any of them may become
 /// leader.
 pub fn clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> CheckResult {
-    const RISK: &str =
-        "a restored disk can sign twice, and one request from the future can silence a validator";
+    const RISK: &str = "a node started from a restored disk can double-sign, and a single request for a \
+         far-future slot or epoch can block a validator from signing";
     let check_node = |node: TimeStatus| match node {
         TimeStatus {
             floor_alert: Some(alert),

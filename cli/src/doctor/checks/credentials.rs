@@ -80,7 +80,7 @@ pub fn logins(node: &NodeSetup) -> CheckResult {
     }
 
     if results.is_empty() {
-        CheckResult::pass("no vault, no cloud, no literal")
+        CheckResult::pass("no vault, cloud service or inline secret is configured")
     } else {
         CheckResult::all(results)
     }

@@ -72,7 +72,7 @@ pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
         let fix =
             "make keys.keyholder.pcr0 and keys.keyholder.pcr8 say the same as --pcr0 and --pcr8";
         results.push(CheckResult::fail(
-            "the configuration accepts other enclaves than those that are named",
+            "the configuration accepts enclaves other than those given with --pcr0 and --pcr8",
             fix,
         ));
     }
@@ -116,7 +116,7 @@ pub fn running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
         Err(TrustError::Unnamed(document)) => {
             let fix = "name your image with --pcr0, or its signer with --pcr8";
             weaknesses.push(CheckResult::warn(
-                "nobody has named these measurements",
+                "no expected measurements were given to compare these with",
                 fix,
             ));
             (
@@ -154,7 +154,7 @@ pub fn running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
     };
     let may_have_own_file = !is_enclave && status.is_some_and(|status| !status.node_has_master_key);
     let caveat = if may_have_own_file {
-        "; whether a --key-file of its own is still there cannot be checked"
+        "; cannot check whether its own --key-file still exists"
     } else {
         ""
     };

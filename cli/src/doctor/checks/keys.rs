@@ -63,7 +63,7 @@ pub fn at_rest(node: &NodeSetup) -> CheckResult {
 
     let kind = node.config.keys.sealer.in_use.word();
     CheckResult::pass(format!(
-        "keys lie in the data directory under AES-256-GCM only, wrapped by {kind}"
+        "keys are stored in the data directory only encrypted with AES-256-GCM, wrapped by {kind}"
     ))
 }
 
@@ -83,7 +83,7 @@ pub fn development(config: &Config) -> CheckResult {
             format!("{} holds validator keys in the clear", file.display()),
             fix,
         ),
-        (0, None) => CheckResult::pass("no key of keys.import"),
+        (0, None) => CheckResult::pass("keys.import provides no keys"),
         (count, None) if is_local => CheckResult::warn(
             format!("{count} interop keys, which everybody knows (a development node on loopback)"),
             fix,
@@ -101,7 +101,8 @@ pub fn generation(config: &Config) -> CheckResult {
         return CheckResult::warn("keys of keys.import were not generated in secret", fix);
     }
     CheckResult::skip(
-        "a key does not show how it was generated; `consigner keys generate` uses the system's randomness",
+        "cannot check how existing keys were generated; `consigner keys generate` uses the \
+         system's randomness",
     )
 }
 
@@ -215,7 +216,7 @@ pub fn opening(nodes: &[&NodeStatus]) -> CheckResult {
         }
         if description.keys_waiting > 0 {
             let reason = format!(
-                "node {id}: {} of {keys} keys are closed",
+                "node {id}: {} of {keys} keys are not decrypted",
                 description.keys_waiting
             );
             results.push(CheckResult::fail(reason, "see the log of that node"));
@@ -242,7 +243,8 @@ pub fn master_key(nodes: &[&NodeStatus]) -> CheckResult {
     if let Some(what) = Sealing::disagreement(sealings.iter().copied()) {
         return CheckResult::fail(
             what,
-            "give all the same keys.sealer and restart those that change; then `consigner keys rewrap`",
+            "configure the same keys.sealer on all nodes and restart the nodes that you changed; \
+             then `consigner keys rewrap`",
         );
     }
 
@@ -253,7 +255,7 @@ pub fn master_key(nodes: &[&NodeStatus]) -> CheckResult {
         all @ [master, ..] if all.len() == nodes.len() => {
             CheckResult::pass(format!("{master} on all"))
         }
-        _ => CheckResult::skip("not every node names its master key"),
+        _ => CheckResult::skip("not every node reports its master key"),
     }
 }
 

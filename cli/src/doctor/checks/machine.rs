@@ -32,7 +32,8 @@ pub fn volume(directory: &str, volume: Option<&Volume>) -> CheckResult {
     }
 
     let reason = format!(
-        "no dm-crypt below {directory} ({file_system} on {source}); encryption by a provider is not seen from here"
+        "no dm-crypt below {directory} ({file_system} on {source}); encryption by a cloud \
+         provider cannot be detected from here"
     );
     CheckResult::warn(reason, fix)
 }

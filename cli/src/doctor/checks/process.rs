@@ -66,7 +66,8 @@ pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> CheckResult {
         // A pipe handler gets the core even with a limit of 0, unless the process is not dumpable.
         (Some(0), _) if core_pattern.is_some_and(|pattern| pattern.starts_with('|')) => {
             CheckResult::warn(
-                "the limit is 0, but kernel.core_pattern hands cores to a program, which may not look at limits",
+                "the limit is 0, but kernel.core_pattern pipes core dumps to a program, which \
+                 may ignore the limit",
                 fix,
             )
         }

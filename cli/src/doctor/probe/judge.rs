@@ -11,7 +11,7 @@ pub fn mutual_tls(listener: &str, probe: &ProbeResult) -> CheckResult {
     match probe.certificate {
         _ if probe.accepts_anonymous => CheckResult::fail(
             format!("{listener}: a handshake without a certificate succeeds"),
-            "this is not the listener it should be: ask every caller for a certificate",
+            "the listener does not behave as expected: require a certificate from every caller",
         ),
         Some(_) => CheckResult::pass(format!(
             "{listener}: a handshake without a certificate is refused"

@@ -191,7 +191,7 @@ impl GenerateArgs {
             .with_context(|| format!("--withdrawal-address {text}"))?;
         if !Address::is_checksummed(text) {
             output::complain(&format!(
-                "warning: {text} has no checksum in its letters; double-check it"
+                "warning: {text} has no mixed-case (EIP-55) checksum; double-check it"
             ));
         }
 
@@ -209,7 +209,8 @@ impl GenerateArgs {
 
         if text.chars().count() < PASSWORD_CHARS_MIN {
             bail!(
-                "{file}: a password of new keystores has at least {PASSWORD_CHARS_MIN} characters"
+                "{file}: the password for new keystores must have at least {PASSWORD_CHARS_MIN} \
+                 characters"
             );
         }
         if text.trim() != text {

@@ -77,7 +77,8 @@ impl Passphrase {
 
         if text.is_empty() {
             output::complain(&format!(
-                "warning: {file} is empty: the keys are those of the mnemonic alone"
+                "warning: {file} is empty: the keys are derived from the mnemonic without a \
+                 passphrase"
             ));
         } else if text.trim() != text {
             output::complain(&format!(
@@ -135,7 +136,7 @@ impl Passphrase {
             derives_known_key(&typed, start, &known),
             derives_known_key(&saved, start, &known),
         ) {
-            (true, true) => bail!("{explanation}; keys of both exist: {CHOOSE}"),
+            (true, true) => bail!("{explanation}; keys exist for both readings: {CHOOSE}"),
             (false, true) => (saved, "saved, like the keys that exist"),
             (true, false) => (typed, "typed, like the keys that exist"),
             (false, false) => (typed, "typed"),

@@ -178,7 +178,7 @@ async fn import(
             .all(|outcome| outcome.pubkey.as_ref() != Some(key))
     }) {
         output::complain(&format!(
-            "warning: --accept names {key}, which no source has"
+            "warning: --accept names {key}, which is not in any key source"
         ));
     }
 

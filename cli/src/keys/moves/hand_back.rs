@@ -84,7 +84,8 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
 
     if !leaving.is_empty() {
         let question = format!(
-            "{} leave the cluster, are without a signer for about a second, and sign in Web3Signer then.",
+            "{} will leave the cluster, have no signer for about a second, and then sign in \
+             Web3Signer.",
             validators(&leaving)
         );
         confirmed(*yes, &question)?;
@@ -172,7 +173,7 @@ async fn move_batch(
     let outcome_unknown = |reason| {
         (
             ERROR,
-            format!("it may be without a signer, repeat the command: {reason}"),
+            format!("this validator may have no signer; repeat the command: {reason}"),
         )
     };
     let deleted = retry(RETRY_TIMEOUT, CallError::may_pass, || {

@@ -152,7 +152,7 @@ fn warn_of_other_signers(
 ) {
     if sides.found.other_sessions == 0 {
         let warning = "nobody else is connected to this database: any running Web3Signer uses another one, \
-             so this command can neither stop it nor tell it what was signed";
+             so this command can neither stop that Web3Signer nor give it the signing history";
         report.warn(warning.to_owned());
     }
 

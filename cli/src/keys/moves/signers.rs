@@ -70,14 +70,15 @@ impl Signers {
             Some(false) if self.is_moving(key) => MoveDecision::Moves,
             Some(false) if is_held => MoveDecision::Unchanged,
             Some(false) => MoveDecision::Left(
-                "it is switched off in Web3Signer's database, and no move of the last hour did that: it may sign \
-                 elsewhere. If it does not, bring it with `consigner history import --web3signer-db`, then `consigner \
-                 keys import`"
+                "it is switched off in Web3Signer's database, but not by a move in the last \
+                 hour: it may sign elsewhere. If it does not, import it with `consigner history \
+                 import --web3signer-db`, then `consigner keys import`"
                     .to_owned(),
             ),
             None if is_held => MoveDecision::Unchanged,
             None => MoveDecision::Left(
-                "Web3Signer's database does not know it; if nobody else has it, `consigner keys import` brings it"
+                "Web3Signer's database does not know it; if no other signer has this key, use \
+                 `consigner keys import`"
                     .to_owned(),
             ),
         }
@@ -97,7 +98,7 @@ impl Signers {
         });
         if arrives_for > 0 {
             return MoveDecision::Left(format!(
-                "a `take-over` that was interrupted may still bring it to the cluster: repeat \
+                "an interrupted `take-over` may still deliver this key to the cluster: repeat \
                  this in {arrives_for} s"
             ));
         }
@@ -109,9 +110,9 @@ impl Signers {
             return MoveDecision::Unchanged;
         }
         MoveDecision::Left(
-            "the cluster does not hold it, and no move of it was interrupted in the last hour: \
-             it may sign elsewhere. If it does not, Web3Signer needs the history that `consigner \
-             keys delete` wrote, and the keystore by its key manager API"
+            "the cluster does not hold it, and no move of this key was interrupted in the last \
+             hour: it may sign elsewhere. If it does not, Web3Signer needs the history that \
+             `consigner keys delete` wrote, and the keystore by its key manager API"
                 .to_owned(),
         )
     }
@@ -166,7 +167,7 @@ impl Signers {
         };
         let other = self.moves.get(key).filter(is_elsewhere)?;
         Some(format!(
-            "a move of it between Web3Signer and another cluster was interrupted: repeat the \
+            "a move of this key between Web3Signer and another cluster was interrupted: repeat the \
              command there (instance {}). If that cluster is gone for good, bring the key here \
              with `consigner history import --web3signer-db`, then `consigner keys import`",
             other.cluster

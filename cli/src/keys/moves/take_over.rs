@@ -124,8 +124,8 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
 
     if !*dry_run && !keys.is_empty() {
         let question = format!(
-            "{} leave Web3Signer, are without a signer for about a second, and sign in the cluster then. Every \
-             Web3Signer that has these keys must use this database.",
+            "{} will leave Web3Signer, have no signer for about a second, and then sign in the \
+             cluster. Every Web3Signer that has these keys must use this database.",
             validators(&keys)
         );
         confirmed(*yes, &question)?;
@@ -202,7 +202,7 @@ async fn check(
         {
             let key = pubkey
                 .and_then(|key| key.parse().ok())
-                .context("the cluster refuses a key without naming it")?;
+                .context("the cluster rejected a key but did not report which one")?;
             checked.refused.insert(key, message.unwrap_or_default());
         }
     }
@@ -244,7 +244,7 @@ impl MoveReport {
         let rest: Vec<PublicKey> = enabled.filter(|key| !is_covered(key)).collect();
         if !rest.is_empty() {
             self.warn(format!(
-                "{} stay in Web3Signer, because no keystore of theirs was found",
+                "{} stay in Web3Signer, because their keystores were not found",
                 validators(&rest)
             ));
         }

@@ -21,12 +21,12 @@ pub(super) const REFUSED: &str =
     "it is without a signer: repeat the command, or give it back with `consigner keys hand-back`";
 
 /// The message for a key whose import got no answer.
-const UNKNOWN: &str = "it is off in Web3Signer, and the cluster may have it: do not enable it anywhere by hand; \
-     repeat the command, or give it back with `consigner keys hand-back`";
+const UNKNOWN: &str = "this key is switched off in Web3Signer, and the cluster may have it: do not enable it \
+     anywhere by hand; repeat the command, or give it back with `consigner keys hand-back`";
 
 /// The message for a key that is enabled on both sides.
-const DOUBLED: &str = "IT MAY SIGN IN BOTH PLACES: somebody has switched it on in Web3Signer again while the cluster took it; \
-                       repeat the command now";
+const DOUBLED: &str = "IT MAY SIGN IN BOTH PLACES: somebody has switched it on in Web3Signer again while the \
+     cluster was importing it; repeat the command now";
 
 /// The context for moving a batch.
 pub(super) struct Transfer<'a> {
@@ -73,7 +73,7 @@ impl Transfer<'_> {
         };
 
         output::complain(&format!(
-            "{count} validators: switched off there, and brought to the cluster"
+            "{count} validators: switched off in Web3Signer; importing them into the cluster"
         ));
         let SwitchedOff {
             validators,

@@ -320,7 +320,7 @@ async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
     let hand_back: Vec<&str> = names.iter().map(String::as_str).chain(["--yes"]).collect();
     let (code, printed) = site.run("hand-back", &hand_back);
     assert!(
-        code == 1 && printed.contains("may still bring it to the cluster"),
+        code == 1 && printed.contains("may still deliver this key to the cluster"),
         "{code} {printed}"
     );
 

@@ -202,7 +202,7 @@ fn no_key_is_ever_overwritten() {
     );
     assert_says(
         &site.ends(2, "init node --dir cluster b --id 1"),
-        &["an id is used once"],
+        &["node ids cannot be reused"],
     );
     assert_says(
         &site.ends(2, "init node --dir cluster b --replaces 5"),

@@ -259,7 +259,7 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
         &proxy,
         &[],
         &format!(
-            "PCR0 {pcr0}, PCR3 {}, PCR8 {pcr8}, and no measurement is named",
+            "PCR0 {pcr0}, PCR3 {}, PCR8 {pcr8}, but no expected measurement was given",
             "03".repeat(48)
         ),
     );

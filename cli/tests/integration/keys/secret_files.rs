@@ -113,7 +113,7 @@ fn a_marked_passphrase_never_makes_other_keys_silently() {
         &["--start-index=1", "--dir", cluster],
     );
     assert!(
-        code == 1 && stderr.contains("keys of both exist"),
+        code == 1 && stderr.contains("keys exist for both readings"),
         "{stderr}"
     );
 

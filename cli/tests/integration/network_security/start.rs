@@ -288,7 +288,7 @@ fn what_others_will_refuse_is_a_warning() {
         ),
         (
             showing(API, "revoked").replace("client-ca:", "crl: [own.crl], client-ca:"),
-            "node1 is revoked",
+            "node1 is on one of this node's revocation lists",
         ),
         (
             showing(PEER, "foreign"),
@@ -328,7 +328,7 @@ fn what_others_will_refuse_is_a_warning() {
         ),
         (
             CONFIG.replace(API, &format!("crl: [other.crl], {API}")),
-            "api.tls: no revocation list of this CA",
+            "api.tls: this CA has no revocation list",
         ),
         (
             CONFIG.replace("cluster: {", "cluster: {join-token-file: join-token, "),

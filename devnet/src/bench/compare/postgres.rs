@@ -125,7 +125,7 @@ impl Database {
         for Timed { took, answer, .. } in answers {
             let verdict = answer.context("Postgres")?;
             if verdict != Verdict::Allowed {
-                bail!("Postgres refused a harmless vote: {verdict:?}");
+                bail!("Postgres refused an attestation that is not slashable: {verdict:?}");
             }
             tally.count(took, Ok(()));
         }

@@ -371,15 +371,17 @@ impl Comparison {
 
         if *in_memory {
             notes.push(
-                "The data lay in memory, where fsync is free: choose a disk with TMPDIR and --dir."
+                "The data was on an in-memory file system, where fsync is free: choose a disk \
+                 with TMPDIR and --dir."
                     .to_owned(),
             );
         }
 
         if *steal_percent > 0 {
             notes.push(format!(
-                "The host gave {steal_percent} % of the CPU time to other machines (steal). That raises the servers' \
-                 figures, but not that of a plain signature."
+                "The host gave {steal_percent} % of the CPU time to other machines (steal). That \
+                 inflates the servers' figures, but not the time measured for a plain BLS \
+                 signature."
             ));
         }
 

@@ -96,8 +96,9 @@ impl Identity<'_> {
     }
 
     fn workload_identity_login(&self) -> Result<Login, Error> {
-        let settings_to_set =
-            format!("{TOKEN_FILE}, as the label azure.workload.identity/use of a pod does");
+        let settings_to_set = format!(
+            "{TOKEN_FILE} (in Kubernetes, the pod label azure.workload.identity/use sets it)"
+        );
         let path = (self.variables)(TOKEN_FILE)
             .ok_or_else(|| missing("federated token", &settings_to_set))?;
 
@@ -208,7 +209,7 @@ impl Identity<'_> {
             (Some(_), None) => {
                 return Err(missing(
                     "IDENTITY_HEADER",
-                    "it beside IDENTITY_ENDPOINT; Azure Arc is not supported",
+                    "it together with IDENTITY_ENDPOINT; Azure Arc is not supported",
                 ));
             }
             // Otherwise, ask the Instance Metadata Service.

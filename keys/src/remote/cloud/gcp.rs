@@ -130,7 +130,7 @@ impl Credentials {
             unusable(
                 path,
                 format!(
-                    "line {} is not the JSON that Google hands out",
+                    "line {} is not the JSON of a Google credentials file",
                     error.line()
                 ),
             )

@@ -199,7 +199,8 @@ impl Session {
             let hints = [
                 (
                     Failure::Unauthenticated,
-                    "a new token is refused too: is the identity of the right tenant or cloud?",
+                    "a new token is refused too: does the identity belong to the right tenant or \
+                     cloud?",
                 ),
                 (Failure::Denied, caller_hints.denied),
                 (Failure::NotFound, caller_hints.not_found),

@@ -100,8 +100,9 @@ impl CommandLine {
             let Some((name, value)) = flag(&word) else {
                 match COMMANDS.iter().find(|(name, _)| *name == word) {
                     Some((name, what)) => {
-                        line.other_command =
-                            Some(format!("Web3Signer's `{name}` is no command here: {what}"));
+                        line.other_command = Some(format!(
+                            "Web3Signer's `{name}` command is not supported: {what}"
+                        ));
                         break;
                     }
                     None if word == MODE => line.is_eth2 = true,
@@ -246,7 +247,8 @@ fn unknown_flag(name: &str) -> String {
         our_flags.iter().map(String::as_str).chain(web3signer_flags),
     ) {
         Some(near) if near == name => {
-            "is no option of Web3Signer: set it in the file that is written".to_owned()
+            "is not a Web3Signer option: set it in the generated configuration file instead"
+                .to_owned()
         }
         Some(near) => format!("unknown option; did you mean --{near}?"),
         None => "unknown option; `consigner run --help` lists them".to_owned(),
@@ -432,8 +434,8 @@ fn unknown_key(name: &str) -> String {
         .as_deref()
         .or_else(|| nearest(name, known.iter().map(String::as_str)))
     {
-        Some(near) => format!("no key of Web3Signer's file; did you mean \"{near}\"?"),
-        None => "no key of Web3Signer's file".to_owned(),
+        Some(near) => format!("not a known Web3Signer setting; did you mean \"{near}\"?"),
+        None => "not a known Web3Signer setting".to_owned(),
     }
 }
 

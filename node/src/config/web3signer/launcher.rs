@@ -93,7 +93,7 @@ impl Launch {
                     .and_then(|location| usize::try_from(location.line()).ok());
                 return Err(problem(
                     line.unwrap_or(0),
-                    "is not YAML that can be read: pass what `docker compose config` prints",
+                    "cannot be parsed as YAML: pass the output of `docker compose config` instead",
                 ));
             }
             Ok(_) | Err(_) => {

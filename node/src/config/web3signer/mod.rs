@@ -93,8 +93,9 @@ pub fn gather(
             .iter()
             .any(|key| key.required && !settings.is_set(key.path))
     {
-        let what = "a node needs more than Web3Signer's options: an id, certificates and a master key, from --config FILE \
-                    or CONSIGNER_* variables. `consigner config from-web3signer --to DIR -- OPTIONS` makes them all";
+        let what = "a node needs more than Web3Signer's options: an id, certificates and a master key, \
+             from --config FILE or CONSIGNER_* variables. `consigner config from-web3signer --to \
+             DIR -- OPTIONS` generates all of these";
         settings
             .problems
             .push(Problem::new(Origin::COMMAND_LINE, "", what.to_owned()));
@@ -112,8 +113,8 @@ pub(super) fn reject_web3signer_file(
         return read;
     }
 
-    let what = "is Web3Signer's file: name it in --config-file beside ours, or make ours from it with \
-                `consigner config from-web3signer --config-file FILE --to DIR`";
+    let what = "is Web3Signer's file: pass it with --config-file in addition to Consigner's own file, \
+         or convert it with `consigner config from-web3signer --config-file FILE --to DIR`";
     Err(Problem::new(
         Origin::File {
             file: file.to_owned(),
@@ -165,7 +166,8 @@ pub fn convert(
 
     if words.is_empty() && variables.is_empty() && file.is_none() {
         return Err(usage(
-            "say what Web3Signer was told: its command line after --, --config-file FILE or --from FILE",
+            "no Web3Signer options given: pass its command line after --, --config-file FILE or \
+             --from FILE",
         ));
     }
 

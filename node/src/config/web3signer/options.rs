@@ -77,11 +77,11 @@ const fn same(names: &'static str, shape: Shape, key: &'static str) -> Opt {
     opt(names, shape, Key(key, Part::Whole))
 }
 
-const ANY_CLIENT: &str = "not done here: whoever reaches the port could sign. Name the clients' CA in api.tls.client-ca \
-                          (--api-tls-client-ca), or their certificates in api.tls.known-clients";
+const ANY_CLIENT: &str = "not supported, because anyone who reaches the port could sign. Name the clients' CA in \
+     api.tls.client-ca (--api-tls-client-ca), or their certificates in api.tls.known-clients";
 /// Web3Signer means all CAs that its Java runtime trusts.
-const CA_CLIENTS: &str = "not done here: any public CA could issue a client certificate. Name the clients' CA in \
-     api.tls.client-ca (--api-tls-client-ca)";
+const CA_CLIENTS: &str = "not supported, because any public CA could issue a client certificate. Name the clients' CA \
+     in api.tls.client-ca (--api-tls-client-ca)";
 const LOADER: &str =
     "not needed: keys.decrypt.threads and keys.decrypt.memory-max say how keys are loaded";
 const PUSH: &str = "metrics are not pushed: let Prometheus read them at metrics.listen";

@@ -235,7 +235,8 @@ fn every_problem_is_told_at_once_and_no_password_is() {
     let message = site.refusal(&line, &[("WEB3SIGNER_ETH2_XSIGNING_EXT_ENABLED", "true")]);
 
     for part in [
-        "flag --tls-allow-any-client: not done here: whoever reaches the port could sign",
+        "flag --tls-allow-any-client: not supported, because anyone who reaches the port could \
+         sign",
         "flag --http-listen-port: api.listen: \"127.0.0.1:x\" is invalid",
         "flag --metrics-port: needs a value",
         "flag --metrics-enabled: must be true or false",
@@ -245,7 +246,7 @@ fn every_problem_is_told_at_once_and_no_password_is() {
         "flag --network: is given twice",
         "flag --aws-endpoint-override: this URL is not accepted",
         "WEB3SIGNER_ETH2_XSIGNING_EXT_ENABLED: /api/v1/eth2/ext/sign is not served",
-        "theirs.yaml:1: network: no key of Web3Signer's file; did you mean \"eth2.network\"?",
+        "theirs.yaml:1: network: not a known Web3Signer setting; did you mean \"eth2.network\"?",
         "theirs.yaml:2: logging: takes one plain value",
         "theirs.yaml:3: eth2.slashing-protection-db-pasword: no key",
     ] {
@@ -485,7 +486,7 @@ fn the_command_line_is_found_in_what_starts_it() {
         .unwrap_err()
         .to_string();
     assert!(
-        broken.contains("is not YAML") && !broken.contains(PASSWORD),
+        broken.contains("cannot be parsed as YAML") && !broken.contains(PASSWORD),
         "{broken}"
     );
 

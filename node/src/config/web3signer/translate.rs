@@ -108,7 +108,8 @@ impl<'s> Translation<'s> {
         }) {
             return self.complain(
                 given,
-                "has another option in its value: give each its own word, item or line",
+                "has another option in its value: pass each option as a separate argument, list \
+                 item or line",
             );
         }
 
@@ -205,7 +206,10 @@ impl<'s> Translation<'s> {
             let dir = dir.display();
             self.warn(
                 given,
-                &format!("{WHY}: see that nothing cleans {dir} up, and name it in {KEY} (--node-data-dir)"),
+                &format!(
+                    "{WHY}: make sure that nothing deletes files from {dir}, and name that \
+                     directory in {KEY} (--node-data-dir)"
+                ),
             );
         }
     }

@@ -52,7 +52,9 @@ impl LazyLog {
             .name("audit-open".to_owned())
             .spawn(run);
         thread.map_err(|error| {
-            AuditError::Failing(format!("starting the thread that opens it: {error}"))
+            AuditError::Failing(format!(
+                "starting the thread that opens the audit log: {error}"
+            ))
         })?;
 
         if reports

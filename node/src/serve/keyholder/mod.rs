@@ -146,7 +146,7 @@ impl Link {
                     .map_or_else(ToString::to_string, Clone::clone)
             );
             if let Some(output) = kill_and_read_stderr(child).await {
-                why = format!("{why}; it said: {output}");
+                why = format!("{why}; its error output was: {output}");
             }
 
             // A repeat of the previous failure is counted, but neither logged nor audited.

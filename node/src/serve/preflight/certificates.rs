@@ -183,7 +183,8 @@ fn check_chains(
         certificate.flaws.iter().cloned().for_each(&mut warn);
         if listeners.iter().any(|(_, tls)| tls.revokes(&certificate)) {
             warn(format!(
-                "the certificate of {name} is revoked by a list of this node: have a new one issued"
+                "the certificate of {name} is on one of this node's revocation lists: have a new \
+                 certificate issued"
             ));
         }
 

@@ -148,7 +148,8 @@ fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
         ("keys.sealer.vault-transit", sealer.vault_transit.is_some()),
     ] {
         if is_enclave && is_set {
-            let warning = "root on this host can open its data keys without the enclave; remove it once no key is sealed under them";
+            let warning = "root on this host can decrypt this sealer's data keys without the enclave; \
+                 remove the sealer once no key is sealed under those data keys";
             diagnostics.warn(key, warning.to_owned());
         }
     }
@@ -166,7 +167,7 @@ fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
     let flaw = match development_keys::raw_secrets(file, LoosePermissions::Warn) {
         Ok(secrets) if secrets.is_empty() => format!("{} holds no key", file.display()),
         Ok(_) => return,
-        Err(error) => format!("{error}; no key of it is imported"),
+        Err(error) => format!("{error}; no keys are imported from this file"),
     };
     diagnostics.warn("keys.import.raw-keys-file", flaw);
 }

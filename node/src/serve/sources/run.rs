@@ -62,7 +62,8 @@ impl Sources {
             summary.reading.check_id = read.check_id;
         }
         for leftover in gathered.leftovers.iter().take(NAMED_MAX) {
-            tracing::warn!(%leftover, "a key source holds files that it does not read; see `consigner keys import`");
+            tracing::warn!(%leftover, "a key source's directory contains files that were not read; see `consigner keys \
+                 import`");
         }
 
         // An empty source is no failure: keys may be added later.
@@ -138,8 +139,9 @@ impl Sources {
             // Even if the history has been imported, the key must wait for `take-over`, because
             // only that command also disables the key in Web3Signer.
             (Outcome::Secret(_) | Outcome::Known, _) if self.config.awaits_history => {
-                let why = "its history is still in Web3Signer's database: move both with `consigner keys take-over`; \
-                           once all have moved, remove --slashing-protection-db-url";
+                let why = "its history is still in Web3Signer's database: migrate the key and its \
+                     history with `consigner keys take-over`; once all keys are migrated, remove \
+                     --slashing-protection-db-url";
                 summary.key_failed(&origin, why, true);
                 return None;
             }

@@ -52,7 +52,7 @@ fn what_was_proved_of_a_record() {
             Ok(report.clone()),
             true,
             Pass,
-            "7 lines hold; the cluster remembers line 5",
+            "7 lines verified; the cluster has an anchor for line 5",
         ),
         (
             Ok(VerifyReport {
@@ -61,7 +61,7 @@ fn what_was_proved_of_a_record() {
             }),
             true,
             Pass,
-            "none of it yet",
+            "no anchor for this log yet",
         ),
         (Ok(report), false, Warn, "not compared"),
         (
