@@ -72,8 +72,8 @@ const EXAMPLES: &str = "Examples:
   consigner cluster backup --profile backup --to /var/backups/consigner --keep 30 --passphrase-file backup.pass
   consigner cluster backup verify backup.consigner --passphrase-file backup.pass --key-file cluster/sealing.key
 
-The file holds sealed keys, histories and the policy, but no plaintext keys. To sign with its keys one needs the passphrase and
-what the cluster's sealer needs (key file, KMS, Vault): keep those elsewhere. The cluster keeps signing meanwhile.
+The file holds sealed keys, histories and the policy, but no plaintext keys. To sign with its keys one needs the passphrase
+and what the cluster's sealer needs (key file, KMS, Vault): keep those elsewhere. The cluster keeps signing meanwhile.
 Exit codes: 0 the backup is good, 1 it is not, 2 usage.";
 
 /// Large enough for the longest passphrase, even when it is encoded as UTF-16.
