@@ -45,7 +45,7 @@ async fn every_error_has_its_status_and_says_something_in_json() {
         (
             ApiError::OtherCluster("this node belongs to cluster 0x01".to_owned()),
             421,
-            "cluster 0x01, the request is for",
+            "cluster 0x01, but the request is for",
         ),
         (
             ApiError::Body(BodyError::TooLarge { bytes_max: 7 }),

@@ -80,7 +80,8 @@ impl Resolver<'_> {
             "archive.retention-bytes",
         ] {
             let message = format!(
-                "set beside {URL}: rows leave the nodes when the database has them, after {KEEP_CONFIRMED}"
+                "cannot be set together with {URL}: with a database, {KEEP_CONFIRMED} decides how \
+                 long the nodes keep their rows"
             );
             self.require(!(self.is_set(URL) && self.is_set(key)), key, message);
         }
