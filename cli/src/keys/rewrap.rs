@@ -370,9 +370,10 @@ fn wanted_sealer(requested: Option<&str>, views: &[View]) -> Result<String> {
         }
         if sealer_of(view, wanted).is_none() {
             bail!(
-                "node {node} has no sealer of kind {wanted}: set up keys.sealer.{wanted} and restart it, but only if the \
-                 present master key still works. If that is lost, a restart loses the open keys: see \"If a master key \
-                 is lost\" in docs/concepts/keys.md"
+                "node {node} has no sealer of kind {wanted}: set up keys.sealer.{wanted}. Restart \
+                 the node only if the current master key still works. If that key is lost, a \
+                 restart loses the decrypted keys in the node's memory: see \"If a master key is \
+                 lost\" in docs/concepts/keys.md"
             );
         }
     }
