@@ -9,8 +9,6 @@ pub mod config;
 mod confirm;
 pub mod connect;
 pub mod dev;
-#[cfg(test)]
-mod docs_tests;
 pub mod doctor;
 mod durations;
 mod enclave;

@@ -8,6 +8,4 @@ mod history;
 mod output;
 mod processes;
 pub mod signing;
-#[cfg(test)]
-mod signing_tests;
 pub mod tour;

@@ -322,3 +322,6 @@ pub async fn public_keys(client: &ClusterClient) -> Result<Vec<PublicKey>, CallE
         .await?
         .json()
 }
+
+#[cfg(test)]
+mod tests;

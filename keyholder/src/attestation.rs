@@ -374,3 +374,6 @@ pub(crate) fn to_cbor(value: &impl Serialize) -> Vec<u8> {
         .map(|()| bytes)
         .unwrap_or_default()
 }
+
+#[cfg(test)]
+mod tests;

@@ -200,3 +200,6 @@ impl<'a> Reader<'a> {
         self.0.split_off_first().copied()
     }
 }
+
+#[cfg(test)]
+mod tests;

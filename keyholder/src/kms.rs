@@ -378,3 +378,6 @@ fn error_document(body: &[u8]) -> Option<String> {
 
     serde_json::to_string(&serde_json::from_slice::<KmsErrorBody>(body).ok()?).ok()
 }
+
+#[cfg(test)]
+mod tests;

@@ -12,19 +12,13 @@
 )]
 
 pub mod attestation;
-#[cfg(test)]
-mod attestation_tests;
 pub mod connection;
 #[cfg(target_os = "linux")]
 pub mod enclave;
 pub mod envelope;
-#[cfg(test)]
-mod envelope_tests;
 pub mod identity;
 pub mod image;
 mod kms;
-#[cfg(test)]
-mod kms_tests;
 pub mod nsm;
 mod overtaken;
 #[cfg(target_os = "linux")]
@@ -32,8 +26,6 @@ pub mod sandbox;
 mod secrets;
 #[cfg(target_os = "linux")]
 mod server;
-#[cfg(test)]
-mod server_tests;
 mod service;
 mod settings;
 pub mod socket;

@@ -209,3 +209,6 @@ impl Server {
         Err(Refusal::ForeignNode)
     }
 }
+
+#[cfg(test)]
+mod tests;

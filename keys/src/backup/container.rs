@@ -338,3 +338,6 @@ fn nonce(
     nonce[11] = u8::from(last);
     Ok(nonce.into())
 }
+
+#[cfg(test)]
+mod tests;

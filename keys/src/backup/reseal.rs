@@ -115,3 +115,6 @@ async fn open_all(
 
     Ok(plain_data_keys)
 }
+
+#[cfg(test)]
+mod tests;

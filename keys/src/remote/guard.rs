@@ -341,3 +341,6 @@ fn full_jitter(limit: Duration) -> Duration {
     });
     limit.mul_f64(fraction)
 }
+
+#[cfg(all(test, feature = "services"))]
+mod tests;

@@ -13,8 +13,6 @@ mod failure;
 mod files;
 #[cfg(feature = "services")]
 pub(crate) mod guard;
-#[cfg(all(test, feature = "services"))]
-mod guard_tests;
 #[cfg(feature = "rest")]
 pub(crate) mod http;
 mod settings;

@@ -17,8 +17,6 @@ mod passphrase;
 mod record;
 mod sealer;
 #[cfg(test)]
-mod sealer_tests;
-#[cfg(test)]
 pub(crate) mod tests;
 #[cfg(feature = "vault")]
 mod vault_transit;

@@ -189,3 +189,6 @@ impl fmt::Debug for Sealers {
             .finish()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -30,6 +30,8 @@ mod remote;
 mod resolve;
 #[cfg(feature = "services")]
 mod secrets;
+#[cfg(test)]
+mod tests;
 #[cfg(feature = "vault")]
 mod vault;
 mod wallet;
@@ -120,6 +122,3 @@ impl Candidate {
         Self::new(origin, public_key, Material::Failed(error))
     }
 }
-
-#[cfg(test)]
-mod permission_tests;

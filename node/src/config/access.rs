@@ -251,3 +251,6 @@ impl Resolver<'_> {
         self.switch("audit.enabled").then_some(audit)
     }
 }
+
+#[cfg(test)]
+mod tests;

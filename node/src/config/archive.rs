@@ -219,3 +219,6 @@ impl Resolver<'_> {
             .unwrap_or(PasswordSource::None)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -448,3 +448,6 @@ fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
         || other.ip().is_unspecified();
     one.port() == other.port() && one.port() != 0 && same_address
 }
+
+#[cfg(test)]
+mod tests;

@@ -5,22 +5,14 @@
 //! `keys/rows.rs` and read it into a field.
 
 mod access;
-#[cfg(test)]
-mod access_tests;
 pub mod archive;
-#[cfg(test)]
-mod archive_tests;
 mod diagnostics;
 pub mod error;
 pub mod files;
 mod form;
-#[cfg(test)]
-mod key_tests;
 pub mod keyholder;
 pub mod keys;
 mod listener;
-#[cfg(test)]
-mod listener_tests;
 mod node;
 pub mod profile;
 mod resolve;

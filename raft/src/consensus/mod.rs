@@ -1,14 +1,12 @@
 //! openraft with our log and state machine. Its types do not leave the crate.
 
-#[cfg(test)]
-mod conformance_tests;
 pub mod digests;
 pub mod log_store;
 pub mod raft_types;
 pub mod runtime;
 pub mod state_machine;
 #[cfg(test)]
-mod state_machine_tests;
+mod tests;
 
 use crate::consensus::raft_types::{Metrics, NOBODY, Raft, Vote, VoteRequest, nodes};
 use crate::consensus::state_machine::SharedState;

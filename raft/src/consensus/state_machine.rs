@@ -556,3 +556,6 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             .map_err(|error| StorageIOError::write_snapshot(None, error).into())
     }
 }
+
+#[cfg(test)]
+mod tests;

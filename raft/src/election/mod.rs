@@ -4,13 +4,11 @@
 //! `raft.election: builtin` openraft's own timers decide when to stand; the rest still applies.
 
 pub mod driver;
-#[cfg(test)]
-mod links_tests;
 pub mod messages;
 pub mod placement;
 pub mod resignation;
 mod run;
 pub mod state;
 #[cfg(test)]
-mod timeout_tests;
+mod tests;
 pub mod transfer;

@@ -13,8 +13,6 @@ mod floor;
 mod merge;
 pub(crate) mod old_members;
 mod source;
-#[cfg(test)]
-mod survivor_tests;
 pub(crate) mod take_backup;
 #[cfg(test)]
 mod tests;

@@ -392,3 +392,6 @@ impl JwtMatch {
             && self.claims.iter().all(has_claim)
     }
 }
+
+#[cfg(test)]
+mod tests;

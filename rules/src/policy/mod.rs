@@ -16,8 +16,6 @@
 
 mod caller;
 mod decide;
-#[cfg(test)]
-mod decide_tests;
 mod diff;
 mod document;
 mod model;

@@ -213,3 +213,6 @@ impl<'de> Deserialize<'de> for StoredPolicy {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -45,3 +45,6 @@ impl Step<'_> {
         Outcome::ArchiveAdvanced
     }
 }
+
+#[cfg(test)]
+mod tests;

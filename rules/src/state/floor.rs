@@ -151,3 +151,6 @@ impl Step<'_> {
         raised
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -5,31 +5,17 @@
 //! or logging, so the same state and batch give the same result on every node.
 
 mod access;
-#[cfg(test)]
-mod access_tests;
 mod apply;
 mod archive;
-#[cfg(test)]
-mod archive_tests;
 mod digest;
 mod floor;
-#[cfg(test)]
-mod floor_tests;
-#[cfg(test)]
-mod key_tests;
 mod keys;
-#[cfg(test)]
-mod node_tests;
 mod nodes;
 mod records;
 mod rules;
 #[cfg(test)]
-mod rules_tests;
-#[cfg(test)]
 mod tests;
 mod time;
-#[cfg(test)]
-mod time_tests;
 
 use crate::archive::ArchiveCursor;
 pub use crate::command::{AUDIT_ANCHORS_MAX, JOIN_TOKENS_MAX, NODES_MAX};

@@ -128,3 +128,6 @@ impl Step<'_> {
         Outcome::Initialised
     }
 }
+
+#[cfg(test)]
+mod tests;

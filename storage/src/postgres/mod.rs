@@ -10,8 +10,6 @@ mod secrets;
 mod tls;
 mod url;
 mod verifier;
-#[cfg(test)]
-mod verifier_tests;
 
 use std::error::Error as _;
 use std::path::PathBuf;

@@ -209,3 +209,6 @@ fn catch_up(seconds: u64, prefix: &str) -> Result<Duration, ApiError> {
         "{prefix}catch_up_s: must be from 1 to {CATCH_UP_S_MAX}"
     )))
 }
+
+#[cfg(test)]
+mod tests;

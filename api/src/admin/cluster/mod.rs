@@ -4,6 +4,4 @@ pub(crate) mod accept_restart;
 pub(crate) mod init;
 pub(crate) mod join_tokens;
 pub(crate) mod members;
-#[cfg(test)]
-mod members_tests;
 pub(crate) mod status;

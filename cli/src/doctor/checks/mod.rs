@@ -4,8 +4,6 @@ pub mod access;
 pub mod archive;
 pub mod certificates;
 pub mod cluster;
-#[cfg(test)]
-mod config_tests;
 pub mod credentials;
 pub mod files;
 pub mod keyholder;
@@ -13,3 +11,5 @@ pub mod keys;
 pub mod listeners;
 pub mod machine;
 pub mod process;
+#[cfg(test)]
+mod tests;

@@ -10,8 +10,6 @@
 mod clients;
 mod fields;
 mod network;
-#[cfg(test)]
-mod round_trip_tests;
 mod sections;
 #[cfg(test)]
 mod tests;

@@ -1,0 +1,231 @@
+//! Floors stay apart from histories, in the state and in its changes.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use crate::command::{Command, CommandBatch, KeyDeletion, SignIntent};
+use crate::interchange::Floors;
+use crate::network::SlotClock;
+use crate::slashing::{AgreedDuty, Ruling, Violation};
+use crate::state::tests::*;
+use crate::state::*;
+use crate::timeline::{Correction, TimeNote, TimeRules};
+
+const EPOCH_MS: u64 = 384_000;
+
+struct Log {
+    state: State,
+    floors: Floors,
+}
+
+impl Log {
+    /// A cluster that turns the rules on in epoch 100.
+    fn new(state: State) -> Self {
+        let mut log = Self {
+            state,
+            floors: Floors::default(),
+        };
+        let rules = Some(TimeRules {
+            clock: SlotClock::new(0, 12_000, 32).unwrap(),
+            pauses: false,
+        });
+
+        log.apply(100, Command::RaiseRules { version: 5 });
+        log.apply(
+            100,
+            Command::NoteTime(TimeNote {
+                rules,
+                quiet_since_ms: None,
+                term: 2,
+            }),
+        );
+        log
+    }
+
+    /// Also checks that a restart, and a reader of the archive, would find the same floors.
+    fn apply(&mut self, epoch: u64, command: Command) -> Outcome {
+        let batch = CommandBatch {
+            proposed_at_ms: epoch * EPOCH_MS,
+            checkpoint: None,
+            commands: vec![command],
+        };
+        let mut applied = self.state.apply(&batch);
+        applied
+            .changes
+            .iter()
+            .for_each(|change| self.floors.add(change));
+
+        let loaded = State::from_records(
+            self.state
+                .records()
+                .map(|record| (record.key, record.value)),
+        )
+        .unwrap();
+        assert_eq!(loaded.digest(), self.state.digest());
+        for (key, validator) in loaded.validators() {
+            assert_eq!(
+                self.floors.of(*key),
+                loaded
+                    .floor_of(validator)
+                    .map(|floor| floor.marks.as_import(*key))
+            );
+        }
+
+        applied.outcomes.remove(0)
+    }
+
+    fn vote(&mut self, key: PublicKey, source_epoch: u64, target_epoch: u64) -> Ruling {
+        let intent = SignIntent {
+            duty: AgreedDuty::Attestation {
+                source_epoch,
+                target_epoch,
+            },
+            ..block(key, 0, A)
+        };
+        ruling(self.apply(target_epoch, Command::Sign(intent))).unwrap()
+    }
+
+    fn correct(&mut self, epoch: u64, justified: Option<u64>) {
+        let limit = Floor {
+            slot: 0,
+            source: 0,
+            target: 0,
+        };
+        self.apply(
+            epoch,
+            Command::CorrectFloors(Correction {
+                asked_at_ms: epoch * EPOCH_MS,
+                limit,
+                justified,
+            }),
+        );
+    }
+
+    fn exported(&self, key: PublicKey) -> (u64, u64) {
+        let votes = self
+            .state
+            .histories_of(&[key].into())
+            .next()
+            .unwrap()
+            .attestation
+            .unwrap();
+        (votes.max_source_epoch, votes.max_target_epoch)
+    }
+}
+
+#[test]
+fn only_a_newly_formed_cluster_pauses_by_default() {
+    assert!(Log::new(ready()).state.timeline().pauses_by_default());
+    assert!(!Log::new(raised()).state.timeline().pauses_by_default());
+}
+
+#[test]
+fn a_floor_from_a_fast_clock_is_exported_until_it_is_corrected_and_no_record_is_lowered() {
+    let mut log = Log::new(ready());
+    assert_eq!(log.vote(KEY, 99, 100), Ruling::Safe);
+    let records: Vec<_> = log.state.histories().collect();
+
+    assert!(matches!(
+        log.vote(KEY, 183, 184),
+        Ruling::Refused(Violation::BelowFloor(_))
+    ));
+    assert_eq!(log.exported(KEY), (183, 184));
+
+    log.correct(101, Some(50));
+    assert_eq!(log.exported(KEY), (99, 101));
+    assert_eq!(log.state.histories().collect::<Vec<_>>(), records);
+}
+
+#[test]
+fn the_floor_of_a_gap_holds_for_a_key_that_is_imported_later() {
+    let mut log = Log::new(ready());
+    log.apply(101, import_key(OTHER, None));
+    assert!(matches!(
+        log.vote(OTHER, 100, 101),
+        Ruling::Refused(Violation::BelowFloor(_))
+    ));
+}
+
+#[test]
+fn the_floor_of_an_import_binds_one_key_and_outlives_it() {
+    let mut log = Log::new(ready());
+    for key in [KEY, OTHER] {
+        let floor = Floor {
+            slot: 3_231,
+            source: 99,
+            target: 100,
+        };
+        log.apply(
+            100,
+            Command::ImportKeyWithFloor {
+                sealed: sealed(key, 1),
+                history: None,
+                deletions_seen: 0,
+                floor,
+            },
+        );
+    }
+
+    assert_eq!(log.vote(KEY, 99, 100), Ruling::Safe, "it was held before");
+    assert!(matches!(
+        log.vote(OTHER, 99, 100),
+        Ruling::Refused(Violation::BelowFloor(_))
+    ));
+
+    log.correct(100, Some(50));
+    for status in [KeyDeletion::Deleted, KeyDeletion::NotActive] {
+        assert_eq!(
+            log.apply(100, delete_key(OTHER)),
+            Outcome::KeyDeleted {
+                public_key: OTHER,
+                status
+            }
+        );
+    }
+    assert_eq!(log.exported(OTHER), (50, 100));
+}
+
+#[test]
+fn a_voter_that_is_replaced_has_not_returned() {
+    let mut log = Log::new(ready());
+    assert_eq!(log.vote(KEY, 50, 100), Ruling::Safe);
+    log.apply(101, Command::RenewPolicy);
+    let gap = log.state.timeline().awaited_return().unwrap();
+
+    log.apply(101, Command::RetireNode { node: 3 });
+    log.apply(101, Command::VotersReturned { gap });
+    assert_eq!(log.exported(KEY), (100, 101));
+}
+
+#[test]
+fn a_future_vote_from_before_the_ceiling_neither_feigns_nor_hides_a_stall() {
+    for (source_epoch, target_epoch) in [(99, 105), (99, 80_000), (79_999, 80_000)] {
+        for (justified, is_stalled) in [(99, false), (50, true)] {
+            let mut log = Log {
+                state: raised(),
+                floors: Floors::default(),
+            };
+            let duty = AgreedDuty::Attestation {
+                source_epoch,
+                target_epoch,
+            };
+            log.apply(100, import_key(OTHER, None));
+            let outcome = log.apply(
+                100,
+                Command::Sign(SignIntent {
+                    duty,
+                    ..block(OTHER, 0, A)
+                }),
+            );
+            assert_eq!(ruling(outcome), Some(Ruling::Safe));
+
+            let mut log = Log::new(log.state);
+            assert_eq!(log.vote(KEY, justified, 100), Ruling::Safe);
+            log.apply(110, Command::RenewPolicy);
+            assert_eq!(
+                log.state.timeline().awaited_return().is_some(),
+                is_stalled,
+                "{duty:?}"
+            );
+        }
+    }
+}
