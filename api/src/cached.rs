@@ -1,6 +1,6 @@
 //! A value that is computed at most once a second.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
 /// How long a value is reused. Monitors poll every second or more often, and walking 100,000
@@ -13,7 +13,7 @@ pub(crate) struct Cached<T>(Mutex<Option<(Instant, T)>>);
 
 impl<T: Clone> Cached<T> {
     pub(crate) fn get(&self, now: Instant, compute: impl FnOnce() -> T) -> T {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         last.take_if(|(computed, _)| now.duration_since(*computed) >= MAX_AGE);
         last.get_or_insert_with(|| (now, compute())).1.clone()
     }

@@ -3,8 +3,9 @@
 //! A silence during which this program did not run either is the host's fault, not the cluster's.
 
 use crate::oracle::history::Clock;
+use parking_lot::Mutex;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
@@ -32,10 +33,7 @@ impl HostLoad {
             loop {
                 let due = Instant::now() + TICK;
                 tokio::time::sleep(TICK).await;
-                recorded
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .push((due, due.elapsed()));
+                recorded.lock().push((due, due.elapsed()));
             }
         });
 
@@ -47,7 +45,6 @@ impl HostLoad {
     pub fn worst(&self) -> Duration {
         self.delays
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .iter()
             .map(|(_, late)| *late)
             .max()
@@ -57,7 +54,7 @@ impl HostLoad {
     /// The long delays so far, on this clock.
     #[must_use]
     pub fn stalls(&self, clock: &Clock) -> Vec<Range<Duration>> {
-        let delays = self.delays.lock().unwrap_or_else(PoisonError::into_inner);
+        let delays = self.delays.lock();
         let stall = |(due, late): &(Instant, Duration)| {
             let from = clock.now().saturating_sub(due.elapsed());
             from..from + *late

@@ -9,8 +9,8 @@
 use consigner_net::wire::INSTANCE_HEADER;
 use consigner_rules::primitives::InstanceId;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
@@ -77,7 +77,7 @@ impl InstancePin {
 
     /// Records the instance that a node named. Returns the endpoints newly found to be foreign.
     pub(crate) fn note(&self, node: usize, seen: SeenInstance) -> Vec<ForeignEndpoint> {
-        let mut state = self.lock();
+        let mut state = self.known.lock();
         let Some(previous) = state.seen.get_mut(node) else {
             return Vec::new();
         };
@@ -131,19 +131,19 @@ impl InstancePin {
     pub(crate) fn header(&self) -> Option<(HeaderName, HeaderValue)> {
         Some((
             INSTANCE_HEADER,
-            self.lock().pinned?.to_string().parse().ok()?,
+            self.known.lock().pinned?.to_string().parse().ok()?,
         ))
     }
 
     /// Whether a response from this instance may be passed on.
     pub(crate) fn accepts(&self, seen: SeenInstance) -> bool {
-        self.lock().accepts(seen)
+        self.known.lock().accepts(seen)
     }
 
     /// Whether a node must not be asked. One that never responded may be asked once an instance is
     /// pinned: it either refuses, or its response names its instance.
     pub(crate) fn is_foreign(&self, node: usize) -> bool {
-        let state = self.lock();
+        let state = self.known.lock();
         if state.seen.contains(&SeenInstance::Pending) {
             return false;
         }
@@ -155,10 +155,6 @@ impl InstancePin {
                 !state.accepts(seen)
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PinState> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -16,6 +16,7 @@ use consigner_keys::keyholder::kms::{
 };
 use consigner_keys::remote::KeyArn;
 use consigner_rules::primitives::ClusterId;
+use parking_lot::Mutex;
 use rustls::client::Resumption;
 use rustls::time_provider::TimeProvider;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
@@ -25,7 +26,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::io::{ErrorKind, Read as _, Write as _};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
@@ -119,7 +120,7 @@ impl Kms {
             response: Zeroizing::new(Vec::new()),
         };
 
-        let mut calls = self.calls();
+        let mut calls = self.calls.lock();
         calls.last_id += 1;
         let id = calls.last_id;
         drop(calls);
@@ -134,7 +135,7 @@ impl Kms {
         bytes: &[u8],
         recipient: &RecipientKey,
     ) -> Result<Progress<PlainDataKey>, KmsFault> {
-        let call = self.calls().waiting.remove(&id);
+        let call = self.calls.lock().waiting.remove(&id);
         let mut call = call
             .filter(|call| call.began.elapsed() < CALL_LIFETIME)
             .ok_or(KmsFault::Dropped)?;
@@ -174,7 +175,7 @@ impl Kms {
             call.tls.write_tls(&mut bytes).map_err(|_| KmsFault::Tls)?;
         }
 
-        let mut calls = self.calls();
+        let mut calls = self.calls.lock();
         calls
             .waiting
             .retain(|_, call| call.began.elapsed() < CALL_LIFETIME);
@@ -184,10 +185,6 @@ impl Kms {
         }
 
         Ok(Progress::Relay { call: id, bytes })
-    }
-
-    fn calls(&self) -> MutexGuard<'_, Calls> {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,6 +4,7 @@
 //! its length (4 bytes, big-endian).
 
 use crate::attestation::{from_cbor, to_cbor};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::fs::File;
@@ -12,7 +13,6 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileTypeExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// The driver's limit for a response.
@@ -122,7 +122,7 @@ impl Nsm {
                 "/dev/nsm exists only in a Linux enclave",
             )),
             Link::Socket(shared) => {
-                let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut shared = shared.lock();
                 let problem =
                     "the socket of the Nitro Secure Module failed earlier; restart the keyholder";
                 let mut socket = shared

@@ -17,7 +17,8 @@ use consigner_rules::command::SealedKey;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, Root};
 use futures::FutureExt as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -43,7 +44,7 @@ pub(crate) struct Shared {
 impl Shared {
     /// Records a refusal, to be reported in the next status reply to the node.
     pub(crate) fn record_refusal(&self, refusal: Refusal) {
-        let mut unreported_refusals = lock(&self.unreported_refusals);
+        let mut unreported_refusals = self.unreported_refusals.lock();
         match unreported_refusals
             .iter_mut()
             .find(|(known, _)| *known == refusal)
@@ -149,7 +150,9 @@ impl Service {
             Request::HandOver(document) => blocking(move || self.hand_over(&document)).await,
             Request::Unlock(parcel) => scrubbed(|| self.unlock(&parcel)),
             Request::NewDataKey(cluster_id, under) => scrubbed(|| {
-                lock(&self.shared.master_keys)
+                self.shared
+                    .master_keys
+                    .lock()
                     .new_data_key(&cluster_id, under)
                     .map(Answer::DataKey)
             }),
@@ -157,12 +160,12 @@ impl Service {
                 scrubbed(|| self.open_data_key(cluster_id, id, &secret))
             }
             Request::KeepDataKeys(ids) => {
-                lock(&self.data_keys).keep(&ids);
+                self.data_keys.lock().keep(&ids);
                 Ok(Answer::Done)
             }
             Request::Hold(keys) => Ok(Answer::NotHeld(scrubbed(|| self.hold(&keys)))),
             Request::MaySeal(id) => Ok(Answer::Whether(
-                lock(&self.data_keys).for_sealing(&id).err() != Some(Refusal::ForeignMasterKey),
+                self.data_keys.lock().for_sealing(&id).err() != Some(Refusal::ForeignMasterKey),
             )),
             Request::Seal(data_key, public_key, parcel) => {
                 scrubbed(|| self.seal(&data_key, public_key, &parcel))
@@ -234,14 +237,14 @@ impl Service {
     }
 
     fn status(&self) -> Status {
-        let master_keys = lock(&self.shared.master_keys);
+        let master_keys = self.shared.master_keys.lock();
         Status {
             keys: self.keyring.len() as u64,
             is_memory_locked: self.keyring.is_memory_locked(),
             has_landlock: self.shared.has_landlock,
             master_keys: master_keys.fingerprints(),
             own_master_key: master_keys.own(),
-            refusals: std::mem::take(&mut lock(&self.shared.unreported_refusals)),
+            refusals: std::mem::take(&mut self.shared.unreported_refusals.lock()),
         }
     }
 
@@ -252,7 +255,10 @@ impl Service {
             .parcels
             .open_master_key(parcel)
             .ok_or(Refusal::OtherRecipient)?;
-        lock(&self.shared.master_keys).add(key, &self.shared.settings)?;
+        self.shared
+            .master_keys
+            .lock()
+            .add(key, &self.shared.settings)?;
         Ok(Answer::Done)
     }
 
@@ -269,7 +275,7 @@ impl Service {
         // keys, not seal them.
         let trusts_node = !settings.names_master_key();
         let (key, may_seal) = match secret {
-            DataKeySecret::Wrapped(record) => lock(master_keys).unwrap(record, &cluster_id)?,
+            DataKeySecret::Wrapped(record) => master_keys.lock().unwrap(record, &cluster_id)?,
             DataKeySecret::Parcel(parcel) => (
                 own.parcels
                     .open_data_key(cluster_id, id, parcel)
@@ -290,7 +296,7 @@ impl Service {
             }
         };
 
-        lock(&self.data_keys).add(key, may_seal)?;
+        self.data_keys.lock().add(key, may_seal)?;
         Ok(Answer::Done)
     }
 
@@ -308,13 +314,13 @@ impl Service {
             .ok_or(Refusal::NoAttestation)?;
         let progress = step(self.shared.kms.as_ref().ok_or(KmsFault::OtherKey)?, enclave)?;
         progress
-            .keeping(|data_key| lock(&self.data_keys).add(data_key, true))
+            .keeping(|data_key| self.data_keys.lock().add(data_key, true))
             .map(Answer::Kms)
     }
 
     /// Loads the keys, and returns those that could not be loaded.
     fn hold(&self, keys: &[SealedKey]) -> Vec<PublicKey> {
-        let data_keys = lock(&self.data_keys);
+        let data_keys = self.data_keys.lock();
         let fails_to_load = |sealed: &&SealedKey| {
             let unseals = |data_key: &PlainDataKey| {
                 self.keyring
@@ -339,7 +345,7 @@ impl Service {
             .open_secret(&public_key, parcel)
             .ok_or(Refusal::OtherRecipient)?;
 
-        let data_keys = lock(&self.data_keys);
+        let data_keys = self.data_keys.lock();
         let data_key = data_keys.for_sealing(data_key)?;
         let sealed = seal(data_key, data_key.cluster_id(), &secret).map_err(|_| Refusal::Failed)?;
 
@@ -351,7 +357,7 @@ impl Service {
     }
 
     fn reseal(&self, to: &[u8; 16], sealed: &SealedKey) -> Reply {
-        let data_keys = lock(&self.data_keys);
+        let data_keys = self.data_keys.lock();
         let resealed = reseal(
             sealed,
             data_keys.for_opening(&sealed.data_key)?,
@@ -369,10 +375,10 @@ impl Service {
             .ok_or(Refusal::NoAttestation)?
             .sibling(document, &self.shared.settings)?;
 
-        let master_keys = lock(&self.shared.master_keys).parcels(&to)?;
+        let master_keys = self.shared.master_keys.lock().parcels(&to)?;
         Ok(Answer::HandOver(HandOver {
             master_keys,
-            data_keys: lock(&self.data_keys).parcels(&to)?,
+            data_keys: self.data_keys.lock().parcels(&to)?,
         }))
     }
 }
@@ -382,8 +388,4 @@ async fn blocking(work: impl FnOnce() -> Reply + Send + 'static) -> Reply {
     tokio::task::spawn_blocking(|| scrubbed(work))
         .await
         .unwrap_or(Err(Refusal::Failed))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -7,12 +7,13 @@ use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use consigner_base::error::{Context as _, Result};
+use parking_lot::{Mutex, MutexGuard};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 /// The only key.
@@ -94,7 +95,7 @@ impl TestKms {
 
     /// Calls wait while this is held.
     pub fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -115,7 +116,7 @@ fn serve(socket: TcpStream, config: &Arc<ServerConfig>, state: &Mutex<State>) ->
         .and_then(|target| target.strip_prefix("TrentService."));
     let operation = operation.context("no operation")?;
 
-    let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut state = state.lock();
     let outcome = match signature(&headers, &body) {
         Some(expected) if headers["authorization"].ends_with(&expected) => {
             state.answer(operation, &serde_json::from_slice(&body)?)

@@ -11,13 +11,14 @@ use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_rules::slashing::History;
 use consigner_rules::{PublicKey, SignPermit, Signable, Violation, codec};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
@@ -129,7 +130,7 @@ impl Watermarks {
         public_key: PublicKey,
         signable: &Signable,
     ) -> std::result::Result<SignPermit, Violation> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let (slot_index, before) = state
             .histories
             .get(&public_key)
@@ -178,7 +179,7 @@ impl Watermarks {
 
     /// Resolves once everything recorded so far is on disk.
     pub(crate) fn synced(&self) -> impl Future<Output = ()> + use<> {
-        let writes = self.lock().writes;
+        let writes = self.state.lock().writes;
         let mut synced = self.synced.subscribe();
         async move {
             if synced.wait_for(|synced| *synced >= writes).await.is_err() {
@@ -219,7 +220,7 @@ impl Watermarks {
 
     async fn sync(&self, file: &Arc<File>) -> io::Result<()> {
         let writes = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.failure.take().map_or(Ok(state.writes), Err)?
         };
 
@@ -231,16 +232,12 @@ impl Watermarks {
 
     /// Writes every slot again: after a failed sync, the kernel may treat lost pages as clean.
     fn rewrite(&self, file: &File) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let result = state
             .histories
             .iter()
             .try_for_each(|(key, (number, history))| write_slot(file, *number, key, history));
         state.failure = result.err();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

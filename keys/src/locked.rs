@@ -4,11 +4,12 @@
 //! The words are atomics, so reading needs no lock and wiping cannot be optimised away. Chunks are
 //! never released.
 
+use parking_lot::Mutex;
 use region::LockGuard;
 use rustix::process::{Resource, getrlimit};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, compiler_fence};
-use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::sync::{Arc, Once};
 use zeroize::Zeroizing;
 
 /// Slots per chunk: 64 KiB. That is the largest page size in use, so a chunk never shares a page
@@ -92,7 +93,7 @@ impl Arena {
     }
 
     fn allocate_slot(&self) -> Slot {
-        let mut chunks = self.chunks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut chunks = self.chunks.lock();
         loop {
             // The newest chunk is the likeliest to have room, and there are few: 49 for 100,000
             // keys.
@@ -116,7 +117,7 @@ impl Arena {
 
     /// `None` if the chunk is full.
     fn allocate_in(&self, chunk: &Arc<Chunk>) -> Option<Slot> {
-        let mut pages = chunk.pages.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pages = chunk.pages.lock();
         if pages.free.is_empty() {
             let first = pages.locks.len() * slots_per_page();
             let page = chunk
@@ -162,12 +163,7 @@ impl Drop for Slot {
         }
         compiler_fence(Ordering::SeqCst);
 
-        self.chunk
-            .pages
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .free
-            .push(self.index);
+        self.chunk.pages.lock().free.push(self.index);
     }
 }
 
@@ -222,14 +218,7 @@ mod tests {
             .map(|slot| std::ptr::from_ref(slot.words()))
             .collect();
         assert_eq!(addresses.len(), slots.len());
-        assert_eq!(
-            arena
-                .chunks
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .len(),
-            3
-        );
+        assert_eq!(arena.chunks.lock().len(), 3);
     }
 
     #[test]

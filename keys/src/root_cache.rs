@@ -6,9 +6,10 @@
 
 use crate::bls::{HashedRoot, SecretKey, Table, hash_to_curve, sign_by_table, sign_hashed};
 use consigner_rules::{Root, Signature};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 /// The default number of cached roots, which take up to 4.2 MiB. A slot has a few shared roots
 /// (attestations, sync committee, selection proofs) among unique ones (aggregates). Only 64 unique
@@ -74,23 +75,16 @@ impl RootCache {
     /// Keeps every thread that needs a root waiting until the guard is dropped.
     #[cfg(test)]
     pub(crate) fn freeze(&self) -> impl Drop + '_ {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 
     #[cfg(test)]
     pub(crate) fn knows(&self, root: &Root) -> bool {
-        self.recent
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entries
-            .contains_key(root)
+        self.recent.lock().entries.contains_key(root)
     }
 
     fn get_or_insert(&self, root: &Root) -> Arc<CachedRoot> {
-        self.recent
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get_or_insert(root, self.limit)
+        self.recent.lock().get_or_insert(root, self.limit)
     }
 }
 
@@ -191,7 +185,7 @@ mod tests {
             cache.get_or_insert(&root(number));
         }
 
-        let recent = cache.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = cache.recent.lock();
         let mut roots: Vec<Root> = recent.entries.keys().copied().collect();
         roots.sort();
         assert_eq!(roots, [root(1), root(3)]);

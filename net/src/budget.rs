@@ -1,7 +1,8 @@
 //! A limit that callers share, and that no single one can use up.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// A shared capacity of which no caller may hold more than is still free. One caller can therefore
 /// get at most half, the next half of the rest, and so on.
@@ -55,7 +56,7 @@ impl Budget {
     }
 
     fn lock(&self) -> MutexGuard<'_, BudgetState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

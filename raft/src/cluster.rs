@@ -44,7 +44,7 @@ pub struct Handles {
     pub(crate) activity: ActivityLog,
     pub(crate) on_audit_search: OnceLock<OnAuditSearch>,
     /// The open data directory; `shutdown` takes it.
-    pub(crate) recovered: std::sync::Mutex<Option<Recovered>>,
+    pub(crate) recovered: parking_lot::Mutex<Option<Recovered>>,
     pub(crate) tasks: Tasks,
 }
 

@@ -6,7 +6,7 @@ use crate::types::Unavailable;
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::{Change, codec};
 use consigner_storage::{Outbox, OutboxError};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 /// The changes made by one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,10 +96,7 @@ impl Cluster {
 
     /// Reads from the open storage; `None` once it is closed.
     pub(crate) fn recovered<T>(&self, read: impl FnOnce(&Recovered) -> T) -> Option<T> {
-        let recovered = self
-            .recovered
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let recovered = self.recovered.lock();
         recovered.as_ref().map(read)
     }
 }

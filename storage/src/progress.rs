@@ -3,8 +3,8 @@
 //! Like the log and the metrics it is process-wide, so that the code that reads files needs no
 //! handle.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 static CURRENT: Mutex<Progress> = Mutex::new(Progress {
     phase: Phase::Files,
@@ -95,5 +95,5 @@ impl fmt::Display for Progress {
 }
 
 fn lock() -> MutexGuard<'static, Progress> {
-    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
+    CURRENT.lock()
 }

@@ -11,9 +11,10 @@
 //! newest two are kept. A damaged one is never served: [`SnapshotStore::latest`] returns the newest
 //! good one, and [`crate::check_start`] refuses to start if the log does not continue from there.
 
+use parking_lot::Mutex;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::BufMut as _;
 use consigner_base::bail;
@@ -120,7 +121,7 @@ impl SnapshotStore {
         meta: &[u8],
         body: &[u8],
     ) -> Result<SnapshotInfo, Error> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let number = inner.next;
         let info = SnapshotInfo {
             number,
@@ -158,7 +159,7 @@ impl SnapshotStore {
 
     /// Removes every snapshot file but the newest good one, durably. Damaged files go too.
     pub fn keep_only_latest(&self) -> Result<(), Error> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let Some(latest) = inner.good.last().copied() else {
             return Ok(());
         };
@@ -185,18 +186,18 @@ impl SnapshotStore {
     /// Reads the newest good snapshot.
     pub fn latest(&self) -> Result<Option<Snapshot>, Error> {
         // Locked throughout, so that the file is not superseded and removed before it is read.
-        let inner = self.lock();
+        let inner = self.inner.lock();
         inner.good.last().map(|info| self.read(*info)).transpose()
     }
 
     /// The last log position that the newest good snapshot covers.
     pub fn position(&self) -> Option<LogPosition> {
-        self.lock().good.last()?.position
+        self.inner.lock().good.last()?.position
     }
 
     /// All good snapshots, oldest first.
     pub fn list(&self) -> Vec<SnapshotInfo> {
-        self.lock().good.clone()
+        self.inner.lock().good.clone()
     }
 
     fn read(&self, info: SnapshotInfo) -> Result<Snapshot, Error> {
@@ -224,10 +225,6 @@ impl SnapshotStore {
 
     fn path(&self, number: u64) -> PathBuf {
         self.dir.join(format!("{number:020}{SUFFIX}"))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

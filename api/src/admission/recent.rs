@@ -2,10 +2,10 @@
 //! shut out.
 
 use super::caller::Caller;
+use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How long a caller counts as recent. This is more than two epochs, and every validator has a duty
@@ -55,7 +55,7 @@ impl RecentCallers {
         };
         let now = Instant::now();
 
-        let mut callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut callers = self.0.lock();
         if let Some((recent, last)) = callers.get_mut(&key) {
             recent.requests += 1;
             recent.caller = caller.clone();
@@ -87,7 +87,7 @@ impl RecentCallers {
 
     /// The callers seen within [`WINDOW`], the busiest first.
     pub(crate) fn list(&self) -> Vec<RecentCaller> {
-        let callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let callers = self.0.lock();
         let recent = callers
             .values()
             .filter(|(_, last)| last.elapsed() <= WINDOW);

@@ -8,8 +8,9 @@ use consigner_net::{HostAllowlist, IpAllowlist};
 use consigner_raft::Cluster;
 use consigner_rules::State;
 use consigner_rules::policy::{Operation, Policy};
+use parking_lot::Mutex;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The groups of endpoints that a policy has address lists for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -165,7 +166,7 @@ impl SourceRulesCache {
     }
 
     fn rules_of(&self, current: Option<Arc<Policy>>) -> Arc<SourceRules> {
-        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.cached.lock();
         if cached.policy.as_ref().map(Arc::as_ptr) != current.as_ref().map(Arc::as_ptr) {
             let rules = current.as_ref().map_or_else(
                 || Ok(SourceRules::default()),

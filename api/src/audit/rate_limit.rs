@@ -6,8 +6,8 @@
 //! limit are counted, and the count is reported in a single record.
 
 use crate::limits::bucket::{Bucket, Buckets, RateLimit};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 /// The limit for unauthenticated callers: enough to record every caller of a misconfigured site. A
@@ -129,7 +129,7 @@ impl Budgets {
             per_second: per_second * CALLERS_AT_FULL_RATE,
         };
 
-        let mut budgets = self.lock();
+        let mut budgets = self.0.lock();
         let new_budget = || Budget {
             by_caller: Buckets::new(kind.rate()),
             total: Bucket::full(total_rate, now),
@@ -150,14 +150,10 @@ impl Budgets {
 
     /// The number of records left out since the last call.
     pub(super) fn take_left_out(&self, kind: AuditRateLimit) -> u64 {
-        self.lock().get_mut(&kind).map_or(0, |budget| {
+        self.0.lock().get_mut(&kind).map_or(0, |budget| {
             budget.is_report_due = false;
             std::mem::take(&mut budget.left_out)
         })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<AuditRateLimit, Budget>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,7 +3,6 @@
 use super::{CallError, ClusterClient};
 use crate::admission::instance::STALE_HEADER;
 use http::{HeaderMap, StatusCode};
-use std::sync::PoisonError;
 
 /// Appended to the refusal of a node that holds no cluster; its own reason ("no leader is known")
 /// would mislead.
@@ -88,7 +87,7 @@ impl CallError {
 impl ClusterClient {
     /// Whether another endpoint is worth trying, given that the last call failed with `error`.
     pub fn gives_way(&self, error: &CallError) -> bool {
-        let contact = *self.contact.lock().unwrap_or_else(PoisonError::into_inner);
+        let contact = *self.contact.lock();
         error.may_pass()
             || matches!(error, CallError::Status { status, .. } if !contact.is_final(*status, false))
     }
@@ -105,7 +104,7 @@ impl ClusterClient {
         for endpoint in self.endpoints() {
             let only = self.only(endpoint);
             let result = call(&only).await;
-            let contact = *only.contact.lock().unwrap_or_else(PoisonError::into_inner);
+            let contact = *only.contact.lock();
             match result {
                 Ok(value) if contact == Contact::Current => return Ok((only, value)),
                 Ok(value)

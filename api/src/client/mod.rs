@@ -17,10 +17,11 @@ use consigner_net::{ClientTls, HttpsClient, Response, TlsError};
 use failover::{Contact, NO_CLUSTER};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// Deadline of a call that only reads.
@@ -215,7 +216,7 @@ impl ClusterClient {
                     }
 
                     let contact = Contact::of(&response.headers);
-                    *self.contact.lock().unwrap_or_else(PoisonError::into_inner) = contact;
+                    *self.contact.lock() = contact;
                     if contact.is_final(response.status, is_read) {
                         return Ok(Answer { url, response });
                     }

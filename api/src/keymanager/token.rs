@@ -1,8 +1,9 @@
 //! The bearer token of the key manager API. Only its hash is kept, and compared in constant time.
 
+use parking_lot::RwLock;
 use sha2::{Digest as _, Sha256};
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
 
 /// The shortest accepted token, in characters. The API specification asks for 256 random bits; 32
@@ -59,11 +60,11 @@ impl TokenHash {
     /// Replaces this token with the other one.
     pub fn replace(&self, other: &Self) {
         let hash = other.hash();
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = hash;
+        *self.0.write() = hash;
     }
 
     fn hash(&self) -> [u8; 32] {
-        *self.0.read().unwrap_or_else(PoisonError::into_inner)
+        *self.0.read()
     }
 
     /// Whether this is the token. The hashes are compared in constant time.

@@ -5,9 +5,9 @@
 //! valid credential is no help in guessing others.
 
 use consigner_base::backoff::Backoff;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The most addresses remembered, at under 100 bytes each. Beyond that, those whose wait ends first
@@ -63,10 +63,7 @@ impl FailedCredentialTracker {
 
     /// Fails with the time that the address must still wait.
     pub(super) fn check(&self, address: IpAddr, now: Instant) -> Result<(), Duration> {
-        let addresses = self
-            .addresses
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let addresses = self.addresses.lock();
 
         match addresses.get(&site(address)) {
             Some(failed) if failed.until > now => Err(failed.until - now),
@@ -76,10 +73,7 @@ impl FailedCredentialTracker {
 
     /// Counts wrong credentials from this address.
     pub(super) fn failed(&self, address: IpAddr, now: Instant) {
-        let mut addresses = self
-            .addresses
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut addresses = self.addresses.lock();
 
         let address = site(address);
         if addresses.len() >= ADDRESSES_MAX && !addresses.contains_key(&address) {
@@ -240,7 +234,7 @@ mod tests {
                 failures.failed(numbered(number), now);
             }
             assert!(failures.check(numbered(number), now).is_err(), "{number}");
-            assert!(failures.addresses.lock().unwrap().len() <= ADDRESSES_MAX);
+            assert!(failures.addresses.lock().len() <= ADDRESSES_MAX);
         }
 
         failures.failed(numbered(7), start + Duration::from_secs(60));

@@ -1,7 +1,7 @@
 //! Token buckets: how often one caller may call.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 /// The most callers tracked at one time. Beyond that, those with a full bucket are forgotten. If
@@ -74,7 +74,7 @@ impl Buckets {
             per_second: limit.per_second.max(1),
         };
 
-        let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut callers = self.callers.lock();
         if let Some(bucket) = callers.get_mut(caller) {
             return bucket.take(limit, now);
         }
@@ -178,7 +178,7 @@ mod tests {
         assert_eq!(buckets.take("new 2", start), Err(1));
         assert_eq!(buckets.take("7", start), Ok(()), "its own second call");
 
-        let held = |buckets: &Buckets| buckets.callers.lock().map_or(0, |callers| callers.len());
+        let held = |buckets: &Buckets| buckets.callers.lock().len();
         assert_eq!(held(&buckets), CALLERS_MAX + 1);
         assert_eq!(
             buckets.take("later", start + Duration::from_secs(60)),

@@ -11,7 +11,7 @@ fn name() -> (Arc<Name>, mpsc::Sender<Vec<u16>>) {
     let (sender, answers) = mpsc::channel::<Vec<u16>>();
     let answers = Mutex::new(answers);
     let name = Name::new(move || {
-        let ports = answers.lock().unwrap().recv().map_err(io::Error::other)?;
+        let ports = answers.lock().recv().map_err(io::Error::other)?;
         Ok(ports
             .into_iter()
             .map(|port| ([127, 0, 0, 1], port).into())

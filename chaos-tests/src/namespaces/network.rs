@@ -7,12 +7,13 @@
 use super::process::run;
 use crate::rng::Rng;
 use consigner_testkit::process::async_command;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tappers::{Interface, Tun};
 use tokio::process::Command;
@@ -82,10 +83,7 @@ impl Network {
     }
 
     pub fn set(&self, links: &Links) {
-        self.links
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone_from(links);
+        self.links.lock().clone_from(links);
     }
 }
 
@@ -186,12 +184,7 @@ fn route(
 
         let ends = (packet.from, packet.to);
         let now = started_at.elapsed();
-        let link = links
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&ends)
-            .copied()
-            .unwrap_or_default();
+        let link = links.lock().get(&ends).copied().unwrap_or_default();
         if let Some(delay) = link
             .carry(packet.port, now, &mut rng)
             .filter(|_| queue.len() < QUEUE_MAX)

@@ -8,9 +8,10 @@ use super::message::Message;
 use super::observation::Marks;
 use bytes::Bytes;
 use consigner_rules::PublicKey;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Nothing more is sent beyond this many exchanges: about 1 GB, and more than any scenario needs.
@@ -115,10 +116,7 @@ impl History {
         message: &Arc<Message>,
         is_redirected: bool,
     ) -> Option<usize> {
-        let mut exchanges = self
-            .exchanges
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut exchanges = self.exchanges.lock();
         if exchanges.len() >= EXCHANGES_MAX {
             return None;
         }
@@ -143,10 +141,7 @@ impl History {
             self.successes.fetch_add(1, Ordering::Relaxed);
         }
 
-        let mut exchanges = self
-            .exchanges
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut exchanges = self.exchanges.lock();
         if let Some(exchange) = exchanges.get_mut(exchange) {
             exchange.reply = Some((now, reply));
         }
@@ -162,10 +157,7 @@ impl History {
     /// node.
     #[must_use]
     pub fn answers_of(&self, node: u64, validator: &PublicKey, since: Duration) -> Vec<Exchange> {
-        let exchanges = self
-            .exchanges
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let exchanges = self.exchanges.lock();
 
         let recent = exchanges
             .iter()
@@ -181,10 +173,7 @@ impl History {
     /// The nodes that answered 200 to a request sent at or after this time.
     #[must_use]
     pub fn signers_since(&self, since: Duration) -> BTreeSet<u64> {
-        let exchanges = self
-            .exchanges
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let exchanges = self.exchanges.lock();
 
         let recent = exchanges
             .iter()
@@ -201,7 +190,6 @@ impl History {
     pub fn is_answered(&self) -> bool {
         self.exchanges
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .iter()
             .all(|exchange| exchange.reply.is_some())
     }
@@ -209,10 +197,7 @@ impl History {
     /// All exchanges so far, in the order of sending.
     #[must_use]
     pub fn exchanges(&self) -> Vec<Exchange> {
-        self.exchanges
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.exchanges.lock().clone()
     }
 }
 
@@ -278,7 +263,7 @@ impl History {
     /// Records an import before it is sent, and returns its index.
     pub fn importing(&self, node: u64, validator: PublicKey, marks: Option<Marks>) -> usize {
         let sent_at = self.clock().now();
-        let mut imports = self.imports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut imports = self.imports.lock();
         imports.push(Import {
             node,
             validator,
@@ -292,7 +277,7 @@ impl History {
     /// Records that an import was answered, with any status.
     pub fn imported(&self, import: usize) {
         let now = self.clock().now();
-        let mut imports = self.imports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut imports = self.imports.lock();
         if let Some(import) = imports.get_mut(import) {
             import.answered_at = Some(now);
         }
@@ -301,10 +286,7 @@ impl History {
     /// Records a deletion before it is sent, and returns its index.
     pub fn deleting(&self, node: u64, validator: PublicKey) -> usize {
         let sent_at = self.clock().now();
-        let mut deletions = self
-            .deletions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut deletions = self.deletions.lock();
         deletions.push(Deletion {
             node,
             validator,
@@ -316,10 +298,7 @@ impl History {
 
     /// Records the acknowledgement of a deletion.
     pub fn deleted(&self, deletion: usize, promise: DeletionAck) {
-        let mut deletions = self
-            .deletions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut deletions = self.deletions.lock();
         if let Some(deletion) = deletions.get_mut(deletion) {
             deletion.promise = Some(promise);
         }
@@ -337,18 +316,12 @@ impl History {
     /// All imports so far.
     #[must_use]
     pub fn imports(&self) -> Vec<Import> {
-        self.imports
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.imports.lock().clone()
     }
 
     /// All deletions so far.
     #[must_use]
     pub fn deletions(&self) -> Vec<Deletion> {
-        self.deletions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.deletions.lock().clone()
     }
 }

@@ -5,7 +5,8 @@
 use super::evidence::Election;
 use super::observation::{ExportSample, StatusSample, marks, statuses};
 use super::recorder::{Address, RequestRecorder};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -82,11 +83,7 @@ impl Watch {
                 watch.seen.clone(),
                 watch.stop.subscribe(),
             );
-            watch
-                .tasks
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .spawn(sampler);
+            watch.tasks.lock().spawn(sampler);
         }
 
         watch
@@ -102,10 +99,7 @@ impl Watch {
                 self.seen.clone(),
                 self.stop.subscribe(),
             );
-            self.tasks
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .spawn(sampler);
+            self.tasks.lock().spawn(sampler);
         }
         self
     }
@@ -144,17 +138,13 @@ impl Watch {
     /// The samples so far.
     #[must_use]
     pub fn seen(&self) -> Seen {
-        self.seen
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.seen.lock().clone()
     }
 
     /// Stops after the queries in flight.
     pub async fn stop(self) -> Seen {
         let _ended_already = self.stop.send(true);
-        let mut tasks =
-            std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut tasks = std::mem::take(&mut *self.tasks.lock());
         while tasks.join_next().await.is_some() {}
         self.seen()
     }
@@ -191,10 +181,7 @@ async fn elections(
                 at: recorder.history().clock().now().as_secs_f64(),
                 node: address.node,
             };
-            seen.lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .elections
-                .push(election);
+            seen.lock().elections.push(election);
         }
 
         was_leader = is_leader;
@@ -215,7 +202,7 @@ async fn export(recorder: &RequestRecorder, address: &Address, seen: &Mutex<Seen
         return;
     }
 
-    let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut seen = seen.lock();
     match marks(&response.body) {
         Ok(marks) if seen.exports.len() < SAMPLES_MAX => {
             seen.exports.push(ExportSample {
@@ -246,7 +233,7 @@ async fn status(
     }
 
     let samples = statuses(&response.body, recorder.history().clock().now());
-    let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut seen = seen.lock();
     match samples {
         Ok(samples) => {
             if seen.statuses.len() < SAMPLES_MAX {

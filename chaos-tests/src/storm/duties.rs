@@ -8,8 +8,9 @@ use super::body::Chain;
 use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Message, Phase, Reply, RequestRecorder};
 use consigner_rules::{Epoch, PublicKey};
+use parking_lot::{Mutex, RwLock};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -64,19 +65,16 @@ impl Targets {
 
     /// Replaces the list.
     pub fn set(&self, nodes: &[u64]) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = nodes.to_vec();
+        *self.0.write() = nodes.to_vec();
     }
 
     pub(crate) fn all(&self) -> Vec<u64> {
-        self.0
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.read().clone()
     }
 
     /// The node for this attempt.
     pub(crate) fn at(&self, number: usize) -> Option<u64> {
-        let nodes = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let nodes = self.0.read();
         nodes.get(number.checked_rem(nodes.len())?).copied()
     }
 }
@@ -128,7 +126,6 @@ impl Duties {
     pub fn signed(&self) -> usize {
         self.done
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .iter()
             .filter(|duty| duty.signed.is_some())
             .count()
@@ -155,10 +152,7 @@ impl Duties {
             epoch = epoch.max(result.unwrap_or_default() + 1);
         }
 
-        (
-            std::mem::take(&mut *self.done.lock().unwrap_or_else(PoisonError::into_inner)),
-            epoch,
-        )
+        (std::mem::take(&mut *self.done.lock()), epoch)
     }
 }
 
@@ -209,10 +203,7 @@ impl Client {
         while !*stopped.borrow() {
             let Some(message) = self.next() else { break };
             let duty = self.perform(&message).await;
-            self.done
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .push(duty);
+            self.done.lock().push(duty);
             let _elapsed = timeout(PAUSE, stopped.changed()).await;
         }
         self.epoch

@@ -14,7 +14,8 @@ use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Marks, Message, Phase, Reply, RequestRecorder};
 use crate::rng::Rng;
 use consigner_rules::{Epoch, PublicKey, Slot};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -216,7 +217,7 @@ async fn client(
 }
 
 fn next(source: &Source) -> Option<Arc<Message>> {
-    source.lock().unwrap_or_else(PoisonError::into_inner)()
+    source.lock()()
 }
 
 impl Script {

@@ -5,10 +5,11 @@ use super::layout::Layout;
 use crate::deployment::{Deployment, NodeEntry};
 use crate::output::say;
 use consigner_base::error::{Context as _, Result};
+use parking_lot::Mutex;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::process::ExitStatus;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -69,11 +70,7 @@ impl Supervisor {
     /// The current nodes and their process ids.
     #[must_use]
     pub fn deployment(&self) -> Deployment {
-        self.shared
-            .deployment
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.shared.deployment.lock().clone()
     }
 
     /// Stops one node permanently and removes it from `cluster.json`.
@@ -163,10 +160,7 @@ async fn stop(id: u64, mut process: NodeProcess) {
 impl Shared {
     /// Changes the list of nodes and rewrites `cluster.json`.
     fn update(&self, change: impl FnOnce(&mut Vec<NodeEntry>)) {
-        let mut deployment = self
-            .deployment
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut deployment = self.deployment.lock();
         change(&mut deployment.nodes);
         // Under the lock, so that the file never goes back to an older list.
         if let Err(error) = deployment.write(&self.layout.dir) {

@@ -8,10 +8,11 @@ use crate::keyring::{QUEUE_DEFAULT, SignPriority};
 use consigner_base::time::Ticker;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, Root, SignPermit, Signature};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -94,7 +95,7 @@ impl Keyholder {
         identity: Identity,
     ) -> impl Future<Output = String> {
         let (requests, mut outbox) = mpsc::unbounded_channel();
-        *self.lock() = Ok(Connection {
+        *self.connection.lock() = Ok(Connection {
             identity,
             status: None,
             requests,
@@ -128,7 +129,7 @@ impl Keyholder {
     /// Drops the connection, which fails all pending requests. [`Self::trouble`] then reports
     /// `reason`.
     pub fn disconnect(&self, reason: String) {
-        *self.lock() = Err(reason);
+        *self.connection.lock() = Err(reason);
         self.silence.send_replace(0);
     }
 
@@ -150,7 +151,8 @@ impl Keyholder {
             return Some(KeyholderError::Silent.to_string());
         }
 
-        self.lock()
+        self.connection
+            .lock()
             .as_ref()
             .err()
             .map(|reason| format!("no keyholder: {reason}"))
@@ -177,7 +179,8 @@ impl Keyholder {
 
     /// The identity that the keyholder presented when it connected.
     pub fn identity(&self) -> Result<Identity, KeyholderError> {
-        self.lock()
+        self.connection
+            .lock()
             .as_ref()
             .map(|connection| connection.identity.clone())
             .map_err(|_| KeyholderError::Gone)
@@ -185,7 +188,8 @@ impl Keyholder {
 
     /// The public key that secrets for the keyholder are encrypted to.
     pub fn recipient(&self) -> Result<Recipient, KeyholderError> {
-        self.lock()
+        self.connection
+            .lock()
             .as_ref()
             .map(|connection| connection.identity.recipient)
             .map_err(|_| KeyholderError::Gone)
@@ -194,13 +198,14 @@ impl Keyholder {
     /// The keyholder's most recent status.
     #[must_use]
     pub fn status(&self) -> Option<Status> {
-        self.lock().as_ref().ok()?.status.clone()
+        self.connection.lock().as_ref().ok()?.status.clone()
     }
 
     /// Requests that wait for their reply.
     #[must_use]
     pub fn unanswered(&self) -> usize {
-        self.lock()
+        self.connection
+            .lock()
             .as_ref()
             .map_or(0, |connection| connection.unanswered.len())
     }
@@ -237,7 +242,7 @@ impl Keyholder {
     ) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
         let (sender, receiver) = oneshot::channel();
 
-        if let Ok(connection) = &mut *self.lock() {
+        if let Ok(connection) = &mut *self.connection.lock() {
             connection.last_id += 1;
             if connection
                 .requests
@@ -313,7 +318,7 @@ impl Keyholder {
             };
 
             for (id, reply) in replies {
-                let caller = self.lock().as_mut().ok()?.unanswered.remove(&id);
+                let caller = self.connection.lock().as_mut().ok()?.unanswered.remove(&id);
                 if let Err(refusal) = &reply {
                     self.report(refusal, 1);
                 }
@@ -359,7 +364,7 @@ impl Keyholder {
                 .drain(..)
                 .for_each(|(refusal, times)| self.report(&refusal, times));
 
-            if let Ok(connection) = &mut *self.lock() {
+            if let Ok(connection) = &mut *self.connection.lock() {
                 connection.status = Some(status);
             }
         }
@@ -369,12 +374,6 @@ impl Keyholder {
         if let Some(on_refusal) = self.on_refusal.get().filter(|_| refusal.label().is_some()) {
             on_refusal(refusal, times);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Result<Connection, String>> {
-        self.connection
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

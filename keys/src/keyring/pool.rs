@@ -9,9 +9,10 @@ use crate::memory::erase_stack;
 use crate::root_cache::RootCache;
 use consigner_base::trace::{Record, Span};
 use consigner_rules::{SignPermit, Signature};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use tokio::sync::oneshot;
 
@@ -194,15 +195,12 @@ impl Queue {
                 return None;
             }
 
-            state = self
-                .job_available
-                .wait(state)
-                .unwrap_or_else(PoisonError::into_inner);
+            self.job_available.wait(&mut state);
         }
     }
 
     fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

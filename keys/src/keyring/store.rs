@@ -3,10 +3,11 @@
 use crate::bls::SecretKey;
 use crate::locked::{Arena, Slot};
 use consigner_rules::PublicKey;
+use parking_lot::{RwLock, RwLockReadGuard};
 use std::collections::HashMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::Notify;
 
 type Map = HashMap<PublicKey, Arc<Key>>;
@@ -60,7 +61,7 @@ impl KeyStore {
     /// Returns whether the key was stored. An existing entry is replaced only if its secret was
     /// found not to match the public key.
     pub(super) fn insert(&self, public_key: PublicKey, secret: Option<&SecretKey>) -> bool {
-        let mut map = self.write();
+        let mut map = self.map.write();
         let should_store = map.get(&public_key).is_none_or(|key| key.is_mismatch());
         if should_store {
             map.insert(public_key, Arc::new(Key::new(&self.arena, secret)));
@@ -71,7 +72,7 @@ impl KeyStore {
     /// Removes the key from the map, so that no new guard can be taken, and flags it as removed for
     /// the signing calls in flight.
     pub(super) fn unlink(&self, public_key: &PublicKey) -> Option<Arc<Key>> {
-        let key = self.write().remove(public_key)?;
+        let key = self.map.write().remove(public_key)?;
         key.removed.store(true, Ordering::SeqCst);
         Some(key)
     }
@@ -122,11 +123,7 @@ impl KeyStore {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Map> {
-        self.map.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, Map> {
-        self.map.write().unwrap_or_else(PoisonError::into_inner)
+        self.map.read()
     }
 }
 

@@ -20,9 +20,10 @@ use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::{ClusterId, PublicKey};
 use futures::FutureExt as _;
 use index::{DataKeyIndex, OpenDataKey};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// Why a key or data key could not be created or decrypted.
@@ -484,7 +485,7 @@ impl KeyLoader {
 
     fn index(&self) -> MutexGuard<'_, DataKeyIndex> {
         // Only plain assignments happen under the lock, so a panic leaves no broken state.
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.lock()
     }
 }
 

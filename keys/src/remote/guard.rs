@@ -7,7 +7,7 @@ use super::breaker::Breaker;
 use super::failure::{CallError, Failure};
 use consigner_base::backoff::Backoff;
 use consigner_base::dial;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
@@ -161,7 +161,7 @@ impl Guard {
 
     /// Whether a call that started at `started` should be retried after this pause.
     fn is_worth_waiting(&self, error: &CallError, started: Instant, pause: Duration) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         let is_within = |since: Instant, limit| since.elapsed() + pause <= limit;
         let is_held_back = error.failure == Failure::Throttled || state.breaker.is_open();
 
@@ -210,7 +210,7 @@ impl Guard {
     }
 
     fn admit(&self, call: Call<'_>) -> Result<(), CallError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let now = Instant::now();
         if let Some(remaining) = state
             .paused_until
@@ -260,7 +260,7 @@ impl Guard {
             .err()
             .filter(|error| error.failure == Failure::Throttled);
 
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let was_open = state.breaker.is_open();
         state.breaker.record(now, outage.is_none());
         let is_open = state.breaker.is_open();
@@ -304,10 +304,6 @@ impl Guard {
             "sealer" => self.service, "call" => call.name, "outcome" => outcome
         )
         .increment(1);
-    }
-
-    fn state(&self) -> MutexGuard<'_, GuardState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,11 +4,12 @@
 use consigner_base::dial;
 use consigner_base::error::{Error, one_line};
 use hyper_util::client::proxy::matcher::Matcher;
+use parking_lot::Mutex;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Request, Response};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The connect timeout, shared by all addresses of a host. It is shorter than an attempt's
@@ -92,11 +93,11 @@ impl Transport {
         }
 
         self.rebuild_if_due().await;
-        let client = self.current().client.clone();
+        let client = self.current.lock().client.clone();
         let response = client
             .execute(request)
             .await
-            .inspect_err(|_| self.current().rebuild_at = Instant::now())?;
+            .inspect_err(|_| self.current.lock().rebuild_at = Instant::now())?;
 
         if let Some(peer) = response.remote_addr() {
             dial::prefer(&name, SocketAddr::new(peer.ip(), 0));
@@ -106,7 +107,7 @@ impl Transport {
 
     async fn rebuild_if_due(&self) {
         {
-            let mut current = self.current();
+            let mut current = self.current.lock();
             if Instant::now() < current.rebuild_at {
                 return;
             }
@@ -115,16 +116,12 @@ impl Transport {
 
         let configure = Arc::clone(&self.configure);
         match tokio::task::spawn_blocking(move || build(&*configure)).await {
-            Ok(Ok(client)) => self.current().client = client,
+            Ok(Ok(client)) => self.current.lock().client = client,
             Ok(Err(error)) => {
                 tracing::warn!(%error, "a TLS file of a key service is unusable; keeping the last good one")
             }
             Err(_shutting_down) => {}
         }
-    }
-
-    fn current(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

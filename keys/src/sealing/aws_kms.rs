@@ -21,9 +21,10 @@ use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Name of this sealer in [`DataKey::sealer`].
 pub const AWS_KMS_SEALER: &str = "aws-kms";
@@ -83,10 +84,7 @@ impl AwsKmsSealer {
             return Arc::clone(&self.home);
         }
 
-        let mut other_regions = self
-            .other_regions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut other_regions = self.other_regions.lock();
         Arc::clone(
             other_regions
                 .entry(region.to_owned())
@@ -152,7 +150,7 @@ impl AwsKmsSealer {
         let data_key =
             data_key.ok_or_else(|| calls.malformed(GENERATE, "the key id is too long"))?;
 
-        *self.current() = Some(arn.clone());
+        *self.current.lock() = Some(arn.clone());
         Ok(data_key)
     }
 
@@ -206,10 +204,6 @@ impl AwsKmsSealer {
 
         Ok(decrypted.ok_or(UnwrapError::Altered { data_key: id })?)
     }
-
-    fn current(&self) -> MutexGuard<'_, Option<String>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Sealer for AwsKmsSealer {
@@ -218,7 +212,7 @@ impl Sealer for AwsKmsSealer {
     }
 
     fn master(&self) -> String {
-        let current = self.current();
+        let current = self.current.lock();
         // Nodes that use replicas of one key report the same name.
         let key_id = KeyArn::of_any_region(&self.key_id);
         match current.as_ref() {
@@ -232,7 +226,7 @@ impl Sealer for AwsKmsSealer {
     /// The bare key ID, without region or account, because the replicas of a multi-Region key share
     /// the ID.
     fn master_id(&self) -> Option<String> {
-        let current = self.current();
+        let current = self.current.lock();
         let name = current.as_ref().unwrap_or(&self.key_id);
         name.rsplit('/')
             .next()
@@ -245,7 +239,7 @@ impl Sealer for AwsKmsSealer {
             return false;
         };
 
-        let current = self.current();
+        let current = self.current.lock();
         match current.as_ref() {
             Some(arn) => KeyArn::of_any_region(arn) == KeyArn::of_any_region(record.master_key),
             None if self.key_id.contains("alias/") => true,

@@ -16,10 +16,11 @@ use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Reads the files of the local sealer. The call blocks the thread.
 pub type ReadLocalSealer = Box<dyn Fn() -> Result<LocalSealer, Error> + Send + Sync>;
@@ -113,7 +114,7 @@ impl KeyholderSealer {
         // until the keyholder restarts.
         let wanted_fingerprint = data_key.map(MasterKey::fingerprint_in).transpose()?;
         if wanted_fingerprint
-            .is_none_or(|wanted_fingerprint| lock(&shared.found).contains_key(&wanted_fingerprint))
+            .is_none_or(|wanted_fingerprint| shared.found.lock().contains_key(&wanted_fingerprint))
         {
             match self.keyholder.ask(request.clone()).await {
                 Err(KeyholderError::Refused(Refusal::NoMasterKey)) => {}
@@ -164,7 +165,9 @@ impl Files {
         };
 
         if local.fingerprints() == self.keys {
-            lock(&self.found).insert(key.fingerprint(), local.is_current_key(&key.fingerprint()));
+            self.found
+                .lock()
+                .insert(key.fingerprint(), local.is_current_key(&key.fingerprint()));
         }
         Ok(key)
     }
@@ -173,7 +176,7 @@ impl Files {
     /// stamps have changed.
     fn check(&self) -> Result<(), KeyFileError> {
         let current_stamps = stamps(&self.keys);
-        if current_stamps == *lock(&self.stamps) {
+        if current_stamps == *self.stamps.lock() {
             return Ok(());
         }
 
@@ -184,7 +187,7 @@ impl Files {
             return Err(KeyFileError::changed(path));
         }
 
-        *lock(&self.stamps) = current_stamps;
+        *self.stamps.lock() = current_stamps;
         Ok(())
     }
 }
@@ -216,7 +219,7 @@ impl Sealer for KeyholderSealer {
 
     fn is_current(&self, data_key: &DataKey) -> bool {
         MasterKey::fingerprint_in(data_key).is_ok_and(|wrapped| match &self.files {
-            Some(files) => lock(&files.found).get(&wrapped) == Some(&true),
+            Some(files) => files.found.lock().get(&wrapped) == Some(&true),
             None => self.fingerprint().is_none_or(|own| own == wrapped),
         })
     }
@@ -278,8 +281,4 @@ fn stamps(keys: &[(PathBuf, Fingerprint)]) -> Vec<Option<Stamp>> {
             .map(|file| (file.ino(), file.ctime(), file.ctime_nsec()))
     };
     keys.iter().map(|(path, _)| stamp(path)).collect()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,8 @@
 //! Keeps at most one connection to a node. Waiting callers share one connection attempt.
 
+use parking_lot::Mutex;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use consigner_base::backoff::Backoff;
@@ -58,11 +59,11 @@ impl Connection {
     }
 
     pub(super) fn request_sent(&self, now: Instant) {
-        lock(&self.latency).since.get_or_insert(now);
+        self.latency.lock().since.get_or_insert(now);
     }
 
     pub(super) fn response_received(&self) {
-        let mut latency = lock(&self.latency);
+        let mut latency = self.latency.lock();
         if let Some(since) = latency.since.take() {
             // Decay slowly, because one quick response does not mean that the next will be as
             // quick.
@@ -71,13 +72,13 @@ impl Connection {
     }
 
     pub(super) fn record_round_trip(&self, elapsed: Duration) {
-        let mut latency = lock(&self.latency);
+        let mut latency = self.latency.lock();
         latency.round_trip = latency.round_trip.min(elapsed);
     }
 
     /// Whether requests have gone unanswered for so long that the connection counts as dead.
     pub(super) fn is_silent(&self, now: Instant) -> bool {
-        let latency = lock(&self.latency);
+        let latency = self.latency.lock();
         // A busy connection normally has short silences, whatever the distance. But one lost packet
         // stalls it for a round trip or two, and reconnecting would take even longer, so allow at
         // least twice the time that connecting takes.
@@ -148,12 +149,12 @@ impl Link {
     }
 
     pub(super) fn is_up(&self) -> bool {
-        matches!(&lock(&self.state).phase, Phase::Up(conn) if conn.is_open())
+        matches!(&self.state.lock().phase, Phase::Up(conn) if conn.is_open())
     }
 
     /// Returns when the present connection ends; at once if there is none.
     pub(super) async fn closed(&self) {
-        let ended = match &lock(&self.state).phase {
+        let ended = match &self.state.lock().phase {
             Phase::Up(conn) => conn.ended.clone(),
             Phase::Down | Phase::Connecting(_) => return,
         };
@@ -161,7 +162,7 @@ impl Link {
     }
 
     pub(super) fn fell_silent(&self) -> bool {
-        lock(&self.state).end == Some(End::Silent)
+        self.state.lock().end == Some(End::Silent)
     }
 
     /// Returns the connection, connecting if needed. All callers share one attempt; each waits
@@ -198,7 +199,7 @@ impl Link {
 
     /// Stops using a connection; calls in flight on it run to their end.
     pub(super) fn retire(&self, conn: &Connection, end: End) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if matches!(&state.phase, Phase::Up(current) if std::ptr::eq(&**current, conn)) {
             state.end = Some(end);
             state.phase = Phase::Down;
@@ -206,7 +207,7 @@ impl Link {
     }
 
     fn step(self: &Arc<Self>) -> Step {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         match &state.phase {
             Phase::Up(conn) if conn.is_open() => {
                 self.try_direct(conn);
@@ -259,7 +260,7 @@ impl Link {
     /// Switches from a detour to a direct connection once that works.
     fn try_direct(self: &Arc<Self>, conn: &Connection) {
         let Some(due) = &conn.direct_due else { return };
-        let mut due = lock(due);
+        let mut due = due.lock();
         let now = Instant::now();
         if now < *due {
             return;
@@ -283,7 +284,7 @@ impl Link {
         &self,
         result: Result<Connected, ChannelError>,
     ) -> Result<Arc<Connection>, ChannelError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         match result {
             Ok(Connected {
                 sender,
@@ -331,7 +332,7 @@ impl Link {
 
     /// The attempt's task ended without a result (the runtime is shutting down).
     fn abandoned(&self) -> ChannelError {
-        lock(&self.state).phase = Phase::Down;
+        self.state.lock().phase = Phase::Down;
         let source = Arc::new(io::Error::other("the attempt to connect was abandoned"));
         ChannelError::Connect {
             addr: self.addr().clone(),
@@ -342,10 +343,4 @@ impl Link {
 
 fn timed_out(error: &ChannelError) -> bool {
     matches!(error, ChannelError::Connect { source, .. } if source.kind() == io::ErrorKind::TimedOut)
-}
-
-/// No code panics while holding one of these locks, and the guarded state is consistent at every
-/// step.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

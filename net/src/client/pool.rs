@@ -1,8 +1,9 @@
 //! Kept-alive connections, by server.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -41,7 +42,7 @@ impl Pool {
     pub(super) async fn idle(&self, target: &Target) -> Option<Sender> {
         let server = server(target);
         loop {
-            let mut sender = self.lock().get_mut(&server)?.pop()?;
+            let mut sender = self.idle.lock().get_mut(&server)?.pop()?;
             // This completes at once, or as soon as the connection's task has seen the end of the
             // last response. An error means that the connection is closed.
             if sender.ready().await.is_ok() {
@@ -55,7 +56,7 @@ impl Pool {
             return;
         }
 
-        let mut idle = self.lock();
+        let mut idle = self.idle.lock();
         let senders = idle.entry(server(target)).or_default();
         senders.retain(|sender| !sender.is_closed());
         if senders.len() < self.max_idle_per_host {
@@ -65,7 +66,7 @@ impl Pool {
 
     /// Closes the idle connections to a server.
     pub(super) fn forget(&self, target: &Target) {
-        self.lock().remove(&server(target));
+        self.idle.lock().remove(&server(target));
     }
 
     pub(super) async fn connect(&self, target: &Target) -> Result<Sender, ClientError> {
@@ -93,10 +94,6 @@ impl Pool {
         begin(stream, target, proof)
             .await
             .map_err(|error| ClientError::from_hyper(target, error))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Server, Vec<Sender>>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,9 +1,10 @@
 //! Slots for established connections. When all are taken, the client with the most connections
 //! gives up an idle one.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
@@ -72,7 +73,7 @@ impl ConnectionPool {
     }
 
     fn table(&self) -> MutexGuard<'_, Slots> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 }
 

@@ -5,8 +5,9 @@
 //! at once and finishes its handshake within milliseconds, so the oldest connection is evicted. One
 //! source holds at most a quarter of the slots; beyond that it evicts only its own connections.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
@@ -111,7 +112,7 @@ impl PendingPool {
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 
     #[cfg(test)]

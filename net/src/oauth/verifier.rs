@@ -1,7 +1,8 @@
 //! Holds the issuer's keys, keeps them fresh, and verifies tokens with them.
 
+use parking_lot::Mutex;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
@@ -105,12 +106,12 @@ impl TokenVerifier {
         let mut fetches = self.fetches.subscribe();
         // Read the error flag before the keys. A successful fetch stores the keys and then clears
         // the flag, so this order never reports an unknown key on the basis of outdated keys.
-        let mut is_outdated = lock(&self.error).is_some();
+        let mut is_outdated = self.error.lock().is_some();
         let mut result = self.verify_now(token);
 
         if matches!(result, Err(JwtError::UnknownKey | JwtError::NoKeys)) && self.may_refetch() {
             let timed_out = timeout(REFETCH_WAIT, fetches.changed()).await.is_err();
-            is_outdated = timed_out || lock(&self.error).is_some();
+            is_outdated = timed_out || self.error.lock().is_some();
             result = self.verify_now(token);
         }
 
@@ -131,7 +132,7 @@ impl TokenVerifier {
         OAuthStatus {
             keys: current.as_ref().map_or(0, |current| current.keys.len()),
             fetched_unix: current.as_ref().map(|current| current.fetched_unix),
-            error: lock(&self.error).clone(),
+            error: self.error.lock().clone(),
             is_usable: current
                 .as_ref()
                 .is_some_and(|current| self.is_fresh(current, Instant::now())),
@@ -159,7 +160,7 @@ impl TokenVerifier {
 
     /// Whether a fetch triggered by a token is running, or may start now.
     fn may_refetch(&self) -> bool {
-        let mut last = lock(&self.last_fetch_request);
+        let mut last = self.last_fetch_request.lock();
         let now = Instant::now();
         let finished = *self.fetches.borrow();
         if let Some((at, finished_then)) = *last
@@ -235,16 +236,16 @@ impl TokenVerifier {
                 left_out,
                 "the issuer's key set has no usable signing key: all tokens are refused"
             );
-        } else if lock(&self.error).is_some() || self.current.load().is_none() {
+        } else if self.error.lock().is_some() || self.current.load().is_none() {
             tracing::info!(issuer, keys, left_out, "the issuer's keys are available");
         }
 
         self.current.store(Some(Arc::new(current)));
-        *lock(&self.error) = None;
+        *self.error.lock() = None;
     }
 
     fn failed(&self, reason: String) {
-        let mut last = lock(&self.error);
+        let mut last = self.error.lock();
         if last.as_ref() != Some(&reason) {
             let issuer = &self.settings.issuer;
             let is_usable = self.current.load().is_some();
@@ -275,10 +276,6 @@ impl std::fmt::Debug for TokenVerifier {
             .field("settings", &self.settings)
             .finish_non_exhaustive()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

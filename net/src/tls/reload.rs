@@ -1,9 +1,10 @@
 //! TLS files that can be read again while they are in use, for listeners and for outgoing
 //! connections.
 
+use parking_lot::Mutex;
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use tokio::sync::watch;
 
@@ -70,10 +71,7 @@ impl<S: TlsSettings> Reloadable<S> {
 
     /// Reads the files again; after an error the generation in use stays. Blocks.
     pub fn reload(&self) -> Result<(), TlsError> {
-        let _one_at_a_time = self
-            .reloading
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.reloading.lock();
 
         let next = self.settings.read(&self.alpn)?;
         S::check_renewal(&self.in_use().certificate, &next.certificate)?;

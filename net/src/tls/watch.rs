@@ -1,8 +1,9 @@
 //! Reloads TLS files when they change and on request (SIGHUP, `POST /reload`), with a log line and
 //! metrics for each.
 
+use parking_lot::Mutex;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -145,7 +146,7 @@ impl TlsWatcher {
     }
 
     fn check(&self, watched: &Mutex<Watched>, is_forced: bool) -> Option<TlsReload> {
-        let watched = &mut *watched.lock().unwrap_or_else(PoisonError::into_inner);
+        let watched = &mut *watched.lock();
         let now = now_secs().cast_signed();
         let reload = (is_forced || watched.is_due(now)).then(|| self.reload(watched, is_forced));
 

@@ -5,7 +5,7 @@ use consigner_base::time::now_ms;
 use consigner_rules::archive::ArchiveCursor;
 use consigner_storage::archive::{ArchiveError, ErrorKind};
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use std::time::Duration;
 
 const LAG_ENTRIES: &str = "consigner_archive_lag_entries";
@@ -90,7 +90,7 @@ impl SharedStatus {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, ExporterStatus> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn following(&self) {

@@ -9,7 +9,8 @@ use consigner_api::audit::{Actor, Auditor, Event, Operation, Outcome};
 use consigner_api::{AlreadyRunning, ReloadState, ReloadStatus, Reloader};
 use consigner_net::tls::TlsHandle;
 use consigner_net::{TlsReload, TlsWatcher};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use parking_lot::Mutex;
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 /// Everything that can be read again.
@@ -96,8 +97,8 @@ impl Reload {
         result.err()
     }
 
-    fn last_reload(&self) -> std::sync::MutexGuard<'_, ReloadStatus> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    fn last_reload(&self) -> parking_lot::MutexGuard<'_, ReloadStatus> {
+        self.files.lock()
     }
 }
 

@@ -8,7 +8,8 @@
 
 use super::{OutboxLevel, OutboxOptions, OutboxStatus, RepairStatus};
 use crate::disk::guard::MARGIN;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 /// Limit on concurrent outbox reads for other members, since each blocks a thread for as long as
@@ -46,7 +47,7 @@ impl OutboxGuard {
 
     /// Stores a new status and computes its level. Returns the previous and the new level.
     pub(crate) fn record_status(&self, status: OutboxStatus) -> (OutboxLevel, OutboxLevel) {
-        let mut latest = self.lock();
+        let mut latest = self.seen.lock();
         let before = latest.level;
         let level = next(before, status.bytes, status.limit_bytes);
         *latest = OutboxStatus {
@@ -59,15 +60,11 @@ impl OutboxGuard {
     }
 
     pub(crate) fn set_repair_status(&self, healing: Option<RepairStatus>) {
-        self.lock().healing = healing;
+        self.seen.lock().healing = healing;
     }
 
     pub(crate) fn status(&self) -> OutboxStatus {
-        self.lock().clone()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, OutboxStatus> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seen.lock().clone()
     }
 }
 

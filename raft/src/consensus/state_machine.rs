@@ -23,10 +23,11 @@ use consigner_storage::state::StateStore;
 use consigner_storage::{LogPosition, SnapshotStore};
 use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::io::Cursor;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -45,6 +46,7 @@ pub struct AppliedMeta {
 
 /// The applied state, shared with readers.
 pub struct SharedState {
+    /// The standard library's lock, because `save` must know whether `apply` panicked while it held it.
     applied: RwLock<AppliedState>,
     /// Index of the last applied entry, published after its effects are visible.
     index: watch::Sender<Option<LogPosition>>,
@@ -163,8 +165,8 @@ pub struct MachineParts {
 }
 
 impl MachineParts {
-    fn lock_writing(&self) -> std::sync::MutexGuard<'_, ()> {
-        self.writing.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_writing(&self) -> MutexGuard<'_, ()> {
+        self.writing.lock()
     }
 
     /// Publishes that snapshots cover `position`. The published position never decreases.

@@ -8,11 +8,12 @@
 //! appends: it falls behind, but stays up.
 
 use consigner_storage::{DataUse, DiskSpace, SpaceProbe, disk_space};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// Disk usage thresholds and the size limit of the log.
 #[derive(Clone)]
@@ -176,7 +177,7 @@ impl DiskGuard {
         data: Option<&DataUse>,
         outbox_rows: u64,
     ) -> (DiskLevel, DiskLevel) {
-        let mut status = self.lock();
+        let mut status = self.seen.lock();
         let before = status.level;
 
         status.level = self.options.next(before, space);
@@ -202,7 +203,7 @@ impl DiskGuard {
 
     /// The last measurement.
     pub(crate) fn status(&self) -> DiskStatus {
-        self.lock().clone()
+        self.seen.lock().clone()
     }
 
     /// Whether this node leaves leading and proposing to others.
@@ -220,7 +221,7 @@ impl DiskGuard {
     /// no obstacle: the rows would be here anyway had nothing been lost, and a disk that stays at
     /// 85 % would otherwise never be repaired.
     pub(crate) fn has_room_for_repair(&self) -> bool {
-        let status = self.lock();
+        let status = self.seen.lock();
         let is_near_stop = is_reached(status.used_percent, self.options.stop_percent, MARGIN);
         !is_near_stop && (status.total_bytes == 0 || status.free_bytes >= STOP_FREE * 2)
     }
@@ -237,10 +238,6 @@ impl DiskGuard {
                  and does not lead"
             )
         })
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, DiskStatus> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

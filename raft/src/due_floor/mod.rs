@@ -15,9 +15,10 @@ use consigner_base::time::now_ms;
 use consigner_rules::command::Floor;
 use consigner_safety::admission::handshake::FLOOR_MARGIN_MS;
 use consigner_storage::Note;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 
 /// The file that keeps a due floor across restarts.
 pub const FLOOR_DUE: &str = "floor-due";
@@ -76,7 +77,7 @@ impl DueFloor {
 
     /// Durably records that `floor` must be set. Blocks for a disk write.
     fn demand(&self, floor: Floor) -> io::Result<()> {
-        let _guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.writing.lock();
         let due = self.get().map_or(floor, |existing| existing.max(floor));
         if self.get() == Some(due) {
             return Ok(());
@@ -86,28 +87,26 @@ impl DueFloor {
             "slot {}\nsource {}\ntarget {}\n",
             due.slot, due.source, due.target
         ))?;
-        *self.due.write().unwrap_or_else(PoisonError::into_inner) = Some(due);
+        *self.due.write() = Some(due);
         Ok(())
     }
 
     fn get(&self) -> Option<Floor> {
-        *self.due.read().unwrap_or_else(PoisonError::into_inner)
+        *self.due.read()
     }
 
     /// Clears the due floor, unless a higher one became due meanwhile. Blocks for a disk write.
     fn done(&self, raised: Floor) -> io::Result<()> {
-        let _guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.writing.lock();
         if self.get() == Some(raised) {
             self.note.remove()?;
-            *self.due.write().unwrap_or_else(PoisonError::into_inner) = None;
+            *self.due.write() = None;
         }
         Ok(())
     }
 
     fn announced(&self) -> MutexGuard<'_, BTreeMap<u64, Floor>> {
-        self.announced
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.announced.lock()
     }
 }
 

@@ -5,8 +5,8 @@ use crate::consensus::raft_types::Vote;
 use crate::election::driver::Driver;
 use crate::election::messages::{Action, Input, Now, PreVote, Settings};
 use crate::types::{Election, Timing};
+use parking_lot::{Mutex, MutexGuard};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
@@ -110,10 +110,7 @@ impl Elections {
 
     /// Records that a quorum acknowledged an append sent after `since`.
     pub fn quorum_acked(&self, since: clock::Instant) {
-        let mut quorum_acked = self
-            .quorum_acked
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut quorum_acked = self.quorum_acked.lock();
         *quorum_acked = quorum_acked.map(|before| before.max(since));
     }
 
@@ -124,25 +121,19 @@ impl Elections {
             return Duration::MAX;
         }
 
-        let mut quorum_acked = self
-            .quorum_acked
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut quorum_acked = self.quorum_acked.lock();
         quorum_acked.get_or_insert_with(clock::Instant::now).age()
     }
 
     /// Called while this node does not lead, so that [`Elections::quorum_silence`] starts from zero
     /// when it next does.
     pub(super) fn forget_quorum(&self) {
-        *self
-            .quorum_acked
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = None;
+        *self.quorum_acked.lock() = None;
     }
 
     /// When this node last stood for election.
     pub(super) fn stood(&self) -> MutexGuard<'_, Option<clock::Instant>> {
-        self.stood.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stood.lock()
     }
 
     /// Records an append or a snapshot chunk that arrived under this vote.
@@ -219,6 +210,6 @@ impl Elections {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Driver> {
-        self.driver.lock().unwrap_or_else(PoisonError::into_inner)
+        self.driver.lock()
     }
 }

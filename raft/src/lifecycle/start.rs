@@ -188,7 +188,7 @@ impl Cluster {
             outbox: OutboxGuard::new(options.outbox),
             activity: ActivityLog::new(consigner_base::time::now_ms()),
             on_audit_search: std::sync::OnceLock::new(),
-            recovered: std::sync::Mutex::new(Some(recovered)),
+            recovered: parking_lot::Mutex::new(Some(recovered)),
             tasks: Tasks::new(options.on_fatal),
         }));
 
@@ -276,7 +276,7 @@ fn machine_parts(
         store: Arc::clone(&recovered.store),
         snapshots: Arc::clone(&recovered.snapshots),
         durable,
-        writing: std::sync::Mutex::default(),
+        writing: parking_lot::Mutex::default(),
         on_keys: Arc::clone(&options.on_keys),
         on_policy: Arc::clone(&options.on_policy),
         on_fatal: Arc::clone(&options.on_fatal),

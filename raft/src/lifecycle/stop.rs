@@ -65,11 +65,7 @@ impl Cluster {
     /// Saves the state and closes the storage, once Raft has stopped. With 100,000 validators this
     /// takes seconds; if it is interrupted, the next start rebuilds the state.
     pub async fn close_storage(&self) {
-        let recovered = self
-            .recovered
-            .lock()
-            .ok()
-            .and_then(|mut recovered| recovered.take());
+        let recovered = self.recovered.lock().take();
         let Some(recovered) = recovered else { return };
 
         let applied = Arc::clone(&self.consensus.applied);

@@ -5,7 +5,7 @@
 //! signing with that key (S6).
 
 use crate::clock::Instant;
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 
 /// The lease of one node.
@@ -41,7 +41,7 @@ impl Lease {
     /// Renews from `since`: the time the ping was sent, or of the leader's own quorum
     /// acknowledgement.
     pub fn renew(&self, leader: u64, since: Instant) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if state.renewed.is_none_or(|renewed| renewed < since) {
             *state = Renewal {
                 renewed: Some(since),
@@ -52,7 +52,7 @@ impl Lease {
 
     /// Whether the lease is alive now.
     pub fn is_alive(&self) -> bool {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         state
             .renewed
             .is_some_and(|renewed| renewed.age() < self.length)
@@ -60,16 +60,12 @@ impl Lease {
 
     /// Whether the last renewal counts from `since` or later.
     pub fn is_renewed_since(&self, since: Instant) -> bool {
-        self.state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .renewed
-            >= Some(since)
+        self.state.lock().renewed >= Some(since)
     }
 
     /// Time since the last renewal.
     pub fn silence(&self) -> Duration {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         state.renewed.unwrap_or(self.began).elapsed()
     }
 
@@ -81,7 +77,7 @@ impl Lease {
     /// How far the age of the last renewal exceeds half the lease length; `None` if there was no
     /// renewal, or the last one was not under `leader`.
     pub fn overdue(&self, leader: u64) -> Option<Duration> {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         let renewed = state.renewed.filter(|_| state.leader == Some(leader))?;
         Some(renewed.age().saturating_sub(self.length / 2))
     }

@@ -9,7 +9,7 @@ use crate::clock::Instant;
 use crate::cluster::Cluster;
 use crate::types::{Election, Leadership};
 use consigner_base::time::until_next_multiple;
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -62,10 +62,7 @@ impl Stability {
 
     /// Records one check, and returns whether the cluster is stable now.
     fn record(&self, is_in_order: bool) -> bool {
-        let mut last_trouble = self
-            .last_trouble
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last_trouble = self.last_trouble.lock();
         if !is_in_order {
             *last_trouble = Instant::now();
         }

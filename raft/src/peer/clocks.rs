@@ -11,8 +11,9 @@ use consigner_safety::lineage::must_believe;
 use consigner_safety::witness::{PAUSE_MAX_MS, Report, Witness};
 use consigner_storage::log::Wal;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The content of [`wire::HEADER_TIME`].
@@ -79,15 +80,18 @@ impl Clocks {
 
     /// See [`Witness::stored`].
     pub fn stored(&self, entry_ms: u64) {
-        self.lock().witness.stored(entry_ms);
+        self.state.lock().witness.stored(entry_ms);
     }
 
     pub fn own_report(&self) -> Report {
-        self.lock().witness.report(now_ms(), millis(since_boot()))
+        self.state
+            .lock()
+            .witness
+            .report(now_ms(), millis(since_boot()))
     }
 
     pub fn peer_reports(&self) -> BTreeMap<u64, Report> {
-        self.lock().reports.clone()
+        self.state.lock().reports.clone()
     }
 
     pub fn header(&self) -> (HeaderName, HeaderValue) {
@@ -107,7 +111,7 @@ impl Clocks {
 
     /// Records the stamp of a member's message.
     pub fn note(&self, node: u64, headers: &HeaderMap, is_raft_answer: bool) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some(stamp) = Stamp::read(headers) else {
             state.stamps.remove(&node);
             return;
@@ -129,7 +133,8 @@ impl Clocks {
         let own_vote = vote.leader_id().term;
         let own_log = self.log_term();
 
-        self.lock()
+        self.state
+            .lock()
             .stamps
             .get(&node)
             .is_none_or(|(stamp, _)| must_believe(own_log, own_vote, stamp.log_term))
@@ -137,7 +142,7 @@ impl Clocks {
 
     /// A warning for each peer whose clock has just been seen to differ from this node's.
     pub fn disagreements(&self) -> BTreeMap<u64, String> {
-        let state = self.lock();
+        let state = self.state.lock();
         let recent = state
             .stamps
             .iter()
@@ -155,9 +160,5 @@ impl Clocks {
 
     fn log_term(&self) -> u64 {
         self.wal.last().map_or(0, |last| last.term)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

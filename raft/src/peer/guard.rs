@@ -16,10 +16,11 @@ use consigner_safety::append::{Append, Conflict, FollowerLog, snapshot_keeps};
 use consigner_storage::log::{Wal, WalError};
 use consigner_storage::{Boot, LogPosition, snapshot_body};
 use http::HeaderMap;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// Checks callers and their appends.
 pub struct PeerGuard {
@@ -73,25 +74,18 @@ impl PeerGuard {
     /// Records the membership that a member reports. It applies only to nodes that this node does
     /// not know yet: after being down, it must be able to follow a leader that joined meanwhile.
     pub fn learn_members(&self, from: u64, members: BTreeMap<u64, Member>) {
-        let mut gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gossip = self.gossip.lock();
         gossip.insert(from, members);
     }
 
     /// Drops the gossip once the log has the current membership.
     pub fn forget_gossip(&self) {
-        self.gossip
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clear();
+        self.gossip.lock().clear();
     }
 
     /// The members known from gossip, without retired ids.
     pub fn gossiped_members(&self) -> BTreeMap<u64, Member> {
-        let gossip = self
-            .gossip
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let gossip = self.gossip.lock().clone();
         let is_retired = |node: u64| {
             self.shared
                 .read(|state| state.node_record(node).is_some_and(|record| record.retired))
@@ -106,7 +100,7 @@ impl PeerGuard {
 
     /// A member known from gossip.
     fn gossiped_member(&self, node: u64) -> Option<Member> {
-        let gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner);
+        let gossip = self.gossip.lock();
         gossip
             .values()
             .find_map(|members| members.get(&node).cloned())
@@ -437,7 +431,7 @@ impl Appends {
     /// Only that append shows where the sender's log ends now. One that arrives out of order comes
     /// from the same process, and so from the same log; openraft handles it.
     fn is_newest(&self, from: Admitted) -> bool {
-        let mut appends = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut appends = self.0.lock();
         let (boot, last) = appends.entry(from.node).or_insert((from.boot, 0));
         if *boot != from.boot {
             *boot = from.boot;

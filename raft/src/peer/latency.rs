@@ -7,8 +7,8 @@ use crate::consensus::raft_types::Metrics;
 use crate::consensus::runtime::CALL_TIMEOUT_MAX;
 use crate::peer::wire;
 use consigner_safety::quorum::distance;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Appends in flight to one follower after the one that openraft awaits. Earlier versions accept
@@ -73,7 +73,8 @@ impl Latencies {
             mean: elapsed,
             deviation: elapsed / 2,
         };
-        self.lock()
+        self.0
+            .lock()
             .entry((node, work))
             .and_modify(|latency| latency.note(elapsed))
             .or_insert(first);
@@ -82,7 +83,7 @@ impl Latencies {
     /// The timeout for a call: twice the usual time, between `min` and [`CALL_TIMEOUT_MAX`]. A
     /// timeout lengthens the next one.
     pub fn time_limit(&self, node: u64, work: Work, min: Duration) -> Duration {
-        let latencies = self.lock();
+        let latencies = self.0.lock();
         // A peer with no measured write yet, as before an election, is assumed to write as slowly
         // as the others.
         let is_unknown = work == Work::Write && !latencies.contains_key(&(node, Work::Write));
@@ -103,7 +104,7 @@ impl Latencies {
 
     /// How long a node usually takes; `None` before it has answered.
     pub fn usual(&self, node: u64, work: Work) -> Option<Duration> {
-        self.lock().get(&(node, work)).map(|latency| latency.mean)
+        self.0.lock().get(&(node, work)).map(|latency| latency.mean)
     }
 
     /// How many appends may be pipelined behind an unanswered one: the larger the network's share
@@ -127,10 +128,6 @@ impl Latencies {
     pub fn to_quorum(&self, metrics: &Metrics) -> Duration {
         let voters = metrics.membership_config.membership().get_joint_config();
         distance(voters, metrics.id, |node| self.usual(node, Work::None))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u64, Work), Latency>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -24,13 +24,14 @@ use consigner_rules::codec;
 use consigner_storage::Boot;
 use futures::future::select_ok;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 /// A channel to `host:port`, whose certificate must name that host.
@@ -117,7 +118,7 @@ impl Links {
 
     /// Whether a connection to the peer is open, as far as is known.
     pub fn is_connected(&self, node: u64) -> bool {
-        let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let channels = self.channels.lock();
         channels
             .get(&node)
             .is_some_and(|(_, channel)| channel.is_connected())
@@ -125,12 +126,7 @@ impl Links {
 
     /// Returns when the connection to the peer ends; at once if there is none.
     pub async fn closed(&self, node: u64) {
-        let channel = self
-            .channels
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&node)
-            .cloned();
+        let channel = self.channels.lock().get(&node).cloned();
         if let Some((_, channel)) = channel {
             channel.closed().await;
         }
@@ -138,7 +134,7 @@ impl Links {
 
     /// Whether this node gave up its last connection to the peer because no answers came.
     pub fn fell_silent(&self, node: u64) -> bool {
-        let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let channels = self.channels.lock();
         channels
             .get(&node)
             .is_some_and(|(_, channel)| channel.fell_silent())
@@ -147,7 +143,7 @@ impl Links {
     /// The other members with an open connection. A sole voter also has a connection to itself,
     /// which is left out.
     pub fn connected(&self) -> Vec<(u64, Member, Arc<PeerChannel>)> {
-        let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let channels = self.channels.lock();
         let connected = channels
             .iter()
             .filter(|(id, (_, channel))| **id != self.me.node_id && channel.is_connected());
@@ -161,7 +157,7 @@ impl Links {
         let moved = self.moved.now(node, member);
         let member = moved.as_ref().unwrap_or(member);
 
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         match channels.get(&node) {
             Some((known, channel)) if known == member => Ok(Arc::clone(channel)),
             Some(_) | None => {
@@ -421,7 +417,7 @@ impl Links {
         headers: &HeaderMap,
     ) -> Result<(), String> {
         let now = Instant::now();
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         let calls = seen
             .entry(from)
             .or_insert_with(|| Calls::new(boot, sequence, now));
@@ -446,7 +442,7 @@ impl Links {
 
     /// The longest serving lease of this node and all that have called it.
     pub fn longest_lease(&self) -> Duration {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         seen.values()
             .map(|calls| calls.lease)
             .fold(self.me.lease, Duration::max)
@@ -454,18 +450,18 @@ impl Links {
 
     /// The serving lease that a node named in its last call.
     pub fn lease_of(&self, node: u64) -> Option<Duration> {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         seen.get(&node).map(|calls| calls.lease)
     }
 
     /// Time since a node's last call; `None` if it never called.
     pub fn silence(&self, node: u64) -> Option<Duration> {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         seen.get(&node).map(|calls| calls.last.elapsed())
     }
 
     fn seen(&self, node: u64) -> Option<(Boot, u64)> {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         seen.get(&node).map(|calls| (calls.boot, calls.newest))
     }
 

@@ -1,8 +1,8 @@
 //! Members whose address or name has changed, until the membership records that.
 
 use crate::types::Member;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use tokio::sync::Notify;
 
 /// The members that have moved.
@@ -26,17 +26,14 @@ impl Moved {
             "a member has moved"
         );
 
-        self.found
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(node, (known, current));
+        self.found.lock().insert(node, (known, current));
         self.news.notify_one();
     }
 
     /// The member's current address and name, if it has moved from `known`. Once the membership
     /// lists anything else than it did at the move, the membership takes precedence.
     pub fn now(&self, node: u64, known: &Member) -> Option<Member> {
-        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = self.found.lock();
         found
             .get(&node)
             .filter(|(before, _)| before == known)

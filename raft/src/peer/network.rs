@@ -25,11 +25,12 @@ use openraft::error::{
     InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable,
 };
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -376,12 +377,7 @@ impl Peer {
 
     /// Where the peer's log ends, if that is an entry of this log.
     async fn common_end(&self, vote: Vote) -> Result<Option<LogId>, RpcError> {
-        let voted = self
-            .ends
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&self.target)
-            .copied();
+        let voted = self.ends.lock().get(&self.target).copied();
 
         let end = match voted.filter(|(voted_under, _)| voted_under.leader_id() == vote.leader_id())
         {
@@ -637,7 +633,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
 
         if answer.vote_granted {
             acked.voted(*target, request.vote.leader_id().term);
-            let mut ends = ends.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut ends = ends.lock();
             ends.insert(*target, (request.vote, answer.last_log_id));
         }
         Ok(answer)

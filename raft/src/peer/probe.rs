@@ -4,8 +4,8 @@
 //! Other calls cannot measure this: their timeouts are short, so a distant member, a lossy link and
 //! a dead machine all look the same.
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How many probes of a link are kept.
@@ -45,7 +45,7 @@ impl Quality {
 impl Probes {
     /// Adds the result of a probe.
     pub fn note(&self, node: u64, round_trip: Option<Duration>) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let probes = all.entry(node).or_default();
         probes.push_front(round_trip);
         probes.truncate(WINDOW);
@@ -53,7 +53,7 @@ impl Probes {
 
     /// The link to one member.
     pub fn quality(&self, node: u64) -> Quality {
-        let all = self.lock();
+        let all = self.0.lock();
         let Some(probes) = all.get(&node) else {
             return Quality::default();
         };
@@ -75,7 +75,7 @@ impl Probes {
     /// The round trip of the latest probe of a member; `None` if that got no answer, or there was
     /// none.
     pub fn latest(&self, node: u64) -> Option<Duration> {
-        *self.lock().get(&node)?.front()?
+        *self.0.lock().get(&node)?.front()?
     }
 
     /// The round trip to one member; zero while it is not known.
@@ -86,10 +86,6 @@ impl Probes {
     /// How much longer than an empty call one with this many bytes may take.
     pub fn transfer_time(&self, node: u64, bytes: usize) -> Duration {
         self.round_trip(node) * u32::try_from(bytes / BYTES_PER_ROUND_TRIP).unwrap_or(u32::MAX)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, VecDeque<Option<Duration>>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

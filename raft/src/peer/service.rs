@@ -17,12 +17,13 @@ use consigner_safety::clock::clocks_agree;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
@@ -346,10 +347,7 @@ impl PeerService {
         if refusal.is_fatal_here() {
             self.stop_for(&refusal);
         } else if let Refusal::OtherDisk { .. } = &refusal {
-            let mut logged_at = self
-                .logged_at
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let mut logged_at = self.logged_at.lock();
             if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_EVERY) {
                 *logged_at = Some(Instant::now());
                 tracing::error!(caller, %refusal, "peer refused");

@@ -6,8 +6,9 @@
 //! the traffic.
 
 use consigner_net::{Tunnel, TunnelAcceptor};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 /// A node's tunnels.
 #[derive(Default)]
@@ -27,16 +28,10 @@ impl Tunnels {
 
     /// Keeps a tunnel that `node` lent.
     pub fn keep(&self, node: u64, tunnel: Tunnel) {
-        self.lent
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(node, tunnel);
+        self.lent.lock().insert(node, tunnel);
     }
 
     pub fn take(&self, node: u64) -> Option<Tunnel> {
-        self.lent
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&node)
+        self.lent.lock().remove(&node)
     }
 }

@@ -3,7 +3,8 @@
 //! A caller joins the next round, never one that began before it arrived, so no answer is older
 //! than its call. The query must have its own timeout.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use parking_lot::Mutex;
+use std::sync::{Arc, OnceLock};
 
 /// Shares the answers to one query. At most one round is running, and at most one is gathering
 /// callers.
@@ -42,19 +43,13 @@ impl<A: Clone> SingleFlight<A> {
     }
 
     fn join(&self) -> Round<A> {
-        let mut gathering = self
-            .gathering
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut gathering = self.gathering.lock();
         Arc::clone(gathering.get_or_insert_with(Arc::default))
     }
 
     /// From here on newcomers gather for the next round.
     fn close(&self, round: &Round<A>) {
-        let mut gathering = self
-            .gathering
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut gathering = self.gathering.lock();
         if gathering
             .as_ref()
             .is_some_and(|gathering| Arc::ptr_eq(gathering, round))

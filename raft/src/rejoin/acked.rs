@@ -6,8 +6,8 @@
 use consigner_rules::command::NodePosition;
 use consigner_safety::admission::acked::{Acked, Behind};
 use consigner_storage::LogPosition;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// What each peer has acknowledged to this process.
 #[derive(Debug, Default)]
@@ -35,7 +35,8 @@ impl AckedPositions {
         matched: Option<LogPosition>,
         committed: Option<LogPosition>,
     ) {
-        self.lock()
+        self.seen
+            .lock()
             .entry(node)
             .or_default()
             .acknowledged(term, matched, committed);
@@ -43,29 +44,31 @@ impl AckedPositions {
 
     /// Records that `node` voted for this node in `term`.
     pub fn voted(&self, node: u64, term: u64) {
-        self.lock().entry(node).or_default().voted(term);
+        self.seen.lock().entry(node).or_default().voted(term);
     }
 
     /// The newest committed position that a peer acknowledged to this process.
     pub fn committed(&self, node: u64) -> Option<LogPosition> {
-        self.lock().get(&node).and_then(|acked| acked.committed)
+        self.seen
+            .lock()
+            .get(&node)
+            .and_then(|acked| acked.committed)
     }
 
     /// What a peer acknowledged to this node as the leader of this term.
     pub fn matched(&self, node: u64, term: u64) -> Option<LogPosition> {
-        self.lock().get(&node).and_then(|acked| acked.matched(term))
+        self.seen
+            .lock()
+            .get(&node)
+            .and_then(|acked| acked.matched(term))
     }
 
     /// The position that a peer's disk must reach, from this process's observations and the
     /// recorded positions.
     pub fn behind(&self, node: u64, recorded: Option<NodePosition>, term: u64) -> Behind {
-        let acked = self.lock().get(&node).copied().unwrap_or_default();
+        let acked = self.seen.lock().get(&node).copied().unwrap_or_default();
         let recorded = recorded.max(self.noted.get(&node).copied());
         acked.behind(recorded.map(position), term)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Acked>> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,9 +5,9 @@ use crate::clock::Instant;
 use crate::election::messages::PreVote;
 use consigner_safety::admission::completeness::{Observations, VoterState};
 use consigner_safety::admission::is_quorum_with;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Polls of the other voters per lease length.
@@ -45,12 +45,12 @@ impl Completeness {
 
     /// Records that this node had applied everything committed at `since`.
     pub fn complete(&self, since: Instant) {
-        self.lock().complete(since.0);
+        self.observations.lock().complete(since.0);
     }
 
     /// Whether this node currently holds every committed record.
     pub fn is_complete(&self) -> bool {
-        self.lock().is_complete(Instant::now().0)
+        self.observations.lock().is_complete(Instant::now().0)
     }
 
     /// Whether this node can reach a quorum, regardless of which leader those voters follow.
@@ -73,13 +73,8 @@ impl Completeness {
         self.sees_quorum
             .store(is_quorum_with(voters, me, &reached), Ordering::Relaxed);
 
-        self.lock()
-            .poll(voters, me, (started.0, Instant::now().0), states);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Observations> {
         self.observations
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+            .poll(voters, me, (started.0, Instant::now().0), states);
     }
 }

@@ -4,9 +4,9 @@ use crate::clock;
 use crate::consensus::raft_types::LogId;
 use crate::types::Member;
 use consigner_storage::{LogPosition, Note};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -134,7 +134,7 @@ impl RejoinGuard {
         self.expel(reason);
 
         // The lock keeps a second caller from ending the process during the write.
-        let mut marker_file = self.note.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut marker_file = self.note.lock();
         if let Some(Err(error)) = marker_file
             .take()
             .map(|marker_file| marker_file.write(&format!("{reason}\n")))
@@ -280,6 +280,6 @@ impl RejoinGuard {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }

@@ -2,9 +2,9 @@
 //! copies.
 
 use consigner_storage::{Boot, PeerBook};
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, PoisonError, RwLock};
 
 /// The newest admitted boot of each peer.
 pub struct PeerIncarnations {
@@ -128,7 +128,7 @@ impl PeerIncarnations {
         claimed: &Boot,
         admitted: &str,
     ) -> Result<BootOrder, BootRefusal> {
-        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.read();
         judge(node, claimed, admitted, known.get(&node))
     }
 
@@ -147,7 +147,7 @@ impl PeerIncarnations {
     /// Durably replaces the known boot of a node. Fails if another boot was admitted meanwhile.
     /// Blocks for a disk write.
     pub fn let_in(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<(), BootRefusal> {
-        let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut book = self.book.lock();
         judge(node, claimed, admitted, book.boots().get(&node))?;
 
         book.record([(node, *claimed)])
@@ -158,7 +158,7 @@ impl PeerIncarnations {
 
     /// Stores the boots that another node reports, where they are newer. Blocks for a disk write.
     pub fn learn(&self, claimed: impl IntoIterator<Item = (u64, Boot)>) -> Result<(), BootRefusal> {
-        let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut book = self.book.lock();
         let newer: Vec<_> = claimed
             .into_iter()
             .filter(|(node, boot)| is_newer_start(*node, boot, book.boots().get(node)))
@@ -171,7 +171,7 @@ impl PeerIncarnations {
 
     /// Every node's newest boot, for others to learn.
     pub fn all(&self) -> Vec<(u64, String, String)> {
-        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.read();
         known
             .iter()
             .map(|(node, boot)| (*node, boot.incarnation_hex(), boot.tag()))
@@ -179,7 +179,7 @@ impl PeerIncarnations {
     }
 
     fn publish(&self, book: &PeerBook) {
-        *self.known.write().unwrap_or_else(PoisonError::into_inner) = book.boots().clone();
+        *self.known.write() = book.boots().clone();
     }
 }
 

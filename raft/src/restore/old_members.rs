@@ -193,9 +193,11 @@ impl Cluster {
 
     /// Reads the restore's record from this node's data directory.
     pub(crate) async fn restored_here(&self) -> io::Result<Option<Restored>> {
-        let recovered = self.recovered.lock().ok();
-        let dir =
-            recovered.and_then(|recovered| Some(recovered.as_ref()?.dir.path().to_path_buf()));
+        let dir = self
+            .recovered
+            .lock()
+            .as_ref()
+            .map(|recovered| recovered.dir.path().to_path_buf());
         let Some(dir) = dir else {
             return Err(io::Error::other("the node is stopping"));
         };

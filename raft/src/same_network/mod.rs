@@ -7,10 +7,10 @@ use consigner_base::time::now_ms;
 use consigner_rules::State;
 use consigner_rules::network::{NetworkSpec, OtherNetwork};
 use consigner_storage::network as note;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Why a node must not take part with the network that it is configured for.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -95,9 +95,7 @@ impl SameNetwork {
 
     /// A warning for each member whose network differs, by node id.
     pub fn differing(&self) -> MutexGuard<'_, BTreeMap<u64, String>> {
-        self.differing
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.differing.lock()
     }
 
     /// Checks that a joining node's network is compatible with this node's. Older releases do not

@@ -3,10 +3,11 @@
 
 use crate::disk::guard::DiskLevel;
 use consigner_rules::PublicKey;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// The length of a minute.
 pub const MINUTE_MS: u64 = 60_000;
@@ -188,11 +189,12 @@ impl ActivityLog {
         refusal.client = refusal.client.map(shortened);
         refusal.reason = refusal.reason.map(shortened);
 
-        let mut list = lock(if refusal.slashable {
+        let list = if refusal.slashable {
             &self.slashable
         } else {
             &self.other_refusals
-        });
+        };
+        let mut list = list.lock();
         let series = list.iter().position(|last| {
             (&last.cause, &last.client) == (&refusal.cause, &refusal.client)
                 && (!refusal.slashable || last.pubkey == refusal.pubkey)
@@ -207,7 +209,7 @@ impl ActivityLog {
     }
 
     pub(crate) fn elected(&self, elected: Elected) {
-        let mut list = lock(&self.elections);
+        let mut list = self.elections.lock();
         if list.front().is_none_or(|last| last.term < elected.term) {
             list.push_front(elected);
             list.truncate(EVENTS_MAX);
@@ -238,17 +240,13 @@ impl ActivityLog {
                 .collect(),
             refusals: [&self.slashable, &self.other_refusals]
                 .into_iter()
-                .flat_map(|list| lock(list).clone())
+                .flat_map(|list| list.lock().clone())
                 .collect(),
-            elections: lock(&self.elections).iter().copied().collect(),
+            elections: self.elections.lock().iter().copied().collect(),
             is_disk_filling: disk != DiskLevel::Fine,
             export_trouble: self.export_trouble.get().and_then(|trouble| trouble()),
         }
     }
-}
-
-fn lock<T>(list: &Mutex<T>) -> MutexGuard<'_, T> {
-    list.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn shortened(text: String) -> String {

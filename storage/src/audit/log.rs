@@ -1,6 +1,7 @@
 //! The handle to an open audit log.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use consigner_rules::AuditEntry;
@@ -107,11 +108,7 @@ impl AuditLog {
     /// Writes what is queued and a last checkpoint. Later lines are counted as left out.
     pub fn close(&self) {
         self.queue.close();
-        let writer = self
-            .writer
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let writer = self.writer.lock().take();
         if writer.is_some_and(|writer| writer.join().is_err()) {
             tracing::error!("the writer of the audit log panicked");
         }

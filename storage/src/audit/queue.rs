@@ -1,8 +1,8 @@
 //! The queue between callers and the writer thread. Callers never wait, and nobody does I/O under
 //! the lock.
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use consigner_rules::AuditEntry;
@@ -100,7 +100,7 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Queues a line that nobody waits for, or counts it as dropped.
@@ -129,7 +129,8 @@ impl Queue {
             None => {
                 state.requests.push_back(request);
                 drop(state);
-                return self.changed.notify_one();
+                self.changed.notify_one();
+                return;
             }
         };
 
@@ -150,19 +151,13 @@ impl Queue {
                 return Work::Close;
             }
 
-            state = match due.map(|due| due.saturating_duration_since(Instant::now())) {
-                None => self
-                    .changed
-                    .wait(state)
-                    .unwrap_or_else(PoisonError::into_inner),
+            match due.map(|due| due.saturating_duration_since(Instant::now())) {
+                None => self.changed.wait(&mut state),
                 Some(remaining) if remaining.is_zero() => return Work::Due,
                 Some(remaining) => {
-                    self.changed
-                        .wait_timeout(state, remaining)
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .0
+                    self.changed.wait_for(&mut state, remaining);
                 }
-            };
+            }
         }
     }
 

@@ -3,10 +3,11 @@
 //! Writes, renames and removals happen in memory only. The lock is the real one, so that a running
 //! node is never read.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use crate::disk::{self, Disk, DiskFile, DiskLock, OpenMode, RealDisk};
 
@@ -25,7 +26,7 @@ struct Inner {
 
 impl OverlayDisk {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 
@@ -138,15 +139,9 @@ impl Disk for OverlayDisk {
 
 struct MemoryFile(Arc<Mutex<Vec<u8>>>);
 
-impl MemoryFile {
-    fn content(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl DiskFile for MemoryFile {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let content = self.content();
+        let content = self.0.lock();
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         let bytes = content
             .get(start..)
@@ -156,7 +151,7 @@ impl DiskFile for MemoryFile {
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let mut content = self.content();
+        let mut content = self.0.lock();
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         let end = start
             .checked_add(bytes.len())
@@ -177,11 +172,12 @@ impl DiskFile for MemoryFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.content().len() as u64)
+        Ok(self.0.lock().len() as u64)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.content()
+        self.0
+            .lock()
             .resize(usize::try_from(len).map_err(io::Error::other)?, 0);
         Ok(())
     }

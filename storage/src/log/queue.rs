@@ -3,9 +3,10 @@
 //!
 //! One mutex guards all of it, so that queue order equals index order. Nobody does I/O under it.
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use consigner_base::error::one_line;
@@ -119,7 +120,7 @@ impl Shared {
     /// Locks the state, ignoring mutex poisoning: it guards only memory, and a panic of the writer
     /// poisons the log anyway.
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Waits for room in the queue. Then, under one lock, runs `prepare` to update the index and
@@ -145,10 +146,7 @@ impl Shared {
     ) {
         let mut state = self.lock();
         while state.full() && state.refusal().is_none() {
-            state = self
-                .not_full
-                .wait(state)
-                .unwrap_or_else(PoisonError::into_inner);
+            self.not_full.wait(&mut state);
         }
 
         let prepared = match state.refusal() {
@@ -179,10 +177,7 @@ impl Shared {
     pub(crate) fn next_batch(&self) -> Option<Batch> {
         let mut state = self.lock();
         while state.queue.is_empty() && state.refusal().is_none() {
-            state = self
-                .not_empty
-                .wait(state)
-                .unwrap_or_else(PoisonError::into_inner);
+            self.not_empty.wait(&mut state);
         }
 
         if state.poisoned.is_some() || state.queue.is_empty() {

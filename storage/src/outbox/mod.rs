@@ -16,10 +16,11 @@ mod spill;
 #[cfg(test)]
 mod tests;
 
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
@@ -172,12 +173,14 @@ impl Outbox {
             why: reason.to_owned(),
         };
         faults.extend(
-            lock(&self.damaged)
+            self.damaged
+                .lock()
                 .iter()
                 .map(|index| row_fault(index, "its row is damaged")),
         );
         faults.extend(
-            lock(&self.conflicts)
+            self.conflicts
+                .lock()
                 .iter()
                 .map(|index| row_fault(index, "its row differs from the copy in a segment")),
         );
@@ -292,7 +295,7 @@ impl Outbox {
 
     fn store_coverage(&self) -> Result<Ranges, StateError> {
         let mut coverage = self.store.outbox_coverage()?;
-        for index in lock(&self.damaged).iter() {
+        for index in self.damaged.lock().iter() {
             coverage.remove(index - 1, *index);
         }
         Ok(coverage)
@@ -303,7 +306,7 @@ impl Outbox {
     fn scan(&self, after: u64, upto: u64, max: usize) -> Result<Vec<FoundRow>, StateError> {
         let rows = self.store.outbox_scan(after, upto, max)?;
         for (index, _) in rows.iter().filter(|(_, row)| row.is_none()) {
-            if lock(&self.damaged).insert(*index) {
+            if self.damaged.lock().insert(*index) {
                 tracing::error!(
                     index,
                     "a row of the outbox is damaged in the state store and counts as missing"
@@ -338,15 +341,15 @@ impl Outbox {
     }
 
     fn catalog(&self) -> RwLockReadGuard<'_, Catalog> {
-        self.catalog.read().unwrap_or_else(PoisonError::into_inner)
+        self.catalog.read()
     }
 
     fn catalog_mut(&self) -> RwLockWriteGuard<'_, Catalog> {
-        self.catalog.write().unwrap_or_else(PoisonError::into_inner)
+        self.catalog.write()
     }
 
     fn lock_moves(&self) -> MutexGuard<'_, ()> {
-        lock(&self.moving)
+        self.moving.lock()
     }
 }
 
@@ -373,8 +376,4 @@ fn check_order(rows: &[Row], after: u64, upto: u64) -> Result<(), SegmentError> 
         previous = index;
     }
     Ok(())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

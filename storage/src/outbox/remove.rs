@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use consigner_rules::archive::ArchiveCursor;
 
-use super::{Outbox, OutboxError, lock};
+use super::{Outbox, OutboxError};
 use crate::records;
 use crate::segments::{Segment, SegmentError, decode_row, write_base};
 
@@ -49,8 +49,8 @@ impl Outbox {
         let removal_result = self.remove_segments(&confirmed, *cursor, true);
         purge_result?;
 
-        lock(&self.damaged).retain(|index| *index > cursor.index);
-        lock(&self.conflicts).retain(|index| *index > cursor.index);
+        self.damaged.lock().retain(|index| *index > cursor.index);
+        self.conflicts.lock().retain(|index| *index > cursor.index);
         removal_result
     }
 

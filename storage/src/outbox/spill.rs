@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Outbox, OutboxError, lock, since};
+use super::{Outbox, OutboxError, since};
 use crate::segments::{Page, Ranges, Segment, SegmentError, SegmentWriter};
 
 /// When the store exceeds either limit, its oldest rows move to a segment until it is down to half
@@ -212,12 +212,14 @@ impl Outbox {
         }
 
         self.store.outbox_take_spilled(after, end, &conflicting)?;
-        lock(&self.damaged).retain(|index| *index <= after || *index > end);
+        self.damaged
+            .lock()
+            .retain(|index| *index <= after || *index > end);
         Ok(Some(end))
     }
 
     fn record_conflict(&self, index: u64) {
-        if lock(&self.conflicts).insert(index) {
+        if self.conflicts.lock().insert(index) {
             tracing::error!(
                 index,
                 "the outbox has two different rows for the same log index; both are kept"

@@ -3,10 +3,10 @@
 //! The driver can try several hosts itself, but its timeout covers only the TCP connect. A frozen
 //! server still accepts the connection, and would then use up the time meant for the other servers.
 
+use parking_lot::Mutex;
 use std::error::Error as _;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use consigner_base::dial;
@@ -93,10 +93,7 @@ async fn race<F: Future<Output = Result<Session, ConnectFault>>>(
 ) -> Result<Session, Vec<ConnectFault>> {
     let faults = Mutex::new(Vec::new());
     let record_fault = |fault| {
-        faults
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(fault);
+        faults.lock().push(fault);
         io::Error::from(ErrorKind::Other)
     };
 
@@ -104,7 +101,7 @@ async fn race<F: Future<Output = Result<Session, ConnectFault>>>(
         open(address.ip()).map_err(&record_fault)
     })
     .await;
-    result.map_err(|_| faults.into_inner().unwrap_or_else(PoisonError::into_inner))
+    result.map_err(|_| faults.into_inner())
 }
 
 /// The URL's settings for one address. Built from scratch, because the driver cannot remove hosts

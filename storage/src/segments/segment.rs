@@ -2,9 +2,9 @@
 //!
 //! Files are not kept open, because an archive has thousands.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use consigner_rules::primitives::ClusterId;
 
@@ -185,7 +185,7 @@ impl Segment {
 
     /// The damage found so far.
     pub(crate) fn faults(&self) -> MutexGuard<'_, Vec<SegmentFault>> {
-        self.faults.lock().unwrap_or_else(PoisonError::into_inner)
+        self.faults.lock()
     }
 
     /// The numbers of the blocks that may hold entries after `after`.

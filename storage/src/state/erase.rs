@@ -4,8 +4,6 @@
 //! database. The old database is first set aside for rescue, so that after a crash at any step the
 //! next startup copies the rows from it.
 
-use std::sync::PoisonError;
-
 use super::open::{self, RESCUE};
 use super::{StateError, StateStore, failed, keys, sync_tree};
 use crate::disk::{Disk as _, RealDisk};
@@ -17,11 +15,8 @@ impl StateStore {
     ///
     /// Other calls wait meanwhile. After an error the node must stop.
     pub fn erase_records(&self) -> Result<(), StateError> {
-        let _rows_lock = self
-            .rows_lock
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        let mut current = self.db.write().unwrap_or_else(PoisonError::into_inner);
+        let _rows_lock = self.rows_lock.lock();
+        let mut current = self.db.write();
         let old_db = current.take().ok_or_else(StateError::closed)?;
         let path = open::sled_dir(&self.dir);
 

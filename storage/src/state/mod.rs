@@ -23,13 +23,13 @@ mod marker;
 mod open;
 mod outbox;
 
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
 use consigner_base::error::one_line;
 
@@ -176,17 +176,14 @@ impl StateStore {
         &self,
         work: impl FnOnce(&sled::Db) -> Result<T, StateError>,
     ) -> Result<T, StateError> {
-        let db = self.db.read().unwrap_or_else(PoisonError::into_inner);
+        let db = self.db.read();
         work(db.as_ref().ok_or_else(StateError::closed)?)
     }
 
     /// Takes the rows lock. The lock also keeps scans and batch writes apart, because sled 0.34 can
     /// hang when one thread iterates while another writes a batch (sled issues 1301 and 1412).
     fn lock_rows(&self) -> Result<LockedDb<'_>, StateError> {
-        let rows_lock = self
-            .rows_lock
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let rows_lock = self.rows_lock.lock();
         self.with_db(|db| {
             Ok(LockedDb {
                 db: db.clone(),

@@ -3,13 +3,14 @@
 //! sled is opened and read in full under `catch_unwind`: on files torn by a crash it panics more
 //! often than it returns an error.
 
+use parking_lot::{Mutex, RwLock};
 use std::any::Any;
 use std::fs::File;
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Mutex, RwLock, mpsc};
+use std::sync::mpsc;
 use std::time::Duration;
 
 use super::{Loaded, Opened, StateError, StateStore, coverage, failed, keys, marker, outbox};

@@ -17,7 +17,7 @@ use aws_sdk_kms::config::{Credentials, ProvideCredentials as _, SharedCredential
 use aws_sdk_kms::error::{ProvideErrorMetadata, SdkError};
 use consigner_base::error::{Context as _, Error};
 use futures::future::{BoxFuture, FutureExt as _, Shared};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -210,7 +210,7 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
     }
 
     fn build(&self) -> MutexGuard<'_, Option<Build<C>>> {
-        self.build.lock().unwrap_or_else(PoisonError::into_inner)
+        self.build.lock()
     }
 }
 

@@ -11,10 +11,11 @@ use aws_smithy_runtime_api::client::http::{
     HttpConnector, HttpConnectorFuture, SharedHttpClient, SharedHttpConnector, http_client_fn,
 };
 use aws_smithy_types::body::SdkBody;
+use parking_lot::Mutex;
 use reqwest::header::HeaderName;
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A client for services and credential providers alike.
@@ -40,10 +41,7 @@ struct Connector {
 impl Connector {
     fn transport(&self, url: &reqwest::Url) -> Result<Arc<Transport>, String> {
         let origin = url.origin().ascii_serialization();
-        let mut transports = self
-            .transports
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut transports = self.transports.lock();
         if let Some(transport) = transports.get(&origin) {
             return Ok(Arc::clone(transport));
         }

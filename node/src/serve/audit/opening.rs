@@ -3,9 +3,10 @@
 
 use consigner_rules::AuditEntry;
 use consigner_storage::{AuditError, AuditLog, AuditOptions, AuditStats, RealDisk};
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread;
 use std::time::Duration;
 
@@ -79,7 +80,7 @@ impl LazyLog {
             return Ok(log);
         }
 
-        match &*self.pending() {
+        match &*self.pending.lock() {
             Some(pending) => Err(pending.reason.clone()),
             None => self.log.get().ok_or_else(|| AuditError::Closed.to_string()),
         }
@@ -107,26 +108,22 @@ impl LazyLog {
     /// Stops trying to open the log or, if it is open, writes the queued lines and a last
     /// checkpoint. Blocks on the disk.
     pub(super) fn close(&self) {
-        self.pending().take();
+        self.pending.lock().take();
         if let Some(log) = self.log.get() {
             log.close();
         }
     }
 
-    fn pending(&self) -> MutexGuard<'_, Option<Pending>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn record_failure(&self, error: &AuditError) {
         self.failed_attempts.fetch_add(1, Ordering::Relaxed);
         tracing::error!(%error, "the audit log cannot be opened; changes are refused until a retry succeeds");
-        if let Some(pending) = &mut *self.pending() {
+        if let Some(pending) = &mut *self.pending.lock() {
             pending.reason = error.to_string();
         }
     }
 
     fn install(&self, log: AuditLog) {
-        let mut pending = self.pending();
+        let mut pending = self.pending.lock();
         let Some(Pending { reason, .. }) = pending.take() else {
             return;
         };

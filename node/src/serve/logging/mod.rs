@@ -158,7 +158,7 @@ fn directives(level: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::{Mutex, PoisonError};
+    use parking_lot::Mutex;
     use tracing_subscriber::Layer;
     use tracing_subscriber::layer::Context;
 
@@ -169,10 +169,7 @@ mod tests {
     impl<S: tracing::Subscriber> Layer<S> for Seen {
         fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
             let line = format!("{} {}", event.metadata().target(), event.metadata().level());
-            self.0
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .push(line);
+            self.0.lock().push(line);
         }
     }
 
@@ -182,7 +179,7 @@ mod tests {
             .with(EnvFilter::new(directives(level)))
             .with(seen.clone());
         tracing::subscriber::with_default(subscriber.with(noise(level)), log);
-        let lines = seen.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let lines = seen.0.lock();
         lines.clone()
     }
 

@@ -1,9 +1,9 @@
 //! Keeps a peer that is down or refused from flooding the log: every call to it fails, many times a
 //! second.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt::{Debug, Write as _};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tracing::field::Field;
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -25,7 +25,7 @@ pub struct Noise(Mutex<HashMap<String, Instant>>);
 
 impl Noise {
     fn is_news(&self, line: String, now: Instant) -> bool {
-        let mut last_logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_logged = self.0.lock();
         last_logged.retain(|_, at| now.duration_since(*at) < REPEAT_EVERY);
 
         let is_new = !last_logged.contains_key(&line);
@@ -90,9 +90,6 @@ mod tests {
         );
 
         assert!((0..1_000).all(|number| noise.is_news(number.to_string(), start + REPEAT_EVERY)));
-        assert_eq!(
-            noise.0.lock().unwrap_or_else(PoisonError::into_inner).len(),
-            REMEMBERED_MAX
-        );
+        assert_eq!(noise.0.lock().len(), REMEMBERED_MAX);
     }
 }

@@ -1,9 +1,9 @@
 //! A bounded queue between logging threads and the one writer thread, so that a stalled reader
 //! blocks no other thread.
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::io::Write;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The capacity of the queue: some ten thousand lines, because a bulk import logs one line per key.
@@ -98,17 +98,14 @@ impl Queue {
 
             state.writing_since = None;
             self.emptied.notify_all();
-            state = self
-                .filled
-                .wait(state)
-                .unwrap_or_else(PoisonError::into_inner);
+            self.filled.wait(&mut state);
         }
     }
 
     /// Waits until everything is written, but no longer than `timeout`, and not for a stalled
     /// write.
     pub fn wait(&self, timeout: Duration) {
-        let state = self.lock();
+        let mut state = self.lock();
         let remaining = STALLED.saturating_sub(
             state
                 .writing_since
@@ -116,10 +113,8 @@ impl Queue {
                 .unwrap_or_default(),
         );
 
-        drop(
-            self.emptied
-                .wait_timeout_while(state, timeout.min(remaining), |state| state.is_busy()),
-        );
+        self.emptied
+            .wait_while_for(&mut state, |state| state.is_busy(), timeout.min(remaining));
     }
 
     /// Before the process ends: writes everything if that is quick, else the last lines. Takes
@@ -131,7 +126,7 @@ impl Queue {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -17,9 +17,10 @@ use consigner_api::{AlreadyRunning, KeyFloor, ReloadState, ReloadStatus};
 use consigner_keys::source::KeyConfigSource;
 use consigner_keys::{DecryptPool, KeyLoader};
 use consigner_raft::Cluster;
+use parking_lot::{Mutex, MutexGuard};
 use state::SourceState;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 
@@ -163,7 +164,7 @@ impl Sources {
     }
 
     pub(super) fn last_run(&self) -> MutexGuard<'_, ReloadStatus> {
-        self.last_run.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last_run.lock()
     }
 }
 

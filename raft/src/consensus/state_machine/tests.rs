@@ -14,8 +14,9 @@ use consigner_storage::log::{Wal, WalOptions};
 use consigner_storage::{LogPosition, RealDisk, SnapshotStore, StateStore};
 use openraft::storage::{RaftLogReader as _, RaftStateMachine as _};
 use openraft::{CommittedLeaderId, EntryPayload, Membership};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::watch;
@@ -45,8 +46,7 @@ impl Bench {
 
         let fatal: Arc<Mutex<Vec<String>>> = Arc::default();
         let reasons = Arc::clone(&fatal);
-        let on_fatal: OnFatal =
-            Arc::new(move |reason| reasons.lock().unwrap().push(reason.to_owned()));
+        let on_fatal: OnFatal = Arc::new(move |reason| reasons.lock().push(reason.to_owned()));
 
         let parts = MachineParts {
             store: Arc::clone(&store),
@@ -115,7 +115,7 @@ impl Bench {
     }
 
     fn last_words(&self) -> Vec<String> {
-        self.fatal.lock().unwrap().clone()
+        self.fatal.lock().clone()
     }
 }
 

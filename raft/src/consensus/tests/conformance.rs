@@ -36,7 +36,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for SnapshotBuild
             store: Arc::new(store),
             snapshots: Arc::new(snapshots),
             durable,
-            writing: std::sync::Mutex::default(),
+            writing: parking_lot::Mutex::default(),
             on_keys: Arc::new(|_| {}),
             on_policy: Arc::new(|_| {}),
             on_fatal: Arc::new(|reason| tracing::error!(reason, "fatal")),

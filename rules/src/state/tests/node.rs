@@ -7,7 +7,6 @@
     reason = "tests"
 )]
 
-use super::rules::raised;
 use super::*;
 use crate::command::{Command, Rejection};
 use crate::state::*;

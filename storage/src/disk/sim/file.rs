@@ -1,8 +1,8 @@
 //! Open files and held locks of the simulated disk.
 
+use parking_lot::MutexGuard;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
-use std::sync::MutexGuard;
 
 use super::world::{ENOSPC, Pending, World, put, set_len};
 use super::{Fault, SimDisk};

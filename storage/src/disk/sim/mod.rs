@@ -13,10 +13,11 @@
 mod file;
 mod world;
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use self::file::{SimFile, SimLock};
 use self::world::{Inode, NameOp, Node, Pending, World, apply_name};
@@ -56,7 +57,7 @@ impl SimDisk {
     }
 
     fn world(&self) -> MutexGuard<'_, World> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Simulates a power cut: drops open files, locks, and a random part of the unsynced changes.

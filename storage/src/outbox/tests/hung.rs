@@ -3,8 +3,8 @@
 
 use super::*;
 use crate::disk::{DiskFile, DiskLock, OpenMode};
+use parking_lot::Condvar;
 use std::io;
-use std::sync::Condvar;
 
 /// Blocks the opening of segments until released.
 #[derive(Default)]
@@ -16,24 +16,24 @@ struct Gate {
 
 impl Gate {
     fn shut(&self, shut: bool) {
-        lock(&self.state).0 = shut;
+        self.state.lock().0 = shut;
         self.changed.notify_all();
     }
 
     fn pass(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.1 += 1;
         self.changed.notify_all();
         while state.0 {
-            state = self.changed.wait(state).unwrap();
+            self.changed.wait(&mut state);
         }
         state.1 -= 1;
     }
 
     fn until_somebody_waits(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         while state.1 == 0 {
-            state = self.changed.wait(state).unwrap();
+            self.changed.wait(&mut state);
         }
     }
 }
