@@ -12,6 +12,7 @@ pub mod network;
 pub mod overlap;
 pub mod presence;
 pub mod probe;
+pub mod raft_messages;
 pub mod refusal;
 pub mod relay;
 pub mod sequence;

@@ -14,6 +14,7 @@ use crate::peer::error::CallError;
 use crate::peer::latency::Work;
 use crate::peer::link::Links;
 use crate::peer::overlap;
+use crate::peer::raft_messages::{self, InstallRejection, Reply};
 use crate::peer::wire::{self, LogStatusReply};
 use crate::rejoin::acked::AckedPositions;
 use crate::rejoin::incarnations::BootRefusal;
@@ -26,8 +27,6 @@ use openraft::error::{
 };
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use parking_lot::Mutex;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -218,38 +217,23 @@ impl Peer {
         }
     }
 
-    async fn call<Q, A, E>(
-        &self,
-        path: &str,
-        request: &Q,
-        deadline: Duration,
-    ) -> Result<A, RpcError<E>>
-    where
-        Q: Serialize,
-        A: DeserializeOwned,
-        E: std::error::Error + DeserializeOwned,
-    {
-        self.answered(
-            self.links
-                .call((self.target, &self.member), path, request, deadline)
-                .await,
-        )
-    }
-
+    /// Converts the peer's reply, or the failure of the call, into openraft's result.
     #[expect(clippy::result_large_err, reason = "the error is openraft's")]
-    fn answered<A, E>(
+    fn raft_result<T: From<M>, F: std::error::Error + From<E>, M, E>(
         &self,
-        response: Result<Result<A, RaftError<u64, E>>, CallError>,
-    ) -> Result<A, RpcError<E>>
-    where
-        E: std::error::Error + DeserializeOwned,
-    {
-        let answer = response.map_err(|error| transport_error(&error))?;
-        answer.map_err(|error| match error {
+        response: Result<Reply<M, E>, CallError>,
+    ) -> Result<T, RpcError<F>> {
+        match response.map_err(|error| transport_error(&error))? {
+            Ok(message) => Ok(message.into()),
             // A peer whose raft has stopped will not answer the next try either: back off.
-            RaftError::Fatal(fatal) => RPCError::Unreachable(Unreachable::new(&fatal)),
-            RaftError::APIError(_) => RPCError::RemoteError(RemoteError::new(self.target, error)),
-        })
+            Err(raft_messages::Error::Fatal(fatal)) => {
+                Err(RPCError::Unreachable(Unreachable::new(&fatal)))
+            }
+            Err(raft_messages::Error::Rejected(rejection)) => {
+                let error = RaftError::APIError(rejection.into());
+                Err(RPCError::RemoteError(RemoteError::new(self.target, error)))
+            }
+        }
     }
 }
 
@@ -329,7 +313,8 @@ impl Peer {
             .links
             .call_numbered(number, to, wire::APPEND, &append, time_limit)
             .await;
-        let response = response.map(|(answer, _server)| answer);
+        let response: Result<Reply<raft_messages::AppendResponse>, _> =
+            response.map(|(answer, _server)| answer);
 
         let is_measured = matches!(&response, Ok(_) | Err(CallError::Channel { .. }));
         if !request.entries.is_empty()
@@ -351,7 +336,7 @@ impl Peer {
             self.stop_if_rolled_back(&request.vote).await;
         }
 
-        let answer = self.answered(response)?;
+        let answer: AppendResponse = self.raft_result(response)?;
         let sent = request
             .entries
             .last()
@@ -622,6 +607,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
         let Peer {
             links,
             target,
+            member,
             acked,
             ends,
             ..
@@ -629,7 +615,12 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
         let time_limit = links
             .latencies
             .time_limit(*target, Work::Write, CALL_TIMEOUT_MIN);
-        let answer: VoteResponse = self.peer.call(wire::VOTE, &request, time_limit).await?;
+
+        let message = raft_messages::VoteRequest::from(request.clone());
+        let response: Result<Reply<raft_messages::VoteResponse>, _> = links
+            .call((*target, member), wire::VOTE, &message, time_limit)
+            .await;
+        let answer: VoteResponse = self.peer.raft_result(response)?;
 
         if answer.vote_granted {
             acked.voted(*target, request.vote.leader_id().term);
@@ -644,10 +635,14 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
         request: InstallRequest,
         option: RPCOption,
     ) -> Result<InstallResponse, RpcError<InstallSnapshotError>> {
-        let answer: InstallResponse = self
+        let to = (self.peer.target, &self.peer.member);
+        let message = raft_messages::InstallRequest::from(request.clone());
+        let response: Result<Reply<raft_messages::InstallResponse, InstallRejection>, _> = self
             .peer
-            .call(wire::SNAPSHOT, &request, option.hard_ttl())
-            .await?;
+            .links
+            .call(to, wire::SNAPSHOT, &message, option.hard_ttl())
+            .await;
+        let answer: InstallResponse = self.peer.raft_result(response)?;
 
         if request.done && answer.vote == request.vote {
             // What a snapshot covers is committed.

@@ -6,6 +6,7 @@ use crate::consensus::raft_types::{self, AppendResponse, InstallRequest, VoteReq
 use crate::due_floor::FLOOR_IS_DUE;
 use crate::peer::clocks::Stamp;
 use crate::peer::guard::Admitted;
+use crate::peer::raft_messages::{self, InstallRejection, Reply};
 use crate::peer::refusal::Refusal;
 use crate::peer::wire;
 use bytes::Bytes;
@@ -239,9 +240,12 @@ impl PeerService {
     ) -> Result<Bytes, ErrorResponse> {
         let cluster = &self.cluster;
         match path {
-            wire::VOTE => self.vote(from.node, read(&body)?).await,
+            wire::VOTE => {
+                let request: raft_messages::VoteRequest = read(&body)?;
+                self.vote(from.node, request.into()).await
+            }
             wire::SNAPSHOT => {
-                let part = read::<InstallRequest>(&body)?;
+                let part = InstallRequest::from(read::<raft_messages::InstallRequest>(&body)?);
                 cluster
                     .peers
                     .guard
@@ -252,7 +256,10 @@ impl PeerService {
                     cluster.liveness.elections.now(),
                     false,
                 );
-                answer(&cluster.consensus.raft.install_snapshot(part).await)
+
+                let reply: Reply<raft_messages::InstallResponse, InstallRejection> =
+                    raft_messages::reply(cluster.consensus.raft.install_snapshot(part).await);
+                answer(&reply)
             }
             wire::PRE_VOTE => answer(
                 &cluster
@@ -330,7 +337,9 @@ impl PeerService {
             ));
         }
 
-        answer(&self.cluster.consensus.raft.vote(request).await)
+        let reply: Reply<raft_messages::VoteResponse> =
+            raft_messages::reply(self.cluster.consensus.raft.vote(request).await);
+        answer(&reply)
     }
 
     /// Logs a refusal, and stops this node if the refusal is fatal for it.
@@ -529,7 +538,8 @@ impl PeerService {
         let appended = appended
             .await
             .map_err(|error| ErrorResponse(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
-        answer(&appended)
+        let reply: Reply<raft_messages::AppendResponse> = raft_messages::reply(appended);
+        answer(&reply)
     }
 }
 

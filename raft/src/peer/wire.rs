@@ -3,10 +3,11 @@
 //! | protocol | spoken by |
 //! |---|---|
 //! | 1 | 0.1 before boots had counters; no longer read |
-//! | 2 | 0.1 |
+//! | 2 | 0.1 and 0.2 |
 
 use crate::clock::Instant;
 use crate::consensus::raft_types::{AppendRequest, Vote};
+use crate::peer::raft_messages::{self, deserialize_as, serialize_as};
 use crate::types::{Logged, Member};
 use consigner_rules::{Command, Outcome, SignIntent, Verdict};
 use consigner_storage::LogPosition;
@@ -123,6 +124,10 @@ pub struct Append {
     /// The last position in the leader's own log when it sent this.
     pub leader_last: Option<LogPosition>,
     /// openraft's request.
+    #[serde(
+        serialize_with = "serialize_as::<raft_messages::AppendRequest, _, _>",
+        deserialize_with = "deserialize_as::<raft_messages::AppendRequest, _, _>"
+    )]
     pub request: AppendRequest,
 }
 
@@ -201,6 +206,10 @@ pub struct LogStatusReply {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Voted {
     /// The node's newest vote.
+    #[serde(
+        serialize_with = "serialize_as::<raft_messages::Vote, _, _>",
+        deserialize_with = "deserialize_as::<raft_messages::Vote, _, _>"
+    )]
     pub vote: Vote,
     /// The end of its log.
     pub last: Option<LogPosition>,
@@ -363,22 +372,4 @@ pub struct Row {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_voter_backs_no_leader_that_was_deposed_or_put_back() {
-        let at = |term, index| Voted {
-            vote: Vote::new(term, 1),
-            last: Some(LogPosition {
-                term: 4,
-                node: 1,
-                index,
-            }),
-        };
-        let leader = at(4, 10);
-        assert!(at(4, 9).backs(&leader) && at(4, 10).backs(&leader));
-        assert!(!at(5, 10).backs(&leader));
-        assert!(!at(4, 11).backs(&leader));
-    }
-}
+mod tests;
