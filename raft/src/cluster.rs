@@ -1,62 +1,49 @@
 //! The cluster as the rest of the node sees it, and the one place where permits are minted from
-//! verdicts.
+//! verdicts. The other public methods are in the submodules, by topic; they pass each call on to a
+//! component or a part.
 
-use crate::archive::guard::OutboxGuard;
-use crate::consensus::{Consensus, leadership};
-use crate::disk::guard::DiskGuard;
-use crate::disk::recover::Recovered;
-use crate::due_floor::DueFloor;
-use crate::keyring::KeyringSync;
-use crate::liveness::Liveness;
-use crate::local::LocalNode;
-use crate::peer::Peers;
-use crate::proposals::Proposals;
-use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, Routing};
+mod archive;
+mod commands;
+mod keys;
+mod members;
+pub mod parts;
+mod restore;
+mod status;
+
+use crate::cluster::parts::{Components, Parts};
+use crate::keyring::wait::may_release;
+use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, Release, Routing};
 use crate::proposals::authorize::RequestGroup;
-use crate::rejoin::Rejoin;
-use crate::same_network::SameNetwork;
-use crate::status::activity::ActivityLog;
-use crate::tasks::Tasks;
-use crate::types::{Leadership, Member, OnAuditSearch};
+use crate::types::Unavailable;
+use consigner_rules::primitives::ClusterId;
 use consigner_rules::{SignPermit, SignRequest, State};
-use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::time::Duration;
 
-/// One node's part in the cluster. Cheap to clone.
+/// One node of the cluster. Cheap to clone.
 #[derive(Clone)]
-pub struct Cluster(pub(crate) Arc<Handles>);
-
-/// The components of a node. None of them refers back to [`Cluster`]; work that needs several
-/// components is a method of [`Cluster`].
-pub struct Handles {
-    pub(crate) local: LocalNode,
-    pub(crate) consensus: Consensus,
-    pub(crate) proposals: Proposals,
-    pub(crate) peers: Peers,
-    pub(crate) liveness: Arc<Liveness>,
-    pub(crate) rejoin: Rejoin,
-    pub(crate) keyring: KeyringSync,
-    pub(crate) floor: DueFloor,
-    pub(crate) network: SameNetwork,
-    pub(crate) disk: DiskGuard,
-    pub(crate) outbox: OutboxGuard,
-    pub(crate) activity: ActivityLog,
-    pub(crate) on_audit_search: OnceLock<OnAuditSearch>,
-    /// The open data directory; `shutdown` takes it.
-    pub(crate) recovered: parking_lot::Mutex<Option<Recovered>>,
-    pub(crate) tasks: Tasks,
+pub struct Cluster {
+    components: Arc<Components>,
+    pub(crate) parts: Arc<Parts>,
 }
 
 impl Deref for Cluster {
-    type Target = Handles;
+    type Target = Components;
 
-    fn deref(&self) -> &Handles {
-        &self.0
+    fn deref(&self) -> &Components {
+        &self.components
     }
 }
 
 impl Cluster {
+    pub(crate) fn new(components: Components) -> Self {
+        Self {
+            parts: Arc::new(Parts::new(&components)),
+            components: Arc::new(components),
+        }
+    }
+
     /// Gets a permit for each request, in order. `peer` is the authenticated client's name, and
     /// `admit` checks that the applied state allows this client to make the request. The requests,
     /// at most [`consigner_rules::SignBatch::KEYS_MAX`], share one log entry.
@@ -86,6 +73,8 @@ impl Cluster {
         };
 
         let authorizations = self
+            .parts
+            .authorizer
             .obtain_authorizations(RequestGroup {
                 requests,
                 peer,
@@ -99,39 +88,34 @@ impl Cluster {
             .collect()
     }
 
+    /// Whether the signature of each request may be released now: the lease is alive, the key is
+    /// still held, and the client is still admitted.
+    ///
+    /// # Errors
+    /// The lease is not alive at the deadline, or a restored cluster waits for its floor.
+    pub async fn may_release(
+        &self,
+        requests: &[&SignRequest],
+        deadline: Duration,
+        admit: Admit<'_>,
+    ) -> Result<Vec<Release>, Unavailable> {
+        may_release(&self.consensus, &self.liveness, requests, deadline, admit).await
+    }
+
     /// Reads the applied state. Keep `read` short: it holds up `apply`.
     pub fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
-        self.consensus.applied.read(read)
-    }
-
-    /// The current leader.
-    #[must_use]
-    pub fn leadership(&self) -> Leadership {
-        let metrics = self.consensus.raft.metrics();
-        let current = metrics.borrow();
-        leadership(
-            &current,
-            self.liveness.is_stopping() || self.liveness.elections.is_suspended(),
-        )
-    }
-
-    /// Like [`Cluster::leadership`], but according to Raft alone, even if this node leads without a
-    /// quorum.
-    pub(crate) fn leadership_in_raft(&self) -> Leadership {
-        let metrics = self.consensus.raft.metrics();
-        let current = metrics.borrow();
-        leadership(&current, self.liveness.is_stopping())
-    }
-
-    /// The members that Raft acts on, whether that membership is committed or not.
-    #[must_use]
-    pub fn known_members(&self) -> BTreeMap<u64, Member> {
-        self.consensus.members()
+        self.consensus.read(read)
     }
 
     /// This node's id.
     #[must_use]
     pub fn node_id(&self) -> u64 {
-        self.peers.links.me().node_id
+        self.consensus.node_id
+    }
+
+    /// The cluster's id. A restored cluster has a new id and a new log.
+    #[must_use]
+    pub fn cluster_id(&self) -> ClusterId {
+        self.peers.links.me().cluster_id
     }
 }

@@ -1,12 +1,18 @@
 //! Replicates commands in the same order to all nodes, and mints permits from the committed
 //! verdicts.
 //!
-//! This crate alone knows openraft. A file either defines a part of [`Cluster`] or adds methods to
-//! it, never both.
+//! This crate alone knows openraft. It has three layers, and each uses only those below it:
+//!
+//! * The top layer is `cluster`, `lifecycle` and `peer::service`. It passes on the calls of this
+//!   node and of its peers, and spawns the background tasks. No other code names [`Cluster`].
+//! * *Parts*, such as `Authorizer`, do the work that needs several components. Each is a struct of
+//!   the handles that it needs; `cluster::parts` builds them all. A single function takes its
+//!   handles as arguments instead.
+//! * *Components*, such as `Consensus` and `Liveness`, hold the state.
 //!
 //! | module | job |
 //! |---|---|
-//! | `cluster` | the handle that the rest of the node uses; the one place where permits are minted |
+//! | `cluster` | the methods that the rest of the node uses; the one place where permits are minted |
 //! | `consensus` | openraft with our log, state machine and snapshots |
 //! | `proposals` | sign requests and commands on their way into the log; read barriers |
 //! | `peer` | calls between nodes |

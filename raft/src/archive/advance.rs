@@ -1,11 +1,10 @@
 //! The replicated cursor: the archive has everything up to its log index, so nodes may purge up to
 //! there.
 
-use crate::cluster::Cluster;
-use crate::proposals::propose::ProposeError;
+use crate::consensus::Consensus;
+use crate::proposals::propose::{ProposeError, Proposer};
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::command::Rejection;
-use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, Outcome};
 use std::time::Duration;
 
@@ -42,50 +41,34 @@ pub enum AdvanceError {
     Unexpected(String),
 }
 
-impl Cluster {
-    /// The cursor in the applied state; `None` before anything was archived.
-    #[must_use]
-    pub fn archive_cursor(&self) -> Option<ArchiveCursor> {
-        self.read(|state| state.archive_cursor().copied())
+/// See [`crate::Cluster::advance_archive`].
+pub async fn advance_archive(
+    consensus: &Consensus,
+    proposer: &Proposer,
+    after: u64,
+    cursor: ArchiveCursor,
+) -> Result<(), AdvanceError> {
+    let applied = consensus.applied_index();
+    if cursor.index > applied {
+        return Err(AdvanceError::NotApplied {
+            asked: cursor.index,
+            applied,
+        });
     }
 
-    /// The id of the cluster that the rows belong to. A restored cluster has a new id and a new
-    /// log.
-    #[must_use]
-    pub fn cluster_id(&self) -> ClusterId {
-        self.peers.links.me().cluster_id
-    }
-
-    /// Moves the cursor to `cursor`, provided it is still at log index `after` (0 if there is
-    /// none).
-    ///
-    /// All entries up to and including `cursor` must already be durable in the archive: every node
-    /// may purge them afterwards. The proposal is admitted even on a full disk, because it is what
-    /// empties the outbox.
-    pub async fn advance_archive(
-        &self,
-        after: u64,
-        cursor: ArchiveCursor,
-    ) -> Result<(), AdvanceError> {
-        let applied = self.applied_index();
-        if cursor.index > applied {
-            return Err(AdvanceError::NotApplied {
-                asked: cursor.index,
-                applied,
-            });
+    let command = Command::AdvanceArchive {
+        after,
+        mark: cursor,
+    };
+    let outcome = proposer
+        .propose(vec![command], ADVANCE_DEADLINE)
+        .await?
+        .pop();
+    match outcome {
+        Some(Outcome::ArchiveAdvanced) => Ok(()),
+        Some(Outcome::Rejected(Rejection::ArchiveMoved { index })) => {
+            Err(AdvanceError::Moved { index })
         }
-
-        let command = Command::AdvanceArchive {
-            after,
-            mark: cursor,
-        };
-        let outcome = self.propose(vec![command], ADVANCE_DEADLINE).await?.pop();
-        match outcome {
-            Some(Outcome::ArchiveAdvanced) => Ok(()),
-            Some(Outcome::Rejected(Rejection::ArchiveMoved { index })) => {
-                Err(AdvanceError::Moved { index })
-            }
-            other => Err(AdvanceError::Unexpected(format!("{other:?}"))),
-        }
+        other => Err(AdvanceError::Unexpected(format!("{other:?}"))),
     }
 }

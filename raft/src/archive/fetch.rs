@@ -8,13 +8,16 @@
 
 use super::serve::{ROWS_MAX, read};
 use super::{MemberRows, OutboxTaskError, on_disk};
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
+use crate::disk::storage::OpenStorage;
 use crate::outbox::{Recorded, decoded};
+use crate::peer::Peers;
 use crate::peer::wire::{self, AskRows, Row, Rows};
 use crate::types::Member;
 use consigner_base::error::one_line;
 use consigner_storage::{OutboxError, SegmentError};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for one request. A member reads and sends an answer in a fraction of this.
@@ -75,9 +78,16 @@ enum Outcome {
     Retry(u64),
 }
 
-impl Cluster {
-    /// The first page of rows in `(after, upto]` that any member has; `None` if no member that
-    /// answers has any. Waits a few seconds, once, for members that are down.
+/// Asks the members for rows, and compares their answers.
+#[derive(Clone)]
+pub struct RowFetcher {
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub storage: Arc<OpenStorage>,
+}
+
+impl RowFetcher {
+    /// See [`crate::Cluster::fetch_rows`].
     pub async fn fetch_rows(
         &self,
         mut after: u64,
@@ -93,7 +103,7 @@ impl Cluster {
             match combine(
                 self.ask_members(request, answers).await,
                 request,
-                self.node_id(),
+                self.consensus.node_id,
                 answers,
             ) {
                 Outcome::Page(page) => match self.first_contradiction(&page).await {
@@ -114,13 +124,16 @@ impl Cluster {
     /// some of the page's rows even though it could not supply the whole page. An unreadable outbox
     /// counts as no contradiction.
     async fn first_contradiction(&self, page: &PeerRows) -> Option<u64> {
-        if page.nodes.contains(&self.node_id()) {
+        if page.nodes.contains(&self.consensus.node_id) {
             return None;
         }
 
         let PeerRows { after, upto, .. } = *page;
         let rows = page.encoded.clone();
-        let compared = on_disk(self, move |outbox| outbox.compare(after, upto, &rows)).await;
+        let compared = on_disk(&self.storage, move |outbox| {
+            outbox.compare(after, upto, &rows)
+        })
+        .await;
         let Err(OutboxTaskError::Outbox(OutboxError::Segment(SegmentError::Conflict(index)))) =
             compared
         else {
@@ -136,11 +149,12 @@ impl Cluster {
     ) -> BTreeMap<u64, Rows> {
         let excluded = answers.unheard();
         let others = self
+            .consensus
             .other_members()
             .into_iter()
             .map(|(id, member)| (id, Some(member)));
         let members = others
-            .chain([(self.node_id(), None)])
+            .chain([(self.consensus.node_id, None)])
             .filter(|(id, _)| !excluded.contains_key(id));
 
         let calls = members
@@ -163,8 +177,8 @@ impl Cluster {
         request: AskRows,
     ) -> Result<Rows, String> {
         let Some(member) = member else {
-            let applied = self.applied_index();
-            let rows = on_disk(self, move |outbox| read(outbox, request, applied)).await;
+            let applied = self.consensus.applied_index();
+            let rows = on_disk(&self.storage, move |outbox| read(outbox, request, applied)).await;
             return rows.map_err(|error| one_line(&error));
         };
 
@@ -174,16 +188,6 @@ impl Cluster {
             .call((id, &member), wire::RECORDED, &request, CALL_DEADLINE)
             .await;
         rows.map_err(|error| one_line(&error))
-    }
-
-    /// All members but this node.
-    #[must_use]
-    pub fn other_members(&self) -> Vec<(u64, Member)> {
-        let me = self.node_id();
-        self.consensus.applied.read_with_meta(|_, meta| {
-            let nodes = meta.membership.nodes().filter(|(id, _)| **id != me);
-            nodes.map(|(id, member)| (*id, member.clone())).collect()
-        })
     }
 }
 

@@ -66,6 +66,12 @@ impl OutboxGuard {
     pub(crate) fn status(&self) -> OutboxStatus {
         self.seen.lock().clone()
     }
+
+    /// Rows waiting in the store and in segments, as the keeper last counted them. Cached because
+    /// the outbox may block on a hung disk, and statuses are built on async threads.
+    pub fn rows(&self) -> u64 {
+        self.status().rows
+    }
 }
 
 /// The level that follows `before`; unchanged while there is no limit yet.

@@ -2,14 +2,18 @@
 //!
 //! The disk is only touched on a thread that may block, so applying entries never waits for it.
 
-use super::repair::above;
+use super::repair::{OutboxRepair, above};
 use super::{OutboxLevel, OutboxMode, OutboxStatus, OutboxTaskError, on_disk};
-use crate::cluster::Cluster;
+use crate::archive::guard::OutboxGuard;
+use crate::consensus::Consensus;
+use crate::disk::guard::DiskGuard;
+use crate::disk::storage::OpenStorage;
 use consigner_base::error::one_line;
 use consigner_base::time::{Ticker, now_ms};
 use consigner_rules::archive::ArchiveCursor;
 use consigner_storage::outbox::{Retention, Size, SpillLimits};
 use consigner_storage::{Outbox, OutboxError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The cursor moves every second or two, and a few hundred rows arrive per second.
@@ -23,9 +27,19 @@ const FAULTS_MAX: usize = 16;
 /// lose just those.
 const SETTLE: Duration = Duration::from_secs(15 * 60);
 
-impl Cluster {
+/// Runs the outbox's housekeeping.
+#[derive(Clone)]
+pub struct OutboxKeeper {
+    pub consensus: Consensus,
+    pub disk: Arc<DiskGuard>,
+    pub outbox: Arc<OutboxGuard>,
+    pub storage: Arc<OpenStorage>,
+    pub repair: OutboxRepair,
+}
+
+impl OutboxKeeper {
     /// Runs the housekeeping until the node stops.
-    pub(crate) async fn keep_outbox(self) {
+    pub async fn keep_outbox(self) {
         let mut tick = Ticker::new(HOUSEKEEPING_INTERVAL);
         let mut settled = Settled::new(Instant::now());
 
@@ -48,7 +62,8 @@ impl Cluster {
                 );
             }
 
-            self.outbox.set_repair_status(self.repair_outbox().await);
+            self.outbox
+                .set_repair_status(self.repair.repair_outbox().await);
         }
     }
 
@@ -57,8 +72,8 @@ impl Cluster {
         &self,
         settled: &mut Settled,
     ) -> Result<(OutboxStatus, Option<OutboxError>), OutboxTaskError> {
-        let cursor = self.archive_cursor();
-        let applied = self.applied_index();
+        let cursor = self.consensus.archive_cursor();
+        let applied = self.consensus.applied_index();
         let options = &self.outbox.options;
         let confirmed = purgeable(&options.mode, cursor, applied);
         let previous_status = self.outbox.status();
@@ -66,13 +81,13 @@ impl Cluster {
         // Keep copies of archived rows only while the disk has room, or while they take less than 1
         // % of the free space and so make no difference.
         let has_room = self.disk.has_room_for_repair()
-            || previous_status.kept_bytes < self.disk().free_bytes / 100;
+            || previous_status.kept_bytes < self.disk.status().free_bytes / 100;
         let keeps_confirmed = has_room && !options.keep_confirmed.is_zero();
         let keep_policy = keeps_confirmed.then(|| Keep {
             age: options.keep_confirmed,
             bytes: self
                 .outbox
-                .limit(self.disk().total_bytes)
+                .limit(self.disk.status().total_bytes)
                 .map(|share| share / 2),
             settled: settled.index(confirmed.map_or(0, |cursor| cursor.index), Instant::now()),
         });
@@ -85,7 +100,7 @@ impl Cluster {
             spill: (!self.disk.is_starved()).then_some(options.spill),
             // Spill only rows that a durable snapshot covers. Later rows would be written again
             // when the log is replayed after a crash.
-            spill_upto: self.durable_index(),
+            spill_upto: self.storage.durable_index(),
             retention: match &options.mode {
                 OutboxMode::Archived => None,
                 OutboxMode::Embedded(retention) => Some(*retention),
@@ -94,12 +109,14 @@ impl Cluster {
             before: previous_status,
         };
 
-        on_disk(self, move |outbox| Ok(plan.run(outbox))).await
+        on_disk(&self.storage, move |outbox| Ok(plan.run(outbox))).await
     }
 
     fn record_outbox_status(&self, measured: OutboxStatus) {
         let guard = &self.outbox;
-        let limit_bytes = guard.limit(self.disk().total_bytes).unwrap_or_default();
+        let limit_bytes = guard
+            .limit(self.disk.status().total_bytes)
+            .unwrap_or_default();
         let status = OutboxStatus {
             limit_bytes,
             ..measured

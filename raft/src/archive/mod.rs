@@ -8,17 +8,17 @@
 //! The outbox loses no row before the archive has it. Postgres and the exporter are in the crate
 //! `node`.
 
-mod advance;
-mod fetch;
-pub(crate) mod guard;
-mod keeper;
-mod repair;
-mod serve;
+pub mod advance;
+pub mod fetch;
+pub mod guard;
+pub mod keeper;
+pub mod repair;
+pub mod serve;
 
 pub use advance::AdvanceError;
 pub use fetch::{PeerAnswers, PeerRows};
 
-use crate::cluster::Cluster;
+use crate::disk::storage::OpenStorage;
 use crate::types::Unavailable;
 pub use consigner_storage::outbox::{Retention, SpillLimits};
 use consigner_storage::{Outbox, OutboxError};
@@ -146,13 +146,6 @@ pub enum MemberRows {
     Contradicts(u64),
 }
 
-impl Cluster {
-    #[must_use]
-    pub fn outbox_status(&self) -> OutboxStatus {
-        self.outbox.status()
-    }
-}
-
 /// Why work on the outbox failed. The next pass retries; signing continues.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OutboxTaskError {
@@ -172,9 +165,9 @@ pub(crate) enum OutboxTaskError {
 
 /// Runs `work` on the outbox on a blocking thread.
 async fn on_disk<T: Send + 'static>(
-    cluster: &Cluster,
+    storage: &OpenStorage,
     work: impl FnOnce(&Outbox) -> Result<T, OutboxError> + Send + 'static,
 ) -> Result<T, OutboxTaskError> {
-    let outbox = cluster.outbox()?;
+    let outbox = storage.outbox()?;
     Ok(tokio::task::spawn_blocking(move || work(&outbox)).await??)
 }

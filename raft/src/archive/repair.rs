@@ -3,25 +3,42 @@
 //! Holes below the cursor are skipped, because the archive has those rows. So are rows that were
 //! removed on purpose.
 
-use super::fetch::PeerAnswers;
+use super::fetch::{PeerAnswers, RowFetcher};
 use super::{MemberRows, OutboxMode, RepairStatus, on_disk};
-use crate::cluster::Cluster;
+use crate::archive::guard::OutboxGuard;
+use crate::consensus::Consensus;
+use crate::disk::guard::DiskGuard;
+use crate::disk::storage::OpenStorage;
 use crate::peer::wire::AskRows;
 use consigner_base::error::one_line;
 use consigner_storage::Outbox;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// No new page is fetched after this long, so that purging and spilling get their turn. It is twice
 /// the timeout of one call, so that a member that hangs leaves time to ask the others.
 const REPAIR_BUDGET: Duration = Duration::from_secs(10);
 
-impl Cluster {
+/// Stores fetched rows in the holes of this node's outbox.
+#[derive(Clone)]
+pub struct OutboxRepair {
+    pub consensus: Consensus,
+    pub disk: Arc<DiskGuard>,
+    pub outbox: Arc<OutboxGuard>,
+    pub storage: Arc<OpenStorage>,
+    pub fetcher: RowFetcher,
+}
+
+impl OutboxRepair {
     /// Runs one repair pass, and returns the first hole that remains.
     pub(super) async fn repair_outbox(&self) -> Option<RepairStatus> {
         // The error can be ignored here: housekeeping already reports an unreadable outbox.
-        let holes = on_disk(self, Outbox::holes).await.ok()?;
+        let holes = on_disk(&self.storage, Outbox::holes).await.ok()?;
         let archived = match self.outbox.options.mode {
-            OutboxMode::Archived => self.archive_cursor().map_or(0, |cursor| cursor.index),
+            OutboxMode::Archived => self
+                .consensus
+                .archive_cursor()
+                .map_or(0, |cursor| cursor.index),
             OutboxMode::Embedded(_) => 0,
         };
 
@@ -48,7 +65,7 @@ impl Cluster {
 
             if after < upto && first_remaining.is_none() {
                 let mut members = answers.0.clone();
-                members.remove(&self.node_id());
+                members.remove(&self.consensus.node_id);
                 first_remaining = Some(RepairStatus {
                     after,
                     upto,
@@ -70,21 +87,22 @@ impl Cluster {
         if !self.disk.has_room_for_repair() {
             // There is no room to store rows. Ask for none, so that the status still shows which
             // members have them.
-            self.ask_members(
-                AskRows {
-                    after,
-                    upto,
-                    max: 0,
-                },
-                answers,
-            )
-            .await;
+            self.fetcher
+                .ask_members(
+                    AskRows {
+                        after,
+                        upto,
+                        max: 0,
+                    },
+                    answers,
+                )
+                .await;
             return None;
         }
 
-        let page = self.fetch_rows(after, upto, answers).await?;
+        let page = self.fetcher.fetch_rows(after, upto, answers).await?;
         let rows = page.encoded.len() as u64;
-        match on_disk(self, move |outbox| {
+        match on_disk(&self.storage, move |outbox| {
             outbox.fill(page.after, page.upto, page.encoded)
         })
         .await

@@ -4,7 +4,9 @@
 //! node with holes may still have rows between them that nobody else has.
 
 use super::{OutboxTaskError, on_disk};
-use crate::cluster::Cluster;
+use crate::archive::guard::OutboxGuard;
+use crate::consensus::Consensus;
+use crate::disk::storage::OpenStorage;
 use crate::peer::wire::{AskRows, Row, Rows};
 use consigner_storage::{Outbox, OutboxError};
 use std::sync::Arc;
@@ -19,23 +21,26 @@ const BYTES_MAX: usize = 1024 * 1024;
 /// Rows read at once: entries are small, but the limit must hold for large ones, too.
 const READ_ROWS: usize = 128;
 
-impl Cluster {
-    /// Answers a member's request for rows. The disk is read on a blocking thread.
-    pub(crate) async fn rows_for_peer(&self, request: AskRows) -> Result<Rows, OutboxTaskError> {
-        let permit = Arc::clone(&self.outbox.answers)
-            .try_acquire_owned()
-            .map_err(|_| OutboxTaskError::Busy)?;
+/// Answers a member's request for rows. The disk is read on a blocking thread.
+pub(crate) async fn rows_for_peer(
+    consensus: &Consensus,
+    outbox: &OutboxGuard,
+    storage: &OpenStorage,
+    request: AskRows,
+) -> Result<Rows, OutboxTaskError> {
+    let permit = Arc::clone(&outbox.answers)
+        .try_acquire_owned()
+        .map_err(|_| OutboxTaskError::Busy)?;
 
-        // Read the applied index before the rows, so that every entry up to it already has its row
-        // in the store.
-        let applied = self.applied_index();
-        on_disk(self, move |outbox| {
-            // Held until the disk has answered, even if the caller gives up before.
-            let _permit = permit;
-            read(outbox, request, applied)
-        })
-        .await
-    }
+    // Read the applied index before the rows, so that every entry up to it already has its row
+    // in the store.
+    let applied = consensus.applied_index();
+    on_disk(storage, move |outbox| {
+        // Held until the disk has answered, even if the caller gives up before.
+        let _permit = permit;
+        read(outbox, request, applied)
+    })
+    .await
 }
 
 pub(super) fn read(outbox: &Outbox, request: AskRows, applied: u64) -> Result<Rows, OutboxError> {

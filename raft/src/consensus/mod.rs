@@ -13,6 +13,8 @@ use crate::consensus::state_machine::SharedState;
 use crate::peer::wire::Voted;
 use crate::types::{Leadership, Member, Unavailable};
 use consigner_base::time::now_ms;
+use consigner_rules::State;
+use consigner_rules::archive::ArchiveCursor;
 use consigner_storage::LogPosition;
 use consigner_storage::log::Wal;
 use openraft::{Membership, ServerState};
@@ -23,12 +25,18 @@ use tokio::time::Instant;
 /// This node's Raft instance, its log and its applied state.
 #[derive(Clone)]
 pub struct Consensus {
+    pub node_id: u64,
     pub raft: Raft,
     pub wal: Arc<Wal>,
     pub applied: Arc<SharedState>,
 }
 
 impl Consensus {
+    /// Reads the applied state. Keep `read` short: it holds up `apply`.
+    pub fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        self.applied.read(read)
+    }
+
     /// The newest membership in the log, committed or not: the one that Raft acts on.
     pub fn membership(&self) -> Membership<u64, Member> {
         self.raft
@@ -48,6 +56,28 @@ impl Consensus {
     pub fn applied_members(&self) -> BTreeMap<u64, Member> {
         self.applied
             .read_with_meta(|_, applied_meta| nodes(applied_meta.membership.membership()))
+    }
+
+    /// All applied members but this node.
+    pub fn other_members(&self) -> Vec<(u64, Member)> {
+        let me = self.node_id;
+        self.applied.read_with_meta(|_, meta| {
+            let nodes = meta.membership.nodes().filter(|(id, _)| **id != me);
+            nodes.map(|(id, member)| (*id, member.clone())).collect()
+        })
+    }
+
+    /// Index of the last applied entry; 0 if there is none.
+    pub fn applied_index(&self) -> u64 {
+        self.applied
+            .watch_index()
+            .borrow()
+            .map_or(0, |position| position.index)
+    }
+
+    /// The cursor in the applied state; `None` before anything was archived.
+    pub fn archive_cursor(&self) -> Option<ArchiveCursor> {
+        self.read(|state| state.archive_cursor().copied())
     }
 
     pub fn commit_index(&self) -> Option<u64> {

@@ -4,8 +4,11 @@
 //! older snapshots and in the state store. There a retired master key could decrypt it, and with it
 //! the validator keys.
 
-use crate::cluster::Cluster;
 use crate::consensus::{Consensus, log_store};
+use crate::disk::guard::DiskGuard;
+use crate::disk::storage::OpenStorage;
+use crate::proposals::barrier::Barriers;
+use crate::tasks::Tasks;
 use crate::types::Unavailable;
 use consigner_base::error::{Error, one_line};
 use std::sync::Arc;
@@ -15,21 +18,24 @@ use tokio::time::Instant;
 /// How often the snapshot and the purge are checked. openraft reports the end of neither.
 const POLL: Duration = Duration::from_millis(50);
 
-impl Cluster {
-    /// Erases from this node's files everything that the cluster had removed from its state before
-    /// this call. Afterwards the node cannot send the removed data to a new member either. It is
-    /// safe to interrupt and to repeat.
-    ///
-    /// # Errors
-    /// The disk has no room for a snapshot, or the node does not catch up and compact its log
-    /// within `deadline`.
+/// Rewrites the log, the snapshots and the state store.
+pub struct Eraser {
+    pub consensus: Consensus,
+    pub disk: Arc<DiskGuard>,
+    pub storage: Arc<OpenStorage>,
+    pub tasks: Arc<Tasks>,
+    pub barriers: Barriers,
+}
+
+impl Eraser {
+    /// See [`crate::Cluster::erase_earlier_states`].
     pub async fn erase_earlier_states(&self, deadline: Duration) -> Result<(), Unavailable> {
         let until = Instant::now() + deadline;
-        self.takes_proposals()?;
-        self.barrier_index(until).await?;
+        self.disk.takes_proposals()?;
+        self.barriers.barrier_index(until).await?;
         replace_log_by_snapshot(&self.consensus, until).await?;
 
-        let stores = self.recovered(|recovered| {
+        let stores = self.storage.read(|recovered| {
             (
                 Arc::clone(&recovered.snapshots),
                 Arc::clone(&recovered.store),

@@ -1,7 +1,20 @@
 //! The data directory: recovering it at startup, erasing earlier states from it, and what happens
 //! when it fills up.
 
-mod erase;
+pub mod erase;
 pub mod guard;
 pub mod recover;
+pub mod storage;
 pub mod watch;
+
+use crate::disk::guard::DiskGuard;
+use crate::types::Unavailable;
+
+// Not in `guard`, because `types` depends on that file.
+impl DiskGuard {
+    /// Whether this node's disk has room for proposals.
+    pub fn takes_proposals(&self) -> Result<(), Unavailable> {
+        self.refusal()
+            .map_or(Ok(()), |reason| Err(Unavailable::because(reason)))
+    }
+}

@@ -1,10 +1,15 @@
 //! Measures the disk every second, acts on its level, and limits the bytes of the log.
 
-use crate::cluster::Cluster;
-use crate::disk::guard::{DiskLevel, DiskStatus, MARGIN};
-use crate::election::transfer::TransferError;
+use crate::archive::guard::OutboxGuard;
+use crate::consensus::Consensus;
+use crate::disk::guard::{DiskGuard, DiskLevel, DiskStatus, MARGIN};
+use crate::disk::storage::OpenStorage;
+use crate::election::run::Elector;
+use crate::election::transfer::{Handover, TransferError};
+use crate::liveness::Liveness;
 use crate::status::telemetry::gauge;
-use crate::types::{Leadership, Unavailable};
+use crate::tasks::Tasks;
+use crate::types::Leadership;
 use consigner_base::time::Ticker;
 use consigner_storage::{DataUse, DiskSpace, data_use};
 use std::io;
@@ -28,22 +33,22 @@ const HAND_OVER_DEADLINE: Duration = Duration::from_secs(3);
 /// A requested snapshot that has not appeared after this time is requested again.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
 
-impl Cluster {
-    /// The last measurement of this node's disk.
-    #[must_use]
-    pub fn disk(&self) -> DiskStatus {
-        self.disk.status()
-    }
+/// Keeps a full disk from failing a write to the log.
+#[derive(Clone)]
+pub struct DiskWatch {
+    pub consensus: Consensus,
+    pub liveness: Arc<Liveness>,
+    pub disk: Arc<DiskGuard>,
+    pub outbox: Arc<OutboxGuard>,
+    pub storage: Arc<OpenStorage>,
+    pub tasks: Arc<Tasks>,
+    pub elector: Elector,
+    pub handover: Handover,
+}
 
-    /// Whether this node's disk has room for proposals.
-    pub(crate) fn takes_proposals(&self) -> Result<(), Unavailable> {
-        self.disk
-            .refusal()
-            .map_or(Ok(()), |reason| Err(Unavailable::because(reason)))
-    }
-
+impl DiskWatch {
     /// Measures the disk and acts on the result. Runs until it is cancelled.
-    pub(crate) async fn watch_disk(self) {
+    pub async fn watch_disk(self) {
         let mut tick = Ticker::new(MEASURE_INTERVAL);
         let mut measurements = 0_u32;
         let mut throttle = SnapshotThrottle::default();
@@ -86,11 +91,11 @@ impl Cluster {
             Ok((space, data)) => {
                 let (before, level) =
                     self.disk
-                        .record_measurement(&space, data.as_ref(), self.outbox_rows());
+                        .record_measurement(&space, data.as_ref(), self.outbox.rows());
                 if before != level {
                     self.disk_changed(before, level).await;
                 }
-                publish(&self.disk());
+                publish(&self.disk.status());
             }
             // The previous measurement stays in effect.
             Err(error) => {
@@ -104,18 +109,19 @@ impl Cluster {
             used_percent,
             free_bytes,
             ..
-        } = self.disk();
+        } = self.disk.status();
         let options = &self.disk.options;
 
         if before == DiskLevel::Stopped || level == DiskLevel::Stopped {
-            self.stand_for_elections(level != DiskLevel::Stopped);
+            self.elector
+                .stand_for_elections(level != DiskLevel::Stopped);
         }
 
         match level {
             DiskLevel::Fine => tracing::info!(used_percent, free_bytes, "the disk has room again"),
             DiskLevel::Warned => {
                 let stop_percent = options.stop_percent;
-                let data = self.disk();
+                let data = self.disk.status();
                 tracing::warn!(
                     used_percent,
                     free_bytes,
@@ -139,7 +145,7 @@ impl Cluster {
     /// a failure only on the next write. A node with a full disk makes no writes, so without this
     /// check it would fail only later, just when the operator has freed space.
     async fn check_store(&self) {
-        let Some(store) = self.recovered(|recovered| Arc::clone(&recovered.store)) else {
+        let Some(store) = self.storage.read(|recovered| Arc::clone(&recovered.store)) else {
             return;
         };
 
@@ -150,11 +156,11 @@ impl Cluster {
     }
 
     async fn step_down_for_disk(&self) {
-        if self.leadership() != Leadership::This {
+        if self.liveness.leadership(&self.consensus) != Leadership::This {
             return;
         }
 
-        match self.hand_over(None, HAND_OVER_DEADLINE).await {
+        match self.handover.hand_over(None, HAND_OVER_DEADLINE).await {
             Ok(leader) => tracing::info!(
                 leader,
                 "transferred leadership because this node's disk is too full"

@@ -1,14 +1,21 @@
 //! Sets a floor that is due, and announces it to the other members.
 
-use crate::cluster::Cluster;
-use crate::due_floor::FLOOR_IS_DUE;
-use crate::peer::wire;
+use crate::consensus::Consensus;
+use crate::due_floor::{DueFloor, FLOOR_IS_DUE};
+use crate::liveness::Liveness;
+use crate::local::LocalNode;
+use crate::peer::{Peers, wire};
+use crate::proposals::propose::Proposer;
+use crate::rejoin::Rejoin;
+use crate::status::time::open_gap;
+use crate::tasks::Tasks;
 use crate::types::{Leadership, Member};
 use consigner_base::error::one_line;
 use consigner_rules::command::Floor;
 use consigner_rules::state::Validator;
 use consigner_rules::{Command, State};
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How often a node checks whether it leads and has a floor to raise.
@@ -23,30 +30,40 @@ const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(2);
 /// Histories in one proposal.
 const CHUNK: usize = 1_000;
 
+/// Stores, announces and sets a due floor.
+#[derive(Clone)]
+pub struct FloorKeeper {
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub rejoin: Arc<Rejoin>,
+    pub floor: Arc<DueFloor>,
+    pub tasks: Arc<Tasks>,
+    pub proposer: Proposer,
+}
+
 /// Sets a due floor while this node leads. Runs until it is cancelled.
-pub async fn raise_due_floor(cluster: Cluster) {
+pub async fn raise_due_floor(keeper: FloorKeeper) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        cluster.liveness.stability.until_unstable().await;
+        keeper.liveness.stability.until_unstable().await;
 
-        let due = cluster
-            .floor
-            .get()
-            .filter(|_| cluster.rejoin.guard.is_open());
+        let due = keeper.floor.get().filter(|_| keeper.rejoin.guard.is_open());
         let Some(floor) = due else { continue };
-        if cluster.has_reached(floor) {
-            cluster.clear_due_floor(floor).await;
+        if keeper.has_reached(floor) {
+            keeper.clear_due_floor(floor).await;
             continue;
         }
 
-        match cluster.leadership() {
+        match keeper.liveness.leadership(&keeper.consensus) {
             Leadership::This => {
-                cluster
-                    .raise(cluster.read(|state| commands_to_reach(state, floor)))
-                    .await
+                let commands = keeper
+                    .consensus
+                    .read(|state| commands_to_reach(state, floor));
+                keeper.raise(commands).await
             }
             // The leader may not know of the floor yet.
-            Leadership::Other { id, member } => drop(cluster.announce_floor(id, &member).await),
+            Leadership::Other { id, member } => drop(keeper.announce_floor(id, &member).await),
             Leadership::Unknown => {}
         }
     }
@@ -83,33 +100,20 @@ fn commands_to_reach(state: &State, floor: Floor) -> Vec<Command> {
         .collect()
 }
 
-impl Cluster {
-    /// If this node's records of what was signed may be incomplete, the reason.
-    #[must_use]
-    pub fn lacks_records(&self) -> Option<&'static str> {
-        if self.read(State::awaits_first_resume) {
-            return Some(
-                "this cluster was restored, and does not know what was signed after its backup: first set the floor \
-                 (consigner cluster resume)",
-            );
-        }
-        self.floor
-            .is_due()
-            .then_some(FLOOR_IS_DUE)
-            .or_else(|| self.open_gap())
-    }
-
+impl FloorKeeper {
     /// Whether the floor is set. Requires a live lease, because otherwise the local state may be
     /// behind the log and proves nothing.
     fn has_reached(&self, floor: Floor) -> bool {
         self.liveness.lease.is_alive()
-            && self.read(|state| commands_to_reach(state, floor).is_empty())
+            && self
+                .consensus
+                .read(|state| commands_to_reach(state, floor).is_empty())
     }
 
     async fn raise(&self, commands: Vec<Command>) {
         tracing::warn!("records may be lost: setting a floor before signing anything");
         for chunk in commands.chunks(CHUNK) {
-            if let Err(error) = self.propose(chunk.to_vec(), RAISE_DEADLINE).await {
+            if let Err(error) = self.proposer.propose(chunk.to_vec(), RAISE_DEADLINE).await {
                 tracing::warn!(error = one_line(&error), "the floor is not set yet");
                 return;
             }
@@ -117,9 +121,8 @@ impl Cluster {
     }
 
     async fn clear_due_floor(&self, floor: Floor) {
-        let cluster = self.clone();
-        if self
-            .check_floor_write(tokio::task::spawn_blocking(move || cluster.floor.done(floor)).await)
+        let due_floor = Arc::clone(&self.floor);
+        if self.check_floor_write(tokio::task::spawn_blocking(move || due_floor.done(floor)).await)
         {
             tracing::warn!(
                 slot = floor.slot,
@@ -145,7 +148,7 @@ impl Cluster {
 
     /// Durably records that this node must set a floor at the current time before it signs as
     /// leader. Returns whether that succeeded.
-    pub(crate) async fn demand_floor(&self) -> bool {
+    pub async fn demand_floor(&self) -> bool {
         let Some(floor) = self.floor.by_clock(1) else {
             tracing::error!(
                 "the genesis time of the network is not known: set genesis-time, or start the other members"
@@ -156,15 +159,13 @@ impl Cluster {
     }
 
     async fn remember_floor(&self, floor: Floor) -> bool {
-        let cluster = self.clone();
-        self.check_floor_write(
-            tokio::task::spawn_blocking(move || cluster.floor.demand(floor)).await,
-        )
+        let due_floor = Arc::clone(&self.floor);
+        self.check_floor_write(tokio::task::spawn_blocking(move || due_floor.demand(floor)).await)
     }
 
     /// Accepts the due floor that another member announced, and returns whether it was accepted.
     /// Older releases announce no value; the floor is then computed from the local clock.
-    pub(crate) async fn take_floor(&self, floor: Option<Floor>) -> bool {
+    pub async fn take_floor(&self, floor: Option<Floor>) -> bool {
         let Some(floor) = floor else {
             return self.demand_floor().await;
         };
@@ -190,7 +191,7 @@ impl Cluster {
 
     /// Announces the due floor and returns whether the member accepts it. A member that runs commit
     /// `3fdeff2` never does.
-    pub(crate) async fn announce_floor(&self, node: u64, member: &Member) -> bool {
+    pub async fn announce_floor(&self, node: u64, member: &Member) -> bool {
         let Some(floor) = self.floor.get() else {
             return true;
         };
@@ -217,7 +218,7 @@ impl Cluster {
     /// candidate that never restarted may not know of the floor. It is notified in the background,
     /// because a vote request cannot wait for a call, and it gets this node's vote when it asks
     /// again.
-    pub(crate) fn knows_of_floor(&self, candidate: u64) -> bool {
+    pub fn knows_of_floor(&self, candidate: u64) -> bool {
         let Some(floor) = self.floor.get() else {
             return true;
         };
@@ -234,10 +235,28 @@ impl Cluster {
         if let Some(member) =
             member.or_else(|| self.peers.guard.gossiped_members().remove(&candidate))
         {
-            let cluster = self.clone();
-            tokio::spawn(async move { cluster.announce_floor(candidate, &member).await });
+            let keeper = self.clone();
+            tokio::spawn(async move { keeper.announce_floor(candidate, &member).await });
         }
 
         false
     }
+}
+
+/// See [`crate::Cluster::lacks_records`].
+pub fn lacks_records(
+    local: &LocalNode,
+    consensus: &Consensus,
+    floor: &DueFloor,
+) -> Option<&'static str> {
+    if consensus.read(State::awaits_first_resume) {
+        return Some(
+            "this cluster was restored, and does not know what was signed after its backup: first set the floor \
+             (consigner cluster resume)",
+        );
+    }
+    floor
+        .is_due()
+        .then_some(FLOOR_IS_DUE)
+        .or_else(|| open_gap(local, consensus))
 }

@@ -7,7 +7,7 @@ pub mod driver;
 pub mod messages;
 pub mod placement;
 pub mod resignation;
-mod run;
+pub mod run;
 pub mod state;
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,16 @@
 //! Moves leadership to the node that the operator prefers, or else to the one with the nearest
 //! quorum, because every signature waits for the leader's quorum.
 
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
+use crate::election::transfer::Handover;
+use crate::liveness::Liveness;
+use crate::proposals::Proposals;
+use crate::status::StatusReporter;
 use crate::types::{Leadership, NodeStatus};
 use consigner_base::time::Ticker;
 use consigner_safety::quorum::{distance, is_quorum};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -99,27 +104,41 @@ fn better_leader(me: u64, statuses: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
         .map(|(_, node)| node)
 }
 
+/// The handles that [`place_leader`] needs.
+#[derive(Clone)]
+pub struct Placement {
+    pub consensus: Consensus,
+    pub proposals: Arc<Proposals>,
+    pub liveness: Arc<Liveness>,
+    pub reporter: StatusReporter,
+    pub handover: Handover,
+}
+
 /// Moves leadership to a better node while this node leads. Runs until it is cancelled.
-pub async fn place_leader(cluster: Cluster) {
+pub async fn place_leader(placement: Placement) {
     let mut tick = Ticker::new(CHECK_INTERVAL);
     // The best candidate, and the number of consecutive checks that it has won.
     let mut streak = (None, 0);
 
     loop {
         tick.tick().await;
-        if cluster.leadership() != Leadership::This
-            || cluster.liveness.elections.is_wanted.load(Ordering::Relaxed)
+        if placement.liveness.leadership(&placement.consensus) != Leadership::This
+            || placement
+                .liveness
+                .elections
+                .is_wanted
+                .load(Ordering::Relaxed)
         {
             streak = (None, 0);
             continue;
         }
 
-        let statuses = cluster.cluster_status().await;
+        let statuses = placement.reporter.cluster_status().await;
         let statuses: BTreeMap<u64, NodeStatus> = statuses
             .into_iter()
             .filter_map(|(id, status)| Some((id, status.ok()?)))
             .collect();
-        let better = better_leader(cluster.node_id(), &statuses);
+        let better = better_leader(placement.consensus.node_id, &statuses);
 
         streak = (better, if better == streak.0 { streak.1 + 1 } else { 1 });
         let (Some(node), CONSECUTIVE_CHECKS..) = streak else {
@@ -127,12 +146,16 @@ pub async fn place_leader(cluster: Cluster) {
         };
 
         // A membership change finishes on the leader that started it.
-        let Ok(_guard) = cluster.proposals.membership_change.try_lock() else {
+        let Ok(_guard) = placement.proposals.membership_change.try_lock() else {
             continue;
         };
 
         tracing::info!(node, "moving leadership to a preferred or nearer member");
-        if let Err(error) = cluster.hand_over(Some(node), TRANSFER_TIMEOUT).await {
+        if let Err(error) = placement
+            .handover
+            .hand_over(Some(node), TRANSFER_TIMEOUT)
+            .await
+        {
             tracing::info!(node, %error, "leadership could not be moved");
         }
         streak = (None, 0);

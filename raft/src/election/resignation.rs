@@ -4,10 +4,14 @@
 //! resigned leader falls silent instead, and the others elect a new one.
 
 use super::placement::TRANSFER_TIMEOUT;
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
+use crate::liveness::Liveness;
+use crate::peer::Peers;
+use crate::status::StatusReporter;
 use crate::types::Leadership;
 use consigner_safety::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -48,48 +52,57 @@ impl Outages {
     }
 }
 
+/// Judges whether this leader can still serve its followers.
+#[derive(Clone)]
+pub struct Resignation {
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub reporter: StatusReporter,
+}
+
 /// Runs until it is cancelled.
-pub async fn resign_if_unfit(cluster: Cluster) {
+pub async fn resign_if_unfit(resignation: Resignation) {
     let mut led_since = Instant::now();
     let mut outages = Outages::default();
 
     loop {
         // Silence raises no event, so it must be polled.
         tokio::time::sleep(CHECK_INTERVAL).await;
-        cluster.liveness.stability.until_unstable().await;
+        resignation.liveness.stability.until_unstable().await;
 
-        if !cluster.expects_calls() {
+        if !resignation.expects_calls() {
             led_since = Instant::now();
         }
-        if !cluster.leads_in_raft() {
+        if !resignation.leads_in_raft() {
             outages = Outages::default();
             continue;
         }
-        outages.note(Instant::now(), cluster.is_cut_off());
+        outages.note(Instant::now(), resignation.is_cut_off());
 
-        if cluster.is_unreachable_leader(led_since.elapsed()) {
+        if resignation.is_unreachable_leader(led_since.elapsed()) {
             tracing::error!(
                 "the other members cannot reach this leader: check its clock, and its log for \
                  refused peers"
             );
-            cluster
+            resignation
                 .resign_while(TRANSFER_TIMEOUT, || {
-                    cluster.is_unreachable_leader(led_since.elapsed())
+                    resignation.is_unreachable_leader(led_since.elapsed())
                 })
                 .await;
             led_since = Instant::now();
         } else if outages.are_frequent(Instant::now())
-            && cluster.others_have_a_quorum().await
-            && cluster.leads_in_raft()
+            && resignation.others_have_a_quorum().await
+            && resignation.leads_in_raft()
         {
             // Otherwise each brief reconnection would restart the followers' timeouts, and some
             // followers would rarely reach this leader.
             tracing::warn!(
                 "this leader's links to the other members keep failing, so it resigns: check the network"
             );
-            let time_limit = cluster.liveness.lease.length() * SUCCESSION_LEASES;
-            cluster
-                .resign_while(time_limit, || cluster.leads_in_raft())
+            let time_limit = resignation.liveness.lease.length() * SUCCESSION_LEASES;
+            resignation
+                .resign_while(time_limit, || resignation.leads_in_raft())
                 .await;
             led_since = Instant::now();
         }
@@ -120,9 +133,9 @@ fn has_quorum_without(
         })
 }
 
-impl Cluster {
+impl Resignation {
     fn leads_in_raft(&self) -> bool {
-        self.leadership_in_raft() == Leadership::This
+        self.liveness.leadership_in_raft(&self.consensus) == Leadership::This
     }
 
     /// Whether this node leads and reaches a quorum, so that its followers should be calling it.
@@ -149,13 +162,13 @@ impl Cluster {
         let others = || {
             membership
                 .voter_ids()
-                .filter(|node| *node != self.node_id())
+                .filter(|node| *node != self.consensus.node_id)
         };
 
         let connected = others().filter(|node| links.is_connected(*node)).collect();
         let calling = others()
             .filter(is_calling)
-            .chain([self.node_id()])
+            .chain([self.consensus.node_id])
             .collect();
         is_quorum(voters, &connected) && !is_quorum(voters, &calling)
     }
@@ -163,7 +176,7 @@ impl Cluster {
     /// Whether this leader's lease is overdue because its connections fell silent, rather than
     /// because it is busy.
     fn is_cut_off(&self) -> bool {
-        if self.liveness.lease.vouches_for(self.node_id()) {
+        if self.liveness.lease.vouches_for(self.consensus.node_id) {
             return false;
         }
 
@@ -181,7 +194,7 @@ impl Cluster {
         let membership = self.consensus.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
 
-        let answers = self.cluster_status().await.into_values().flatten();
+        let answers = self.reporter.cluster_status().await.into_values().flatten();
         let links = answers
             .filter(|status| voters.contains(&status.id) && status.agrees_to_nothing.is_none())
             .map(|status| {
@@ -191,7 +204,11 @@ impl Cluster {
                 )
             })
             .collect();
-        has_quorum_without(self.node_id(), membership.get_joint_config(), &links)
+        has_quorum_without(
+            self.consensus.node_id,
+            membership.get_joint_config(),
+            &links,
+        )
     }
 
     async fn resign_while(&self, time_limit: Duration, is_unfit: impl Fn() -> bool) {

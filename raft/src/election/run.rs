@@ -3,13 +3,19 @@
 use super::driver::POLL_URGENT;
 use super::messages::{Action, Input, Now, PreVote, RaftView};
 use crate::clock;
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
+use crate::election::transfer::say_goodbye;
+use crate::liveness::Liveness;
+use crate::liveness::stability_check::StabilityCheck;
+use crate::peer::Peers;
 use crate::peer::latency::Work;
 use crate::peer::wire::{self, Pong};
+use crate::rejoin::Rejoin;
 use crate::types::{Election, Leadership, Member};
 use consigner_base::time::until_next_multiple;
 use consigner_storage::log::WalStats;
 use openraft::ServerState;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -31,9 +37,19 @@ const PROBE_PAUSE: Duration = Duration::from_millis(3);
 /// notification.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-impl Cluster {
+/// Feeds the election driver, and performs its actions.
+#[derive(Clone)]
+pub struct Elector {
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub rejoin: Arc<Rejoin>,
+    pub stability_check: StabilityCheck,
+}
+
+impl Elector {
     /// Stands at once, at the request of a departing leader, even if that leader is still heard.
-    pub(crate) fn stand_for_election(&self, is_operator_choice: bool) -> bool {
+    pub fn stand_for_election(&self, is_operator_choice: bool) -> bool {
         let actions = self.liveness.elections.step(Input::Stand);
         let stands = actions.contains(&Action::Elect);
         tracing::info!(stands, "asked to stand for election");
@@ -47,7 +63,7 @@ impl Cluster {
     }
 
     /// Sets whether this node stands for election. It votes either way.
-    pub(crate) fn stand_for_elections(&self, stands: bool) {
+    pub fn stand_for_elections(&self, stands: bool) {
         if self.liveness.elections.is_leaving.load(Ordering::Relaxed) {
             return;
         }
@@ -63,13 +79,13 @@ impl Cluster {
     }
 
     /// Handles a peer's notice that it is stopping.
-    pub(crate) fn peer_said_goodbye(&self, node: u64) {
+    pub fn peer_said_goodbye(&self, node: u64) {
         tracing::info!(node, "a peer is stopping or has lost its quorum");
         self.liveness.elections.gone(node);
     }
 
     /// Runs the election driver until it is cancelled.
-    pub(crate) async fn drive_elections(self) {
+    pub async fn drive_elections(self) {
         let mut server_metrics = self.consensus.raft.server_metrics();
         let mut connected_leader = None;
         let mut wal_stats = self.consensus.wal.stats();
@@ -115,7 +131,7 @@ impl Cluster {
 
         if let Some(mean) = fsync_us.checked_div(writes) {
             self.peers.links.latencies.note(
-                self.node_id(),
+                self.consensus.node_id,
                 Work::Write,
                 Duration::from_micros(mean),
             );
@@ -126,8 +142,8 @@ impl Cluster {
 
     fn view(&self) -> (RaftView, Option<(u64, Member)>) {
         // These borrow the metrics too, and two borrows must not overlap.
-        let pace = self.pace();
-        let is_stable = self.check_stability();
+        let pace = self.peers.pace(&self.consensus);
+        let is_stable = self.stability_check.check_stability();
 
         let metrics = self.consensus.raft.metrics();
         let current = metrics.borrow();
@@ -153,17 +169,6 @@ impl Cluster {
             view,
             leader.and_then(|id| Some((id, membership.get_node(&id)?.clone()))),
         )
-    }
-
-    /// How long the nearest quorum takes to answer, writes to its disks and this one included.
-    pub(crate) fn pace(&self) -> Duration {
-        let latencies = &self.peers.links.latencies;
-        let disk = latencies
-            .usual(self.node_id(), Work::Write)
-            .unwrap_or_default();
-        let metrics = self.consensus.raft.metrics();
-        let trip = latencies.to_quorum(&metrics.borrow());
-        trip + disk * 2
     }
 
     fn perform(&self, actions: Vec<Action>) {
@@ -202,8 +207,9 @@ impl Cluster {
                         );
                         // Peers that still hear this leader must not wait for it or block an
                         // election.
-                        let cluster = self.clone();
-                        tokio::spawn(async move { cluster.say_goodbye().await });
+                        let consensus = self.consensus.clone();
+                        let peers = Arc::clone(&self.peers);
+                        tokio::spawn(async move { say_goodbye(&consensus, &peers).await });
                     }
                 }
             }
@@ -219,29 +225,29 @@ impl Cluster {
                 continue;
             };
 
-            let cluster = self.clone();
+            let elector = self.clone();
             tokio::spawn(async move {
-                let timeout = cluster.peers.links.latencies.time_limit(
+                let timeout = elector.peers.links.latencies.time_limit(
                     node,
                     Work::None,
                     PRE_VOTE_TIMEOUT_MIN,
                 );
                 let call =
-                    cluster
+                    elector
                         .peers
                         .links
                         .call((node, &member), wire::PRE_VOTE, &own_answer, timeout);
                 let response: Result<PreVote, _> = call.await;
 
                 if let Ok(answer) = response {
-                    let actions = cluster.liveness.elections.step(Input::Answered {
+                    let actions = elector.liveness.elections.step(Input::Answered {
                         node,
                         asked,
                         answer,
                     });
-                    cluster.perform(actions);
+                    elector.perform(actions);
                     // The step may have set an earlier wake-up time.
-                    cluster.liveness.elections.news.notify_one();
+                    elector.liveness.elections.news.notify_one();
                 }
             });
         }
@@ -272,10 +278,10 @@ impl Cluster {
                 self.liveness.elections.news.notify_one();
             }
 
-            let cluster = self.clone();
+            let elector = self.clone();
             tokio::spawn(async move {
-                cluster.probe(id, &member).await;
-                cluster
+                elector.probe(id, &member).await;
+                elector
                     .liveness
                     .elections
                     .is_probing
@@ -289,7 +295,7 @@ impl Cluster {
     /// Checks whether a dropped connection means that the leader's process died, in which case its
     /// port refuses new connections.
     async fn probe(&self, id: u64, member: &Member) {
-        let until = Instant::now() + PROBE + self.pace();
+        let until = Instant::now() + PROBE + self.peers.pace(&self.consensus);
         while Instant::now() < until {
             let time_limit = self
                 .peers
@@ -325,15 +331,15 @@ impl Cluster {
     }
 
     /// Notifies tasks that wait for a leader, and starts a new leader's lease.
-    pub(crate) async fn watch_leader(self) {
+    pub async fn watch_leader(self) {
         let mut server = self.consensus.raft.server_metrics();
         let mut metrics = self.consensus.raft.metrics();
         let elections = &self.liveness.elections;
 
         loop {
             let is_leading = metrics.borrow_and_update().state == ServerState::Leader;
-            let leader = match self.leadership() {
-                Leadership::This => Some(self.node_id()),
+            let leader = match self.liveness.leadership(&self.consensus) {
+                Leadership::This => Some(self.consensus.node_id),
                 Leadership::Other { id, .. } => Some(id),
                 Leadership::Unknown => None,
             };
@@ -343,7 +349,7 @@ impl Cluster {
             }
 
             if leader != *elections.led.borrow() {
-                if leader == Some(self.node_id()) {
+                if leader == Some(self.consensus.node_id) {
                     self.begin_lease();
                 }
                 elections.led.send_replace(leader);
@@ -372,7 +378,7 @@ impl Cluster {
     fn begin_lease(&self) {
         let stood = *self.liveness.elections.stood();
         if let Some(stood) = stood {
-            self.liveness.lease.renew(self.node_id(), stood);
+            self.liveness.lease.renew(self.consensus.node_id, stood);
         }
     }
 }

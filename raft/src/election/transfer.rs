@@ -3,19 +3,23 @@
 //! Nothing is lost on the way: new proposals wait at their nodes, those in flight finish first, and
 //! openraft elects nobody whose log is shorter.
 
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
 use crate::consensus::raft_types::Metrics;
+use crate::disk::guard::DiskGuard;
+use crate::liveness::Liveness;
 use crate::peer::latency::Work;
-use crate::peer::wire;
+use crate::peer::{Peers, wire};
+use crate::proposals::Proposals;
 use crate::types::{Election, Leadership, Member};
 use consigner_base::error::one_line;
 use openraft::ServerState;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Timeout for a successor to confirm that it stands. [`Cluster::pace`] is added to this and the
+/// Timeout for a successor to confirm that it stands. [`Peers::pace`] is added to this and the
 /// times below.
 const ELECT_CALL_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -54,41 +58,51 @@ pub enum TransferError {
     Late,
 }
 
+/// Moves leadership from this node to another.
+#[derive(Clone)]
+pub struct Handover {
+    pub consensus: Consensus,
+    pub proposals: Arc<Proposals>,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub disk: Arc<DiskGuard>,
+}
+
 /// Held during a transfer; restores on drop what the transfer switched off.
-struct TransferGuard<'c>(&'c Cluster);
+struct TransferGuard<'c>(&'c Handover);
 
 impl<'c> TransferGuard<'c> {
-    fn take(cluster: &'c Cluster) -> Result<Self, TransferError> {
-        let was_in_progress = cluster
+    fn take(handover: &'c Handover) -> Result<Self, TransferError> {
+        let was_in_progress = handover
             .liveness
             .elections
             .handing_over
             .swap(true, Ordering::Relaxed);
         // Renewals stop now, so the next poll must restart the heartbeats.
-        cluster.liveness.elections.news.notify_one();
+        handover.liveness.elections.news.notify_one();
 
         if was_in_progress {
             Err(TransferError::InProgress)
         } else {
-            Ok(Self(cluster))
+            Ok(Self(handover))
         }
     }
 }
 
 impl Drop for TransferGuard<'_> {
     fn drop(&mut self) {
-        let cluster = self.0;
-        let is_stopping = cluster.liveness.is_stopping();
-        cluster.consensus.raft.runtime_config().heartbeat(true);
+        let handover = self.0;
+        let is_stopping = handover.liveness.is_stopping();
+        handover.consensus.raft.runtime_config().heartbeat(true);
 
-        let stands = !is_stopping && !cluster.disk.is_stopped();
-        cluster
+        let stands = !is_stopping && !handover.disk.is_stopped();
+        handover
             .consensus
             .raft
             .runtime_config()
-            .elect(cluster.liveness.timing.election == Election::Builtin && stands);
+            .elect(handover.liveness.timing.election == Election::Builtin && stands);
 
-        cluster
+        handover
             .liveness
             .elections
             .handing_over
@@ -98,9 +112,8 @@ impl Drop for TransferGuard<'_> {
 
 type Successor = (u64, Member);
 
-impl Cluster {
-    /// Moves leadership from this node to `to`, or to the first voter that has caught up. Returns
-    /// the new leader.
+impl Handover {
+    /// See [`crate::Cluster::hand_over`].
     pub async fn hand_over(
         &self,
         to: Option<u64>,
@@ -109,9 +122,9 @@ impl Cluster {
         self.transfer_leadership(false, to, deadline).await
     }
 
-    /// Like [`Cluster::hand_over`]. `is_operator_choice` keeps automatic placement from moving
+    /// Like [`Self::hand_over`]. `is_operator_choice` keeps automatic placement from moving
     /// leadership away from the new leader.
-    pub(crate) async fn transfer_leadership(
+    pub async fn transfer_leadership(
         &self,
         is_operator_choice: bool,
         to: Option<u64>,
@@ -120,16 +133,16 @@ impl Cluster {
         if self.liveness.elections.is_handing_over() {
             return Err(TransferError::InProgress);
         }
-        if self.leadership() != Leadership::This {
+        if self.liveness.leadership(&self.consensus) != Leadership::This {
             return Err(TransferError::NotLeader);
         }
 
         self.move_leadership(is_operator_choice, to, deadline).await
     }
 
-    /// Like [`Cluster::hand_over`], but without checking that this node is the established leader,
+    /// Like [`Self::hand_over`], but without checking that this node is the established leader,
     /// because a stopping node may already be refusing requests.
-    pub(crate) async fn move_leadership(
+    pub async fn move_leadership(
         &self,
         is_operator_choice: bool,
         to: Option<u64>,
@@ -155,8 +168,7 @@ impl Cluster {
         }
     }
 
-    /// Prepares this node to stop: it no longer stands for election, and hands over leadership
-    /// while it can still serve as a follower.
+    /// See [`crate::Cluster::step_aside`].
     pub async fn step_aside(&self, deadline: Duration) {
         self.liveness.elections.retire();
         self.consensus.raft.runtime_config().elect(false);
@@ -166,38 +178,6 @@ impl Cluster {
             Err(TransferError::Refused) => tracing::info!("no other node may take over"),
             Err(error) => tracing::warn!(%error, "leadership was not handed over yet"),
         }
-    }
-
-    /// Tells the other members that this node stops.
-    pub(crate) async fn say_goodbye(&self) {
-        let membership = self.consensus.membership();
-        let me = self.node_id();
-
-        let goodbyes =
-            membership
-                .nodes()
-                .filter(|(id, _)| **id != me)
-                .map(|(id, member)| async move {
-                    let time_limit =
-                        self.peers
-                            .links
-                            .latencies
-                            .time_limit(*id, Work::None, GOODBYE);
-                    let result: Result<(), _> = self
-                        .peers
-                        .links
-                        .call((*id, member), wire::GOODBYE, &(), time_limit)
-                        .await;
-                    if let Err(error) = result {
-                        tracing::debug!(
-                            node = id,
-                            error = one_line(&error),
-                            "failed to notify a peer that this node is stopping"
-                        );
-                    }
-                });
-
-        futures::future::join_all(goodbyes).await;
     }
 
     /// Asks the successors in turn to stand, and returns the new leader; `None` if all of them
@@ -244,7 +224,7 @@ impl Cluster {
                     (id, &member),
                     wire::ELECT,
                     &is_operator_choice,
-                    ELECT_CALL_TIMEOUT + self.pace(),
+                    ELECT_CALL_TIMEOUT + self.peers.pace(&self.consensus),
                 )
                 .await;
             match response {
@@ -308,15 +288,18 @@ impl Cluster {
 
     /// The new leader, if another node was elected in time.
     async fn successor(&self) -> Option<u64> {
-        let me = self.node_id();
+        let me = self.consensus.node_id;
         let mut metrics = self.consensus.raft.metrics();
         let succeeded =
             metrics.wait_for(|current| current.current_leader.is_some_and(|leader| leader != me));
-        timeout(TAKE_OVER_TIMEOUT + self.pace() * 3, succeeded)
-            .await
-            .ok()?
-            .ok()?
-            .current_leader
+        timeout(
+            TAKE_OVER_TIMEOUT + self.peers.pace(&self.consensus) * 3,
+            succeeded,
+        )
+        .await
+        .ok()?
+        .ok()?
+        .current_leader
     }
 
     /// Whether this node and `other` are enough to elect `other`. This node votes at once: a
@@ -324,7 +307,7 @@ impl Cluster {
     fn is_quorum_with(&self, other: u64) -> bool {
         let metrics = self.consensus.raft.metrics();
         let current = metrics.borrow();
-        let both = BTreeSet::from([self.node_id(), other]);
+        let both = BTreeSet::from([self.consensus.node_id, other]);
         consigner_safety::quorum::is_quorum(
             current.membership_config.membership().get_joint_config(),
             &both,
@@ -356,6 +339,32 @@ impl Cluster {
             Ok(successors)
         }
     }
+}
+
+/// Tells the other members that this node stops.
+pub async fn say_goodbye(consensus: &Consensus, peers: &Peers) {
+    let membership = consensus.membership();
+    let me = consensus.node_id;
+
+    let goodbyes = membership
+        .nodes()
+        .filter(|(id, _)| **id != me)
+        .map(|(id, member)| async move {
+            let time_limit = peers.links.latencies.time_limit(*id, Work::None, GOODBYE);
+            let result: Result<(), _> = peers
+                .links
+                .call((*id, member), wire::GOODBYE, &(), time_limit)
+                .await;
+            if let Err(error) = result {
+                tracing::debug!(
+                    node = id,
+                    error = one_line(&error),
+                    "failed to notify a peer that this node is stopping"
+                );
+            }
+        });
+
+    futures::future::join_all(goodbyes).await;
 }
 
 fn has_caught_up(metrics: &Metrics, id: u64) -> bool {

@@ -15,13 +15,17 @@
 //! lease of all nodes that have called this one.
 
 use crate::clock;
-use crate::cluster::Cluster;
-use crate::keyring::WAIT_MAX;
+use crate::consensus::Consensus;
+use crate::keyring::{KeyringSync, WAIT_MAX};
+use crate::liveness::Liveness;
+use crate::peer::Peers;
 use crate::peer::wire::{self, Settling};
 use crate::proposals::authorization::{Admit, Release, awaited_resume};
+use crate::proposals::barrier::Barriers;
 use crate::types::{Member, Unavailable};
 use consigner_base::error::one_line;
 use consigner_rules::SignRequest;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -60,26 +64,24 @@ impl Grace {
     }
 }
 
-impl Cluster {
-    /// Waits until every reachable member (voters, learners and this node) has applied everything
-    /// that was committed before this call, and has updated its keyring. Members that do not answer
-    /// are listed in the result and not waited for.
-    ///
-    /// # Errors
-    /// [`Unavailable`] if no leader confirms, or a member answers but has not settled, within
-    /// `deadline`. The call may overrun `deadline` by one second while it waits for a last answer.
+/// Waits for the keyrings of all members.
+pub struct Settler {
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub keyring: Arc<KeyringSync>,
+    pub barriers: Barriers,
+}
+
+impl Settler {
+    /// See [`crate::Cluster::settle`].
     pub async fn settle(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
         // One lost connection is no reason to leave a member out.
         self.wait_for_members(deadline, self.liveness.lease.length() / 2)
             .await
     }
 
-    /// Like [`Cluster::settle`], but also waits until the serving leases of unreachable members
-    /// must have expired. Afterwards no node releases a signature for a key whose deletion was
-    /// committed before this call.
-    ///
-    /// # Errors
-    /// As [`Cluster::settle`]; also if `deadline` passes before such a lease must have expired.
+    /// See [`crate::Cluster::settle_strictly`].
     pub async fn settle_strictly(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
         let grace = self.peers.links.longest_lease() * LEASES_WAITED;
         let until = Instant::now() + deadline;
@@ -101,43 +103,13 @@ impl Cluster {
         Ok(settlement)
     }
 
-    /// Whether the signature of each request may be released now: the lease is alive, the key is
-    /// still held, and the client is still admitted.
-    ///
-    /// The lease must be checked first. With a live lease, this node has applied every deletion and
-    /// policy change that may have been acknowledged. So a process that was frozen between signing
-    /// and responding sees that the key or the client's permission is gone.
-    ///
-    /// # Errors
-    /// The lease is not alive at the deadline, or a restored cluster waits for its floor.
-    pub async fn may_release(
-        &self,
-        requests: &[&SignRequest],
-        deadline: Duration,
-        admit: Admit<'_>,
-    ) -> Result<Vec<Release>, Unavailable> {
-        self.liveness.await_lease(Instant::now() + deadline).await?;
-        self.read(|state| {
-            if let Some(reason) = awaited_resume(state) {
-                return Err(reason);
-            }
-
-            let release = |request: &&SignRequest| match admit(state, request) {
-                _ if !state.holds(&request.public_key) => Release::KeyGone,
-                Ok(()) => Release::Yes,
-                Err(reason) => Release::Denied(reason),
-            };
-            Ok(requests.iter().map(release).collect())
-        })
-    }
-
     async fn wait_for_members(
         &self,
         deadline: Duration,
         grace: Duration,
     ) -> Result<Settlement, Unavailable> {
         let until = Instant::now() + deadline;
-        let index = self.barrier_index(until).await?;
+        let index = self.barriers.barrier_index(until).await?;
         let grace = Grace {
             since: clock::Instant::now(),
             length: grace,
@@ -186,7 +158,7 @@ impl Cluster {
             let wait = until
                 .saturating_duration_since(Instant::now())
                 .min(WAIT_MAX);
-            let response = if id == self.node_id() {
+            let response = if id == self.consensus.node_id {
                 Ok(self
                     .keyring
                     .wait_until_applied(&self.consensus, index, wait)
@@ -225,4 +197,31 @@ impl Cluster {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
+}
+
+/// See [`crate::Cluster::may_release`].
+///
+/// The lease must be checked first. With a live lease, this node has applied every deletion and
+/// policy change that may have been acknowledged. So a process that was frozen between signing
+/// and responding sees that the key or the client's permission is gone.
+pub async fn may_release(
+    consensus: &Consensus,
+    liveness: &Liveness,
+    requests: &[&SignRequest],
+    deadline: Duration,
+    admit: Admit<'_>,
+) -> Result<Vec<Release>, Unavailable> {
+    liveness.await_lease(Instant::now() + deadline).await?;
+    consensus.read(|state| {
+        if let Some(reason) = awaited_resume(state) {
+            return Err(reason);
+        }
+
+        let release = |request: &&SignRequest| match admit(state, request) {
+            _ if !state.holds(&request.public_key) => Release::KeyGone,
+            Ok(()) => Release::Yes,
+            Err(reason) => Release::Denied(reason),
+        };
+        Ok(requests.iter().map(release).collect())
+    })
 }

@@ -2,7 +2,8 @@
 
 use crate::archive::guard::OutboxGuard;
 use crate::clock::millis;
-use crate::cluster::{Cluster, Handles};
+use crate::cluster::Cluster;
+use crate::cluster::parts::Components;
 use crate::consensus::Consensus;
 use crate::consensus::log_store::{APPEND_BYTES_MAX, LogStore};
 use crate::consensus::raft_types::Raft;
@@ -10,6 +11,7 @@ use crate::consensus::runtime::with_tick_pause;
 use crate::consensus::state_machine::{MachineParts, SharedState, StateMachine};
 use crate::disk::guard::DiskGuard;
 use crate::disk::recover::{self, Recovered};
+use crate::disk::storage::OpenStorage;
 use crate::due_floor::raise::raise_due_floor;
 use crate::due_floor::{DueFloor, FLOOR_DUE};
 use crate::election::{placement, resignation};
@@ -36,6 +38,7 @@ use crate::rejoin::watch_voters::watch_voters;
 use crate::rejoin::{Rejoin, handshake, positions};
 use crate::same_network::SameNetwork;
 use crate::status::activity::ActivityLog;
+use crate::status::note_elections;
 use crate::tasks::Tasks;
 use crate::types::{Election, Member, Timing};
 use consigner_base::error::{Context as _, Error};
@@ -152,14 +155,15 @@ impl Cluster {
         );
 
         let consensus = Consensus {
+            node_id: options.node_id,
             raft,
             wal,
             applied: shared,
         };
         let liveness = Arc::new(Liveness::new(options.node_id, options.timing, is_stable));
 
-        let cluster = Self(Arc::new(Handles {
-            local: LocalNode {
+        let cluster = Self::new(Components {
+            local: Arc::new(LocalNode {
                 version: options.version,
                 member: Member {
                     incarnation: recovered.boot.incarnation_hex(),
@@ -169,70 +173,90 @@ impl Cluster {
                 time: options.time,
                 describe: options.describe,
                 join_token: options.join_token,
-            },
-            proposals: Proposals::start(
+            }),
+            proposals: Arc::new(Proposals::start(
                 &consensus,
                 &links,
                 Arc::clone(&liveness),
                 options.time,
                 &options.on_fatal,
-            ),
+            )),
             consensus,
-            peers: Peers { links, guard },
-            rejoin,
+            peers: Arc::new(Peers { links, guard }),
+            rejoin: Arc::new(rejoin),
             liveness,
-            keyring: KeyringSync::new(options.on_settle, options.on_keyholder_call),
-            floor,
-            network: same_network,
-            disk: DiskGuard::new(options.disk, options.data_dir),
-            outbox: OutboxGuard::new(options.outbox),
-            activity: ActivityLog::new(consigner_base::time::now_ms()),
-            on_audit_search: std::sync::OnceLock::new(),
-            recovered: parking_lot::Mutex::new(Some(recovered)),
-            tasks: Tasks::new(options.on_fatal),
-        }));
+            keyring: Arc::new(KeyringSync::new(
+                options.on_settle,
+                options.on_keyholder_call,
+            )),
+            floor: Arc::new(floor),
+            network: Arc::new(same_network),
+            disk: Arc::new(DiskGuard::new(options.disk, options.data_dir)),
+            outbox: Arc::new(OutboxGuard::new(options.outbox)),
+            activity: Arc::new(ActivityLog::new(consigner_base::time::now_ms())),
+            storage: Arc::new(OpenStorage::new(recovered)),
+            tasks: Arc::new(Tasks::new(options.on_fatal)),
+        });
 
         cluster.spawn_tasks(rejoin_quorum);
         Ok((cluster.clone(), PeerService::new(cluster)))
     }
 
     fn spawn_tasks(&self, rejoin_quorum: RejoinQuorum) {
+        let parts = &self.parts;
         crate::status::telemetry::start_at_zero();
         self.tasks.spawn(
             "entry",
-            handshake::run_handshake(self.clone(), rejoin_quorum),
+            handshake::run_handshake(parts.rejoiner.clone(), rejoin_quorum),
         );
         self.tasks
             .spawn("witness", Arc::clone(&self.peers.links.clocks).keep_awake());
-        self.tasks.spawn("network", self.clone().watch_network());
-        self.tasks.spawn("tunnels", lend_tunnels(self.clone()));
-        self.tasks.spawn("probes", self.clone().probe_links());
-        self.tasks.spawn("voters", watch_voters(self.clone()));
-        self.tasks.spawn("due floor", raise_due_floor(self.clone()));
         self.tasks
-            .spawn("positions", positions::note_positions(self.clone()));
+            .spawn("network", parts.network_watch.clone().watch_network());
         self.tasks
-            .spawn("elections", self.clone().drive_elections());
+            .spawn("tunnels", lend_tunnels(parts.tunnel_lender.clone()));
         self.tasks
-            .spawn("leader watch", self.clone().watch_leader());
+            .spawn("probes", parts.link_prober.clone().probe_links());
+        self.tasks
+            .spawn("voters", watch_voters(parts.voter_watch.clone()));
+        self.tasks
+            .spawn("due floor", raise_due_floor(parts.floor_keeper.clone()));
+        self.tasks.spawn(
+            "positions",
+            positions::note_positions(parts.position_recorder.clone()),
+        );
+        self.tasks
+            .spawn("elections", parts.elector.clone().drive_elections());
+        self.tasks
+            .spawn("leader watch", parts.elector.clone().watch_leader());
         self.tasks.spawn(
             "election log",
-            self.clone()
-                .note_elections(self.consensus.disk_position().1),
+            note_elections(
+                self.consensus.clone(),
+                Arc::clone(&self.activity),
+                self.consensus.disk_position().1,
+            ),
         );
-        self.tasks.spawn("disk", self.clone().watch_disk());
-        self.tasks.spawn("outbox", self.clone().keep_outbox());
-        self.tasks.spawn("lease", keep_lease(self.clone()));
         self.tasks
-            .spawn("placement", placement::place_leader(self.clone()));
+            .spawn("disk", parts.disk_watch.clone().watch_disk());
         self.tasks
-            .spawn("resignation", resignation::resign_if_unfit(self.clone()));
+            .spawn("outbox", parts.outbox_keeper.clone().keep_outbox());
         self.tasks
-            .spawn("membership", finish_joint_changes(self.clone()));
+            .spawn("lease", keep_lease(parts.lease_keeper.clone()));
+        self.tasks.spawn(
+            "placement",
+            placement::place_leader(parts.placement.clone()),
+        );
+        self.tasks.spawn(
+            "resignation",
+            resignation::resign_if_unfit(parts.resignation.clone()),
+        );
+        self.tasks
+            .spawn("membership", finish_joint_changes(parts.changer.clone()));
         self.tasks.spawn("metrics", publish_metrics(self.clone()));
         self.tasks.spawn("raft watch", watch_raft(self.clone()));
         self.tasks
-            .spawn("rules", rules_version::raise_rules(self.clone()));
+            .spawn("rules", rules_version::raise_rules(parts.proposer.clone()));
     }
 }
 

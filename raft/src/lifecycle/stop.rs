@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::disk::recover::Recovered;
-use crate::election::transfer::TransferError;
+use crate::election::transfer::{TransferError, say_goodbye};
 use crate::types::Leadership;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
@@ -39,7 +39,12 @@ impl Cluster {
             let timeout = until
                 .saturating_duration_since(Instant::now())
                 .min(HAND_OVER_DEADLINE);
-            match self.move_leadership(false, None, timeout).await {
+            match self
+                .parts
+                .handover
+                .move_leadership(false, None, timeout)
+                .await
+            {
                 Ok(_) | Err(TransferError::NobodyElse | TransferError::Refused) => {}
                 Err(error) => tracing::warn!(%error, "this leader is stopping without a successor"),
             }
@@ -53,7 +58,7 @@ impl Cluster {
         }
 
         if Instant::now() < until {
-            self.say_goodbye().await;
+            say_goodbye(&self.consensus, &self.peers).await;
         }
 
         self.tasks.cancel();
@@ -65,7 +70,7 @@ impl Cluster {
     /// Saves the state and closes the storage, once Raft has stopped. With 100,000 validators this
     /// takes seconds; if it is interrupted, the next start rebuilds the state.
     pub async fn close_storage(&self) {
-        let recovered = self.recovered.lock().take();
+        let recovered = self.storage.take();
         let Some(recovered) = recovered else { return };
 
         let applied = Arc::clone(&self.consensus.applied);

@@ -3,11 +3,13 @@
 pub mod lease;
 pub mod renewal;
 pub mod stability;
+pub mod stability_check;
 
+use crate::consensus::{Consensus, leadership};
 use crate::election::state::Elections;
 use crate::liveness::lease::Lease;
 use crate::liveness::stability::Stability;
-use crate::types::{Timing, Unavailable};
+use crate::types::{Leadership, Timing, Unavailable};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -49,6 +51,10 @@ impl Liveness {
         self.elections.retire();
     }
 
+    pub fn set_lacks_keys(&self, lacks_keys: bool) {
+        self.lacks_keys.store(lacks_keys, Ordering::Relaxed);
+    }
+
     pub fn leader_lacks_keys(&self) -> bool {
         self.leader_lacks_keys.load(Ordering::Relaxed)
     }
@@ -67,5 +73,23 @@ impl Liveness {
             tokio::time::sleep(POLL_PAUSE).await;
         }
         Ok(())
+    }
+
+    /// The current leader.
+    pub fn leadership(&self, consensus: &Consensus) -> Leadership {
+        let metrics = consensus.raft.metrics();
+        let current = metrics.borrow();
+        leadership(
+            &current,
+            self.is_stopping() || self.elections.is_suspended(),
+        )
+    }
+
+    /// Like [`Self::leadership`], but according to Raft alone, even if this node leads without a
+    /// quorum.
+    pub fn leadership_in_raft(&self, consensus: &Consensus) -> Leadership {
+        let metrics = consensus.raft.metrics();
+        let current = metrics.borrow();
+        leadership(&current, self.is_stopping())
     }
 }

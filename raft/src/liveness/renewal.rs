@@ -1,14 +1,18 @@
 //! Keeps the serving lease alive.
 
 use crate::clock;
-use crate::cluster::Cluster;
-use crate::consensus::leadership;
+use crate::consensus::{Consensus, leadership};
+use crate::liveness::Liveness;
+use crate::peer::Peers;
 use crate::peer::latency::Work;
 use crate::peer::wire::{self, Pong};
+use crate::proposals::barrier::Barriers;
+use crate::rejoin::Rejoin;
 use crate::types::Leadership;
 use consigner_base::time::until_next_multiple;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -28,15 +32,25 @@ const VOTES_FROM_TENTHS: u32 = 3;
 /// Renewals in flight at once.
 const RENEWALS_MAX: usize = 8;
 
+/// The handles that renewing the lease needs.
+#[derive(Clone)]
+pub struct LeaseKeeper {
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub rejoin: Arc<Rejoin>,
+    pub barriers: Barriers,
+}
+
 /// Renews the lease: a leader by confirming its quorum, a follower by pinging the leader. A renewal
 /// counts from before its request was sent.
 ///
 /// The leader's confirmations are separate appends, outside the replication streams. openraft sends
 /// no heartbeats to a follower that is receiving a snapshot, and only these appends keep it from
 /// standing for election.
-pub async fn keep_lease(cluster: Cluster) {
-    let lease = cluster.liveness.lease.length();
-    let mut leader = cluster.liveness.elections.watch_leader();
+pub async fn keep_lease(keeper: LeaseKeeper) {
+    let lease = keeper.liveness.lease.length();
+    let mut leader = keeper.liveness.elections.watch_leader();
     let mut next_renewal = Instant::now();
     // On a long link the next request is sent before the last is answered.
     let mut renewals = FuturesUnordered::new();
@@ -51,14 +65,15 @@ pub async fn keep_lease(cluster: Cluster) {
         }
 
         if renewals.len() < RENEWALS_MAX {
-            renewals.push(renew_lease(&cluster));
+            renewals.push(renew_lease(&keeper));
         }
 
         // A leader without a quorum need not retry as often as a node that waits for a leader.
         let is_urgent =
-            !cluster.liveness.lease.is_alive() && !cluster.liveness.elections.lacks_quorum();
-        let is_far = cluster
-            .link_qualities()
+            !keeper.liveness.lease.is_alive() && !keeper.liveness.elections.lacks_quorum();
+        let is_far = keeper
+            .peers
+            .link_qualities(&keeper.consensus)
             .values()
             .any(|link| link.round_trip > Some(lease / 4));
         let pause = if is_urgent {
@@ -66,43 +81,43 @@ pub async fn keep_lease(cluster: Cluster) {
         } else if is_far {
             lease / RENEWALS_PER_FAR_LEASE
         } else {
-            until_next_multiple(cluster.liveness.timing.renewal_interval())
+            until_next_multiple(keeper.liveness.timing.renewal_interval())
         };
         next_renewal = Instant::now() + pause;
     }
 }
 
-async fn renew_lease(cluster: &Cluster) {
-    let lease = cluster.liveness.lease.length();
+async fn renew_lease(keeper: &LeaseKeeper) {
+    let lease = keeper.liveness.lease.length();
     let deadline = Instant::now() + lease;
     let sent_at = clock::Instant::now();
     let renew = async |leader, index, since| {
-        if cluster
+        if keeper
             .consensus
             .await_applied(index, deadline)
             .await
             .is_ok()
         {
-            cluster.liveness.lease.renew(leader, since);
-            cluster.rejoin.completeness.complete(since);
+            keeper.liveness.lease.renew(leader, since);
+            keeper.rejoin.completeness.complete(since);
         }
     };
 
-    match cluster.leadership_in_raft() {
+    match keeper.liveness.leadership_in_raft(&keeper.consensus) {
         // A renewal sends appends, which would keep the voters from electing another leader.
-        Leadership::This if cluster.liveness.elections.has_resigned() => {}
+        Leadership::This if keeper.liveness.elections.has_resigned() => {}
         Leadership::This
-            if cluster.liveness.elections.lacks_quorum()
-                && !cluster.rejoin.completeness.sees_quorum() => {}
+            if keeper.liveness.elections.lacks_quorum()
+                && !keeper.rejoin.completeness.sees_quorum() => {}
         Leadership::This => {
-            let is_renewed = || cluster.liveness.lease.is_renewed_since(sent_at);
+            let is_renewed = || keeper.liveness.lease.is_renewed_since(sent_at);
             let renewed_by_appends = Notify::new();
             let by_appends = async {
                 let confirmed =
-                    tokio::time::timeout_at(deadline, cluster.confirm_commit_index()).await;
+                    tokio::time::timeout_at(deadline, keeper.barriers.confirm_commit_index()).await;
                 if let Ok(Ok(index)) = confirmed {
-                    cluster.liveness.elections.quorum_acked(sent_at);
-                    renew(cluster.node_id(), index, sent_at).await;
+                    keeper.liveness.elections.quorum_acked(sent_at);
+                    renew(keeper.consensus.node_id, index, sent_at).await;
                 }
                 if is_renewed() {
                     renewed_by_appends.notify_one();
@@ -112,43 +127,43 @@ async fn renew_lease(cluster: &Cluster) {
             let by_votes = async {
                 // Give the appends a head start: if they renew the lease in time, no vote need be
                 // read.
-                let age = cluster.liveness.lease.silence();
-                if cluster.liveness.lease.is_alive() {
+                let age = keeper.liveness.lease.silence();
+                if keeper.liveness.lease.is_alive() {
                     let head_start = (lease * VOTES_FROM_TENTHS / 10).saturating_sub(age);
                     let _timed_out =
                         tokio::time::timeout(head_start, renewed_by_appends.notified()).await;
                 }
 
                 if !is_renewed()
-                    && !cluster.liveness.elections.lacks_quorum()
+                    && !keeper.liveness.elections.lacks_quorum()
                     && let Ok(Some(index)) =
-                        tokio::time::timeout_at(deadline, cluster.confirm_by_votes()).await
+                        tokio::time::timeout_at(deadline, keeper.barriers.confirm_by_votes()).await
                 {
-                    renew(cluster.node_id(), index, sent_at).await;
+                    renew(keeper.consensus.node_id, index, sent_at).await;
                 }
             };
 
             tokio::join!(by_appends, by_votes);
         }
         Leadership::Other { id, member } => {
-            let time_limit = cluster
+            let time_limit = keeper
                 .peers
                 .links
                 .latencies
                 .time_limit(id, Work::None, lease / 2);
-            let call = cluster
+            let call = keeper
                 .peers
                 .links
                 .call((id, &member), wire::PING, &(), time_limit);
-            let pong: Option<Result<Pong, _>> = cluster.consensus.unless_deposed(id, call).await;
+            let pong: Option<Result<Pong, _>> = keeper.consensus.unless_deposed(id, call).await;
 
-            let term = cluster.consensus.raft.metrics().borrow().current_term;
+            let term = keeper.consensus.raft.metrics().borrow().current_term;
             let pong = pong.and_then(Result::ok).filter(|pong| pong.term == term);
 
             if let Some(pong) = pong
                 && let Some(since) = pong.renews_from(sent_at)
             {
-                cluster
+                keeper
                     .liveness
                     .leader_lacks_keys
                     .store(pong.lacks_keys, Ordering::Relaxed);
@@ -159,32 +174,17 @@ async fn renew_lease(cluster: &Cluster) {
     }
 }
 
-impl Cluster {
-    /// The answer to a follower's ping.
-    pub(crate) fn pong(&self) -> Pong {
-        let metrics = self.consensus.raft.metrics();
-        let current = metrics.borrow();
-        let leads =
-            leadership(&current, self.liveness.elections.lacks_quorum()) == Leadership::This;
-        let overdue = self
-            .liveness
-            .lease
-            .overdue(self.node_id())
-            .filter(|_| leads);
+/// The answer to a follower's ping.
+pub fn pong(consensus: &Consensus, liveness: &Liveness) -> Pong {
+    let metrics = consensus.raft.metrics();
+    let current = metrics.borrow();
+    let leads = leadership(&current, liveness.elections.lacks_quorum()) == Leadership::This;
+    let overdue = liveness.lease.overdue(consensus.node_id).filter(|_| leads);
 
-        let commit_index = self.consensus.commit_index();
-        let lacks_keys = self.liveness.lacks_keys.load(Ordering::Relaxed);
-        Pong {
-            lacks_keys,
-            ..Pong::new(current.current_term, commit_index, overdue)
-        }
-    }
-
-    /// While this is set on the leader, followers sign for their clients instead of redirecting
-    /// them.
-    pub fn set_lacks_keys(&self, lacks_keys: bool) {
-        self.liveness
-            .lacks_keys
-            .store(lacks_keys, Ordering::Relaxed);
+    let commit_index = consensus.commit_index();
+    let lacks_keys = liveness.lacks_keys.load(Ordering::Relaxed);
+    Pong {
+        lacks_keys,
+        ..Pong::new(current.current_term, commit_index, overdue)
     }
 }

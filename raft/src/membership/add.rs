@@ -2,8 +2,7 @@
 
 use super::identify::Identified;
 use super::view::MembersView;
-use super::{AddMember, MembershipError, MembershipRefusal, VOTERS_MAX};
-use crate::cluster::Cluster;
+use super::{AddMember, MembershipChanger, MembershipError, MembershipRefusal, VOTERS_MAX};
 use crate::types::Member;
 use consigner_rules::command::proposal;
 use openraft::ChangeMembers;
@@ -14,7 +13,7 @@ use tokio::time::Instant;
 const STAYS_A_LEARNER: &str =
     "it stays a learner: try again, or remove it with `consigner cluster remove`";
 
-impl Cluster {
+impl MembershipChanger {
     pub(super) async fn add_here(
         &self,
         new: &AddMember,
@@ -56,7 +55,7 @@ impl Cluster {
         self.check_live_quorum(&voters_after_replacing(&view, old, new.node), &view.nodes)
             .await?;
 
-        if old == self.node_id() && view.voters.len() > 1 {
+        if old == self.consensus.node_id && view.voters.len() > 1 {
             return self.step_down().await;
         }
 
@@ -77,7 +76,7 @@ impl Cluster {
             }
         };
 
-        if old == self.node_id() {
+        if old == self.consensus.node_id {
             // This node is the only voter. The new node must become a voter before it can take over
             // as leader and finish the replacement.
             self.agree_members(ChangeMembers::AddVoterIds(BTreeSet::from([new.node])))
@@ -173,7 +172,10 @@ impl Cluster {
             });
         }
 
-        if self.read(|state| state.node_record(node).is_some_and(|record| record.retired)) {
+        if self
+            .consensus
+            .read(|state| state.node_record(node).is_some_and(|record| record.retired))
+        {
             return Err(MembershipRefusal::IdUsed { node });
         }
 
@@ -207,11 +209,14 @@ impl Cluster {
             &member.peer_addr
         })?;
 
-        let (identified, request) = self.identify_peer(new.node, &new.peer_addr).await?;
+        let (identified, request) = self
+            .identifier
+            .identify_peer(new.node, &new.peer_addr)
+            .await?;
         let member = check_identity(new, &identified)?;
         check_distinct(&others, &member)?;
 
-        let rules_version = self.read(consigner_rules::State::rules_version);
+        let rules_version = self.consensus.read(consigner_rules::State::rules_version);
         if identified.rules_max < rules_version {
             let Identified {
                 version,
@@ -228,8 +233,9 @@ impl Cluster {
         }
 
         let incarnation = incarnation(&member.incarnation)?;
-        let admitted_disk =
-            self.read(|state| state.node_record(new.node).map(|record| record.incarnation));
+        let admitted_disk = self
+            .consensus
+            .read(|state| state.node_record(new.node).map(|record| record.incarnation));
         match admitted_disk {
             // An earlier attempt admitted this disk, but was interrupted before it added the
             // learner.

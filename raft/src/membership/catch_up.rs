@@ -1,7 +1,6 @@
 //! Waits until a learner has applied what a quorum has just confirmed.
 
-use super::MembershipError;
-use crate::cluster::Cluster;
+use super::{MembershipChanger, MembershipError};
 use crate::types::{Leadership, Member};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -46,7 +45,7 @@ impl CatchUp {
     }
 }
 
-impl Cluster {
+impl MembershipChanger {
     /// Waits up to `catch_up` for the learner to catch up; on timeout, returns its progress.
     ///
     /// # Errors
@@ -74,9 +73,9 @@ impl Cluster {
 
             // Use Raft's own view, so that a leader that briefly loses contact with its quorum does
             // not abort the change.
-            if self.leadership_in_raft() != Leadership::This {
+            if self.liveness.leadership_in_raft(&self.consensus) != Leadership::This {
                 return Err(MembershipError::NotLeader {
-                    node: self.node_id(),
+                    node: self.consensus.node_id,
                 });
             }
             if Instant::now() >= until {
@@ -90,7 +89,7 @@ impl Cluster {
     /// Checks once whether the learner has applied the current commit index, and updates
     /// `progress`.
     async fn has_caught_up(&self, node: u64, member: &Member, progress: &mut CatchUp) -> bool {
-        match self.confirm_together().await {
+        match self.barriers.confirm_together().await {
             Ok(committed) => progress.committed = committed.unwrap_or(0),
             Err(failure) => {
                 progress.why = format!(" ({failure})");

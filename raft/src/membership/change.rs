@@ -1,8 +1,7 @@
 //! Forwards a membership change to the leader, which makes one change at a time.
 
 use super::quorum::warning;
-use super::{MembershipError, VOTERS_MAX};
-use crate::cluster::Cluster;
+use super::{MembershipChanger, MembershipError, VOTERS_MAX};
 use crate::membership::request::{Change, MembershipChange};
 use crate::membership::view::MembersView;
 use crate::peer::wire;
@@ -42,8 +41,8 @@ impl Change {
     }
 }
 
-impl Cluster {
-    /// Makes a change on the leader, forwarding it if necessary.
+impl MembershipChanger {
+    /// See [`crate::Cluster::change`].
     pub async fn change(&self, mut change: Change) -> Result<MembershipChange, MembershipError> {
         if let Change::Replace { old, new } = &mut change
             && new.peer_addr.is_empty()
@@ -55,8 +54,8 @@ impl Cluster {
         if let Change::Move { node, peer_addr } = &change {
             // Apply it locally first: if all members have moved, there is no leader until they find
             // each other.
-            self.follow_move(*node, peer_addr, true).await?;
-            if let Some(reason) = self.rejoin_waits_for() {
+            self.gossip.follow_move(*node, peer_addr, true).await?;
+            if let Some(reason) = self.rejoin.guard.waits_for() {
                 let warning = format!(
                     "only this node knows the new address until there is a leader; {reason}"
                 );
@@ -70,13 +69,13 @@ impl Cluster {
         let mut leader_seen = Instant::now();
 
         loop {
-            let attempt = match self.leadership() {
+            let attempt = match self.liveness.leadership(&self.consensus) {
                 Leadership::This => self.change_here(change.clone()).await,
                 Leadership::Other { id, member } => {
                     self.forward_change((id, &member), &change, deadline).await
                 }
                 Leadership::Unknown => Err(MembershipError::NotLeader {
-                    node: self.node_id(),
+                    node: self.consensus.node_id,
                 }),
             };
 
@@ -92,7 +91,7 @@ impl Cluster {
                 result => return result,
             }
 
-            if self.leadership() != Leadership::Unknown {
+            if self.liveness.leadership(&self.consensus) != Leadership::Unknown {
                 leader_seen = Instant::now();
             }
             if leader_seen.elapsed() >= LEADER_WAIT || Instant::now() >= until {
@@ -128,12 +127,9 @@ impl Cluster {
     }
 
     /// Makes a change on this node. It runs to completion even if the caller goes away.
-    pub(crate) async fn change_here(
-        &self,
-        change: Change,
-    ) -> Result<MembershipChange, MembershipError> {
-        let cluster = self.clone();
-        let task = tokio::spawn(async move { cluster.change_exclusively(change).await });
+    pub async fn change_here(&self, change: Change) -> Result<MembershipChange, MembershipError> {
+        let changer = self.clone();
+        let task = tokio::spawn(async move { changer.change_exclusively(change).await });
         task.await.unwrap_or_else(|_| {
             Err(MembershipError::Unavailable(
                 "the change ended unexpectedly".to_owned(),
@@ -161,7 +157,7 @@ impl Cluster {
 
     async fn change_locked(&self, change: Change) -> Result<MembershipChange, MembershipError> {
         let mut warnings = Vec::new();
-        let mut leader = self.node_id();
+        let mut leader = self.consensus.node_id;
 
         if !matches!(change, Change::Transfer { .. }) {
             self.finish_joint().await?;
@@ -177,7 +173,7 @@ impl Cluster {
                 self.promote_here(nodes, catch_up).await?
             }
             Change::Move { node, peer_addr } => {
-                self.follow_move(node, &peer_addr, false).await?;
+                self.gossip.follow_move(node, &peer_addr, false).await?;
                 self.write_moves().await?;
             }
             Change::Remove { node } => warnings.extend(self.remove_here(node).await?),
@@ -200,10 +196,10 @@ impl Cluster {
     }
 
     pub(super) fn check_leads(&self) -> Result<(), MembershipError> {
-        match self.leadership() {
+        match self.liveness.leadership(&self.consensus) {
             Leadership::This => Ok(()),
             Leadership::Other { .. } | Leadership::Unknown => Err(MembershipError::NotLeader {
-                node: self.node_id(),
+                node: self.consensus.node_id,
             }),
         }
     }
@@ -237,7 +233,7 @@ impl Cluster {
         match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
                 MembershipError::NotLeader {
-                    node: self.node_id(),
+                    node: self.consensus.node_id,
                 }
             }
             RaftError::APIError(ClientWriteError::ChangeMembershipError(

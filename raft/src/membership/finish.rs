@@ -1,17 +1,18 @@
 //! Finishes what an earlier leader left undone: joint memberships, ids of removed nodes, new
 //! addresses of members.
 
-use super::MembershipError;
-use crate::cluster::Cluster;
+use super::{MembershipChanger, MembershipError};
 use crate::membership::view::MembersView;
+use crate::types::Member;
 use consigner_base::time::Ticker;
 use openraft::ChangeMembers;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How often the leader checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-impl Cluster {
+impl MembershipChanger {
     /// Completes an interrupted change of voters, if there is one.
     pub(super) async fn finish_joint(&self) -> Result<(), MembershipError> {
         let view = MembersView::of(&self.consensus);
@@ -32,7 +33,7 @@ impl Cluster {
             return;
         }
 
-        let removed: Vec<u64> = self.read(|state| {
+        let removed: Vec<u64> = self.consensus.read(|state| {
             let is_gone = |node: &u64| {
                 !view.nodes.contains_key(node)
                     && state
@@ -48,36 +49,58 @@ impl Cluster {
             }
         }
     }
+
+    /// As leader, commits the new addresses of members that have moved.
+    pub(super) async fn write_moves(&self) -> Result<(), MembershipError> {
+        let view = MembersView::of(&self.consensus);
+        let is_alone = view.voters.iter().eq([&self.consensus.node_id]);
+        let own_name = &self.local.member.name;
+
+        let moved = view.nodes.iter().filter_map(|(node, known)| {
+            let renamed = (is_alone && *node == self.consensus.node_id && known.name != *own_name)
+                .then(|| Member {
+                    name: own_name.clone(),
+                    ..known.clone()
+                });
+            Some((*node, self.peers.links.moved.now(*node, known).or(renamed)?))
+        });
+        let moved: BTreeMap<u64, Member> = moved.collect();
+
+        if moved.is_empty() {
+            return Ok(());
+        }
+        self.agree_members(ChangeMembers::SetNodes(moved)).await
+    }
 }
 
 /// Finishes interrupted changes whenever no other change is running on this node.
-pub(crate) async fn finish_joint_changes(cluster: Cluster) {
+pub(crate) async fn finish_joint_changes(changer: MembershipChanger) {
     let mut tick = Ticker::new(CHECK_INTERVAL);
-    let mut leader = cluster.liveness.elections.watch_leader();
+    let mut leader = changer.liveness.elections.watch_leader();
 
     loop {
         // Wake at once when a member's address changes: in a rolling move, the operator may stop
         // the next member as soon as this one is ready.
         tokio::select! {
             () = tick.tick() => {}
-            () = cluster.peers.links.moved.news.notified() => {}
+            () = changer.peers.links.moved.news.notified() => {}
             Ok(()) = leader.changed() => {}
         }
 
-        let Ok(_guard) = cluster.proposals.membership_change.try_lock() else {
+        let Ok(_guard) = changer.proposals.membership_change.try_lock() else {
             continue;
         };
-        if cluster.check_leads().is_err() {
+        if changer.check_leads().is_err() {
             continue;
         }
 
-        match cluster.finish_joint().await {
-            Ok(()) => cluster.retire_removed_nodes().await,
+        match changer.finish_joint().await {
+            Ok(()) => changer.retire_removed_nodes().await,
             Err(error) => {
                 tracing::warn!(%error, "an interrupted membership change could not be finished")
             }
         }
-        if let Err(error) = cluster.write_moves().await {
+        if let Err(error) = changer.write_moves().await {
             tracing::warn!(%error, "a member's new address is not committed yet");
         }
     }

@@ -2,14 +2,17 @@
 //! that each is bound to its disk from the start.
 
 use super::MembershipError;
-use super::identify::Identified;
-use crate::cluster::Cluster;
+use super::identify::{Identified, Identifier};
+use crate::consensus::Consensus;
+use crate::local::LocalNode;
+use crate::proposals::propose::Proposer;
 use crate::types::Member;
 use consigner_base::error::one_line;
 use consigner_rules::command::{ClusterIdentity, Rejection};
 use consigner_rules::{Command, Outcome};
 use openraft::error::{InitializeError, RaftError};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Why a cluster could not be initialised.
@@ -32,7 +35,15 @@ pub enum InitialiseError {
 /// How long initialisation waits for the first election and agreement.
 const INITIALISE_DEADLINE: Duration = Duration::from_secs(20);
 
-impl Cluster {
+/// Makes a cluster out of fresh nodes.
+pub struct Initialiser {
+    pub local: Arc<LocalNode>,
+    pub consensus: Consensus,
+    pub proposer: Proposer,
+    pub identifier: Identifier,
+}
+
+impl Initialiser {
     /// The members, each with the incarnation of its disk. Fails if one does not answer, is not the
     /// listed node, or is not fresh.
     async fn identify_founders(
@@ -40,7 +51,7 @@ impl Cluster {
         members: BTreeMap<u64, Member>,
     ) -> Result<BTreeMap<u64, Member>, InitialiseError> {
         let lookups = members.into_iter().map(|(node, member)| async move {
-            let result = self.identify_peer(node, &member.peer_addr).await;
+            let result = self.identifier.identify_peer(node, &member.peer_addr).await;
             let (identified, _) = result.map_err(|error| {
                 if let MembershipError::Refused(refusal) = &error {
                     InitialiseError::Members(refusal.to_string())
@@ -56,18 +67,14 @@ impl Cluster {
             .collect()
     }
 
-    /// Makes a new cluster out of these members; called once, on one node, which must be among
-    /// them.
-    ///
-    /// # Errors
-    /// [`InitialiseError`]; after `Unavailable` the call may be repeated.
+    /// See [`crate::Cluster::initialise`].
     pub async fn initialise(
         &self,
         members: BTreeMap<u64, Member>,
         identity: ClusterIdentity,
     ) -> Result<(), InitialiseError> {
         self.check_members(&members)?;
-        if self.read(|state| state.identity().is_some()) {
+        if self.consensus.read(|state| state.identity().is_some()) {
             return Err(InitialiseError::AlreadyInitialised);
         }
 
@@ -82,6 +89,7 @@ impl Cluster {
         }
 
         let outcomes = self
+            .proposer
             .propose(
                 vec![Command::Initialise(identity.clone())],
                 INITIALISE_DEADLINE,
@@ -103,7 +111,7 @@ impl Cluster {
     }
 
     fn check_members(&self, members: &BTreeMap<u64, Member>) -> Result<(), InitialiseError> {
-        let me = self.node_id();
+        let me = self.consensus.node_id;
         if members.contains_key(&0) {
             return Err(InitialiseError::Members("node ids begin at 1".to_owned()));
         }

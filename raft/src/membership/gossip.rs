@@ -7,18 +7,23 @@
 
 use super::add::check_not_taken;
 use super::{MembershipError, MembershipRefusal};
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
 use crate::consensus::raft_types::StoredMembership;
+use crate::liveness::Liveness;
+use crate::local::LocalNode;
+use crate::membership::identify::Identifier;
 use crate::membership::view::MembersView;
 use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
-use crate::peer::wire;
+use crate::peer::{Peers, wire};
+use crate::rejoin::Rejoin;
 use crate::rejoin::guard::MembershipClaim;
 use crate::types::Member;
 use http::StatusCode;
-use openraft::{ChangeMembers, Membership};
+use openraft::Membership;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for an announcement, during which the receiver checks whether members have moved.
@@ -38,13 +43,24 @@ const MEMBERS_MAX: usize = 64;
 /// certificate.
 const NAME_LENGTH_MAX: usize = 64;
 
-impl Cluster {
+/// Sends and receives memberships, and follows members that have moved.
+#[derive(Clone)]
+pub struct Gossip {
+    pub local: Arc<LocalNode>,
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub rejoin: Arc<Rejoin>,
+    pub identifier: Identifier,
+}
+
+impl Gossip {
     /// Raft's current membership, with the address at which each member is reached now.
     fn membership_as_reached(&self) -> StoredMembership {
         let metrics = self.consensus.raft.metrics();
         let current = metrics.borrow().membership_config.as_ref().clone();
         let nodes = current.membership().nodes().map(|(node, member)| {
-            let moved = if *node == self.node_id() {
+            let moved = if *node == self.consensus.node_id {
                 Some(self.local.member.clone())
             } else {
                 self.peers.links.moved.now(*node, member)
@@ -60,7 +76,7 @@ impl Cluster {
     }
 
     /// Sends the membership to a member. Returns `false` if it should be sent again.
-    pub(crate) async fn send_membership(&self, node: u64, member: &Member) -> bool {
+    pub async fn send_membership(&self, node: u64, member: &Member) -> bool {
         let gossip = self.membership_as_reached();
         let response = self
             .peers
@@ -80,7 +96,7 @@ impl Cluster {
     }
 
     /// Handles a membership sent by another node.
-    pub(crate) async fn receive_membership(
+    pub async fn receive_membership(
         &self,
         from: Admitted,
         certificate: &str,
@@ -175,7 +191,7 @@ impl Cluster {
             return;
         }
 
-        if node == self.node_id() {
+        if node == self.consensus.node_id {
             // Only other nodes can tell whether the old address still leads here.
             let own = &self.local.member;
             if (&reported.peer_addr, &reported.name) == (&own.peer_addr, &own.name) {
@@ -214,7 +230,7 @@ impl Cluster {
         known: &Member,
         address: &str,
     ) -> Result<Member, MembershipError> {
-        let (identified, _) = self.identify_peer(node, address).await?;
+        let (identified, _) = self.identifier.identify_peer(node, address).await?;
         let reported = identified.member;
         if !is_disk_of(known, &reported) {
             let reason = "its disk is not the one that was admitted".to_owned();
@@ -247,7 +263,7 @@ impl Cluster {
         let mut view = MembersView::of(&self.consensus);
         let known = view.member(node)?.clone();
 
-        if node == self.node_id() {
+        if node == self.consensus.node_id {
             let own = &self.local.member;
             if own.peer_addr != address {
                 return Err(MembershipRefusal::Configured {
@@ -280,8 +296,7 @@ impl Cluster {
             return Err(MembershipRefusal::Rejected(format!(
                 "node {node} has been renamed to {}: only the leader accepts a new name; run the \
                  command at node {}",
-                current.name,
-                self.node_id()
+                current.name, self.consensus.node_id
             ))
             .into());
         }
@@ -290,28 +305,6 @@ impl Cluster {
             self.record_move(node, known, current);
         }
         Ok(())
-    }
-
-    /// As leader, commits the new addresses of members that have moved.
-    pub(super) async fn write_moves(&self) -> Result<(), MembershipError> {
-        let view = MembersView::of(&self.consensus);
-        let is_alone = view.voters.iter().eq([&self.node_id()]);
-        let own_name = &self.local.member.name;
-
-        let moved = view.nodes.iter().filter_map(|(node, known)| {
-            let renamed =
-                (is_alone && *node == self.node_id() && known.name != *own_name).then(|| Member {
-                    name: own_name.clone(),
-                    ..known.clone()
-                });
-            Some((*node, self.peers.links.moved.now(*node, known).or(renamed)?))
-        });
-        let moved: BTreeMap<u64, Member> = moved.collect();
-
-        if moved.is_empty() {
-            return Ok(());
-        }
-        self.agree_members(ChangeMembers::SetNodes(moved)).await
     }
 }
 

@@ -4,15 +4,18 @@
 //! hash, the leader's challenge and its own identity, so one node's proof is useless to another.
 
 use super::{MembershipError, MembershipRefusal};
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
+use crate::local::LocalNode;
 use crate::peer::error::CallError;
-use crate::peer::wire;
+use crate::peer::{Peers, wire};
+use crate::same_network::SameNetwork;
 use crate::types::Member;
 use consigner_base::error::one_line;
 use consigner_rules::network::NetworkSpec;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for a node to identify itself.
@@ -66,11 +69,20 @@ pub(super) fn join_proof(
     hash.finalize().into()
 }
 
-impl Cluster {
+/// Asks a node who it is, and answers that question for this node.
+#[derive(Clone)]
+pub struct Identifier {
+    pub local: Arc<LocalNode>,
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub network: Arc<SameNetwork>,
+}
+
+impl Identifier {
     /// Answers an [`Identify`] request.
-    pub(crate) fn identify_myself(&self, request: Identify) -> Identified {
+    pub fn identify_myself(&self, request: Identify) -> Identified {
         let member = self.local.member.clone();
-        let node = self.node_id();
+        let node = self.consensus.node_id;
         let join_proof = (self.local.join_token)()
             .map(|token_hash| join_proof(&token_hash, &request.challenge, node, &member));
 
@@ -95,7 +107,7 @@ impl Cluster {
         getrandom::fill(&mut request.challenge)
             .map_err(|_| MembershipError::Unavailable("the system has no randomness".to_owned()))?;
 
-        if node == self.node_id() {
+        if node == self.consensus.node_id {
             return Ok((self.identify_myself(request), request));
         }
 
@@ -159,7 +171,7 @@ impl Cluster {
             return Err(wrong_identity(format!(
                 "it is configured for a different network than node {}: {difference}. Give all \
                  nodes the same network, genesis-validators-root and genesis-time",
-                self.node_id()
+                self.consensus.node_id
             ))
             .into());
         }

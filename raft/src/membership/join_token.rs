@@ -1,9 +1,8 @@
 //! Join tokens let one node become a member, once. The cluster keeps only their SHA-256.
 
 use super::identify::{Identified, Identify, join_proof};
-use super::{MembershipError, MembershipRefusal};
+use super::{MembershipChanger, MembershipError, MembershipRefusal};
 use crate::clock;
-use crate::cluster::Cluster;
 use crate::proposals::propose::ProposeError;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
@@ -43,9 +42,8 @@ pub fn join_token_hash(text: &str) -> [u8; 32] {
     Sha256::digest(text.trim().as_bytes()).into()
 }
 
-impl Cluster {
-    /// Creates a token with which node `node`, and no other, may be added once within `lifetime`.
-    /// Fails if the id is used or the lifetime is out of bounds.
+impl MembershipChanger {
+    /// See [`crate::Cluster::join_token_create`].
     pub async fn join_token_create(
         &self,
         node: u64,
@@ -83,7 +81,7 @@ impl Cluster {
         })
     }
 
-    /// Revokes a token. Returns whether the cluster held it.
+    /// See [`crate::Cluster::join_token_revoke`].
     pub async fn join_token_revoke(&self, id: [u8; 8]) -> Result<bool, MembershipError> {
         self.propose_one(proposal::revoke_join_token(id)).await
     }
@@ -99,7 +97,7 @@ impl Cluster {
             return Err(MembershipRefusal::NoToken { node });
         };
 
-        let found = self.read(|state| {
+        let found = self.consensus.read(|state| {
             let matches_proof = |token: &&JoinToken| {
                 join_proof(&token.hash, &request.challenge, node, &identified.member) == proof
             };
@@ -120,7 +118,7 @@ impl Cluster {
 
     /// Commits one command about the membership.
     pub(super) async fn propose_one<T>(&self, proposal: Proposal<T>) -> Result<T, MembershipError> {
-        match self.commit(proposal, PROPOSE_DEADLINE).await {
+        match self.proposer.commit(proposal, PROPOSE_DEADLINE).await {
             Ok(logged) => Ok(logged.answer),
             Err(ProposeError::Rejected(rejection)) => {
                 Err(MembershipRefusal::Rejected(rejection.to_string()).into())

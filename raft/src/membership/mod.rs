@@ -14,9 +14,9 @@ mod catch_up;
 mod change;
 mod error;
 mod finish;
-mod founders;
-mod gossip;
-mod identify;
+pub mod founders;
+pub mod gossip;
+pub mod identify;
 mod join_token;
 mod quorum;
 mod remove;
@@ -34,3 +34,34 @@ pub use request::{AddMember, Change, MembershipChange};
 
 /// The maximum number of voters. Above seven, every signature waits for five disks.
 pub const VOTERS_MAX: usize = 7;
+
+/// Makes membership changes, and manages join tokens. Its methods are in the submodules.
+#[derive(Clone)]
+pub struct MembershipChanger {
+    pub local: Arc<LocalNode>,
+    pub consensus: Consensus,
+    pub proposals: Arc<Proposals>,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub rejoin: Arc<Rejoin>,
+    pub barriers: Barriers,
+    pub reporter: StatusReporter,
+    pub proposer: Proposer,
+    pub handover: Handover,
+    pub identifier: Identifier,
+    pub gossip: Gossip,
+}
+
+use crate::consensus::Consensus;
+use crate::election::transfer::Handover;
+use crate::liveness::Liveness;
+use crate::local::LocalNode;
+use crate::membership::gossip::Gossip;
+use crate::membership::identify::Identifier;
+use crate::peer::Peers;
+use crate::proposals::Proposals;
+use crate::proposals::barrier::Barriers;
+use crate::proposals::propose::Proposer;
+use crate::rejoin::Rejoin;
+use crate::status::StatusReporter;
+use std::sync::Arc;

@@ -1,8 +1,7 @@
 //! Checks that the resulting voters have a live quorum, before every step that changes who votes.
 
 use super::view::list;
-use super::{MembershipError, MembershipRefusal};
-use crate::cluster::Cluster;
+use super::{MembershipChanger, MembershipError, MembershipRefusal};
 use crate::types::{Member, NodeStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -50,7 +49,7 @@ pub(super) fn warning(voters: usize) -> Option<String> {
     })
 }
 
-impl Cluster {
+impl MembershipChanger {
     /// Refuses a step if too few of the resulting voters answer.
     pub(super) async fn check_live_quorum(
         &self,
@@ -86,6 +85,8 @@ impl Cluster {
         node: u64,
         member: &Member,
     ) -> Result<NodeStatus, String> {
-        self.status_within(node, member, STATUS_TIMEOUT).await
+        self.reporter
+            .status_within(node, member, STATUS_TIMEOUT)
+            .await
     }
 }

@@ -1,13 +1,12 @@
 //! Removes a member.
 
-use super::{MembershipError, MembershipRefusal};
-use crate::cluster::Cluster;
+use super::{MembershipChanger, MembershipError, MembershipRefusal};
 use crate::membership::view::MembersView;
 use consigner_rules::command::proposal;
 use openraft::ChangeMembers;
 use std::collections::BTreeSet;
 
-impl Cluster {
+impl MembershipChanger {
     /// Returns a warning if the id could not be retired.
     pub(super) async fn remove_here(&self, node: u64) -> Result<Option<String>, MembershipError> {
         let view = MembersView::of(&self.consensus);
@@ -31,7 +30,7 @@ impl Cluster {
 
         self.check_live_quorum(&remaining_voters, &view.nodes)
             .await?;
-        if node == self.node_id() {
+        if node == self.consensus.node_id {
             return self.step_down().await;
         }
 

@@ -1,7 +1,6 @@
 //! Leader transfer as a membership change.
 
-use super::{MembershipError, MembershipRefusal};
-use crate::cluster::Cluster;
+use super::{MembershipChanger, MembershipError, MembershipRefusal};
 use crate::membership::view::MembersView;
 use consigner_base::error::one_line;
 use std::sync::atomic::Ordering;
@@ -10,7 +9,7 @@ use std::time::Duration;
 /// How long the leadership may take to move.
 const HAND_OVER_DEADLINE: Duration = Duration::from_secs(5);
 
-impl Cluster {
+impl MembershipChanger {
     /// Returns the new leader.
     pub(super) async fn transfer_here(&self, to: Option<u64>) -> Result<u64, MembershipError> {
         let view = MembersView::of(&self.consensus);
@@ -19,7 +18,7 @@ impl Cluster {
             if view.is_learner(to) {
                 return Err(MembershipRefusal::NotVoter { node: to }.into());
             }
-            if to == self.node_id() {
+            if to == self.consensus.node_id {
                 self.liveness
                     .elections
                     .is_wanted
@@ -30,21 +29,22 @@ impl Cluster {
 
         if view.voters.len() < 2 {
             return Err(MembershipRefusal::LastVoter {
-                node: self.node_id(),
+                node: self.consensus.node_id,
             }
             .into());
         }
 
         self.check_live_quorum(&view.voters, &view.nodes).await?;
-        self.transfer_leadership(true, to, HAND_OVER_DEADLINE)
+        self.handover
+            .transfer_leadership(true, to, HAND_OVER_DEADLINE)
             .await
             .map_err(|error| MembershipError::HandOver(one_line(&error)))
     }
 
     /// A leader that is being removed transfers leadership; the change continues at its successor.
     pub(super) async fn step_down<T>(&self) -> Result<T, MembershipError> {
-        let node = self.node_id();
-        let result = self.hand_over(None, HAND_OVER_DEADLINE).await;
+        let node = self.consensus.node_id;
+        let result = self.handover.hand_over(None, HAND_OVER_DEADLINE).await;
         result.map_err(|error| MembershipError::HandOver(one_line(&error)))?;
         Err(MembershipError::NotLeader { node })
     }

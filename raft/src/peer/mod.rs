@@ -20,9 +20,14 @@ pub mod service;
 pub mod tunnel;
 pub mod wire;
 
+use crate::consensus::Consensus;
 use crate::peer::guard::PeerGuard;
+use crate::peer::latency::Work;
 use crate::peer::link::Links;
+use crate::peer::probe::Quality;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Calls to and from the other nodes.
 pub struct Peers {
@@ -30,4 +35,28 @@ pub struct Peers {
     pub links: Arc<Links>,
     /// Checks incoming calls.
     pub guard: PeerGuard,
+}
+
+impl Peers {
+    /// How long the nearest quorum takes to answer, writes to its disks and this one included.
+    pub fn pace(&self, consensus: &Consensus) -> Duration {
+        let latencies = &self.links.latencies;
+        let disk = latencies
+            .usual(consensus.node_id, Work::Write)
+            .unwrap_or_default();
+        let metrics = consensus.raft.metrics();
+        let trip = latencies.to_quorum(&metrics.borrow());
+        trip + disk * 2
+    }
+
+    /// The link to each other member.
+    pub fn link_qualities(&self, consensus: &Consensus) -> BTreeMap<u64, Quality> {
+        let others = consensus
+            .members()
+            .into_keys()
+            .filter(|node| *node != consensus.node_id);
+        others
+            .map(|node| (node, self.links.probes.quality(node)))
+            .collect()
+    }
 }

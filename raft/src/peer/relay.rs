@@ -1,7 +1,9 @@
 //! Accepts and relays tunnels, and lends one to each member that cannot connect to this node.
 
-use crate::cluster::Cluster;
-use crate::peer::wire;
+use crate::consensus::Consensus;
+use crate::liveness::Liveness;
+use crate::peer::{Peers, wire};
+use crate::rejoin::Rejoin;
 use consigner_base::dial;
 use consigner_net::tunnel_behind;
 use http::{HeaderMap, Request, StatusCode};
@@ -25,88 +27,95 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a tunnel waits for the first call of the member that it was lent to.
 const LENT_TUNNEL_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Cluster {
-    /// The members that call this node regularly: voters poll each other, and the leader calls
-    /// everybody.
-    fn callers(&self) -> BTreeSet<u64> {
-        let metrics = self.consensus.raft.metrics();
-        let current = metrics.borrow();
-        let voters: BTreeSet<u64> = current.membership_config.membership().voter_ids().collect();
-        if voters.contains(&current.id) {
-            voters
-        } else {
-            current.current_leader.into_iter().collect()
-        }
+/// The members that call this node regularly: voters poll each other, and the leader calls
+/// everybody.
+fn callers(consensus: &Consensus) -> BTreeSet<u64> {
+    let metrics = consensus.raft.metrics();
+    let current = metrics.borrow();
+    let voters: BTreeSet<u64> = current.membership_config.membership().voter_ids().collect();
+    if voters.contains(&current.id) {
+        voters
+    } else {
+        current.current_leader.into_iter().collect()
     }
+}
 
-    /// Answers a member's CONNECT call; the tunnel is open once the answer is written.
-    pub(crate) async fn take_tunnel(
-        &self,
-        (from, addr): (u64, SocketAddr),
-        headers: &HeaderMap,
-        request: Request<Incoming>,
-    ) -> StatusCode {
-        let links = Arc::clone(&self.peers.links);
-        let to = headers
-            .get(wire::HEADER_TUNNEL)
-            .and_then(|to| to.to_str().ok()?.parse::<u64>().ok());
-        // The original address can be trusted: the relaying member was checked when it connected.
-        let origin = headers
-            .get(wire::HEADER_TUNNEL_FROM)
-            .and_then(|from| from.to_str().ok()?.parse().ok());
-        let addr = origin.unwrap_or(addr);
+/// Answers a member's CONNECT call; the tunnel is open once the answer is written.
+pub async fn take_tunnel(
+    peers: &Peers,
+    (from, addr): (u64, SocketAddr),
+    headers: &HeaderMap,
+    request: Request<Incoming>,
+) -> StatusCode {
+    let links = Arc::clone(&peers.links);
+    let to = headers
+        .get(wire::HEADER_TUNNEL)
+        .and_then(|to| to.to_str().ok()?.parse::<u64>().ok());
+    // The original address can be trusted: the relaying member was checked when it connected.
+    let origin = headers
+        .get(wire::HEADER_TUNNEL_FROM)
+        .and_then(|from| from.to_str().ok()?.parse().ok());
+    let addr = origin.unwrap_or(addr);
 
-        let onward = match to {
-            None => return StatusCode::BAD_REQUEST,
-            Some(to) if to == from || to == self.node_id() => None,
-            Some(to) => {
-                // Relay only to members that are known to answer; the caller must try other routes
-                // itself.
-                let Some(next) = links.connected().into_iter().find(|(id, ..)| *id == to) else {
-                    return StatusCode::SERVICE_UNAVAILABLE;
-                };
-                let Ok(onward) = links.tunnel(next, to, Some(addr)).await else {
-                    return StatusCode::BAD_GATEWAY;
-                };
-                Some(onward)
-            }
-        };
-
-        tokio::spawn(async move {
-            let Ok(mut tunnel) = tunnel_behind(request).await else {
-                return;
+    let onward = match to {
+        None => return StatusCode::BAD_REQUEST,
+        Some(to) if to == from || to == links.me().node_id => None,
+        Some(to) => {
+            // Relay only to members that are known to answer; the caller must try other routes
+            // itself.
+            let Some(next) = links.connected().into_iter().find(|(id, ..)| *id == to) else {
+                return StatusCode::SERVICE_UNAVAILABLE;
             };
-            if let Some(mut onward) = onward {
-                // Errors need no handling: both ends notice when the tunnel closes.
-                drop(tokio::io::copy_bidirectional(&mut tunnel, &mut onward).await);
-            } else if to == Some(from) {
-                links.tunnels.keep(from, tunnel);
-            } else if let Some(tunnel_acceptor) = links.tunnels.tunnel_acceptor.get() {
-                tunnel_acceptor.enter(tunnel, addr, HANDSHAKE);
-            }
-        });
+            let Ok(onward) = links.tunnel(next, to, Some(addr)).await else {
+                return StatusCode::BAD_GATEWAY;
+            };
+            Some(onward)
+        }
+    };
 
-        StatusCode::OK
-    }
+    tokio::spawn(async move {
+        let Ok(mut tunnel) = tunnel_behind(request).await else {
+            return;
+        };
+        if let Some(mut onward) = onward {
+            // Errors need no handling: both ends notice when the tunnel closes.
+            drop(tokio::io::copy_bidirectional(&mut tunnel, &mut onward).await);
+        } else if to == Some(from) {
+            links.tunnels.keep(from, tunnel);
+        } else if let Some(tunnel_acceptor) = links.tunnels.tunnel_acceptor.get() {
+            tunnel_acceptor.enter(tunnel, addr, HANDSHAKE);
+        }
+    });
+
+    StatusCode::OK
+}
+
+/// The handles that [`lend_tunnels`] needs.
+#[derive(Clone)]
+pub struct TunnelLender {
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub rejoin: Arc<Rejoin>,
 }
 
 /// Lends a tunnel to each member that this node can reach but that does not call it, because
 /// something must be keeping that member from connecting.
-pub async fn lend_tunnels(cluster: Cluster) {
+pub async fn lend_tunnels(lender: TunnelLender) {
     let mut lent = BTreeMap::<u64, Instant>::new();
     let mut began = Instant::now();
 
     loop {
         // Silence raises no event, so it must be polled.
         tokio::time::sleep(POLL_INTERVAL).await;
-        cluster.liveness.stability.until_unstable().await;
+        lender.liveness.stability.until_unstable().await;
 
-        let links = &cluster.peers.links;
+        let links = &lender.peers.links;
         let Some(tunnel_acceptor) = links
             .tunnels
             .tunnel_acceptor
             .get()
-            .filter(|_| cluster.rejoin.guard.is_open())
+            .filter(|_| lender.rejoin.guard.is_open())
         else {
             began = Instant::now();
             continue;
@@ -121,12 +130,12 @@ pub async fn lend_tunnels(cluster: Cluster) {
             since.elapsed() < LENT_TUNNEL_TIMEOUT && is_unused(*id, since.elapsed())
         });
 
-        let callers = cluster.callers();
+        let callers = callers(&lender.consensus);
         for (id, member, channel) in links.connected() {
             let silence = links.silence(id).unwrap_or_else(|| began.elapsed());
             if !callers.contains(&id)
                 || lent.contains_key(&id)
-                || silence < SILENCE.max(cluster.liveness.timing.lease / 2)
+                || silence < SILENCE.max(lender.liveness.timing.lease / 2)
             {
                 continue;
             }
@@ -140,7 +149,7 @@ pub async fn lend_tunnels(cluster: Cluster) {
             };
 
             if let Ok(tunnel) = links
-                .tunnel((id, member, channel), cluster.node_id(), None)
+                .tunnel((id, member, channel), lender.consensus.node_id, None)
                 .await
             {
                 tracing::info!(

@@ -1,14 +1,18 @@
 //! Incoming calls of other nodes, whose client certificates the peer listener has verified.
 
 use crate::archive::OutboxTaskError;
+use crate::archive::serve::rows_for_peer;
 use crate::cluster::Cluster;
 use crate::consensus::raft_types::{self, AppendResponse, InstallRequest, VoteRequest};
 use crate::due_floor::FLOOR_IS_DUE;
+use crate::liveness::renewal::pong;
 use crate::peer::clocks::Stamp;
 use crate::peer::guard::Admitted;
 use crate::peer::raft_messages::{self, InstallRejection, Reply};
 use crate::peer::refusal::Refusal;
+use crate::peer::relay::take_tunnel;
 use crate::peer::wire;
+use crate::restore::old_members::restored_here;
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
@@ -85,9 +89,7 @@ impl PeerService {
 
         match self.cluster.peers.guard.admit(name, &headers, wire::TUNNEL) {
             Ok(from) if from.is_member => {
-                self.cluster
-                    .take_tunnel((from.node, addr), &headers, request)
-                    .await
+                take_tunnel(&self.cluster.peers, (from.node, addr), &headers, request).await
             }
             Ok(_) => StatusCode::FORBIDDEN,
             Err(refusal) => self.refused(name, refusal).0,
@@ -198,11 +200,16 @@ impl PeerService {
                     wire::AUTHORIZE => answer(
                         &self
                             .cluster
+                            .parts
+                            .orderer
                             .authorize_forwarded(read(&body)?, headers)
                             .await,
                     ),
                     wire::VOTED => answer(&self.cluster.consensus.voted()),
-                    wire::PING => Ok(codec::encode_named(&self.cluster.pong()).into()),
+                    wire::PING => {
+                        let pong = pong(&self.cluster.consensus, &self.cluster.liveness);
+                        Ok(codec::encode_named(&pong).into())
+                    }
                     // Boxed, so that the frequent calls above do not carry the large futures of the
                     // rare ones.
                     _ => Box::pin(self.answer_rare(name, from, path, body)).await,
@@ -239,6 +246,7 @@ impl PeerService {
         body: Bytes,
     ) -> Result<Bytes, ErrorResponse> {
         let cluster = &self.cluster;
+        let parts = &cluster.parts;
         match path {
             wire::VOTE => {
                 let request: raft_messages::VoteRequest = read(&body)?;
@@ -267,11 +275,15 @@ impl PeerService {
                     .elections
                     .pre_vote(from.node, read(&body).ok()),
             ),
-            wire::GOODBYE => answer(&cluster.peer_said_goodbye(from.node)),
+            wire::GOODBYE => answer(&parts.elector.peer_said_goodbye(from.node)),
             // An older leader does not send whether an operator chose the successor.
-            wire::ELECT => answer(&cluster.stand_for_election(read(&body).unwrap_or(false))),
-            wire::PROPOSE => answer(&cluster.propose_here(read(&body)?).await),
-            wire::BARRIER => answer(&cluster.confirm_together().await),
+            wire::ELECT => answer(
+                &parts
+                    .elector
+                    .stand_for_election(read(&body).unwrap_or(false)),
+            ),
+            wire::PROPOSE => answer(&parts.proposer.propose_here(read(&body)?).await),
+            wire::BARRIER => answer(&parts.barriers.confirm_together().await),
             wire::SETTLE => answer(
                 &cluster
                     .keyring
@@ -279,27 +291,36 @@ impl PeerService {
                     .await,
             ),
             wire::STATUS => {
-                Ok(codec::encode_named(&cluster.status_in(read(&body).unwrap_or(0))).into())
+                Ok(codec::encode_named(&parts.reporter.status_in(read(&body).unwrap_or(0))).into())
             }
             wire::RECORDED => self.recorded(&body).await,
-            wire::HELLO => match cluster.greet(from, read(&body)?).await {
+            wire::HELLO => match parts.greeter.greet(from, read(&body)?).await {
                 Ok(response) => answer(&response),
                 Err(refusal) => Err(self.refused(name, refusal)),
             },
-            wire::MEMBERS => match cluster.receive_membership(from, name, read(&body)?).await {
+            wire::MEMBERS => match parts
+                .gossip
+                .receive_membership(from, name, read(&body)?)
+                .await
+            {
                 Ok(()) => answer(&()),
                 Err(refusal) => Err(self.refused(name, refusal)),
             },
-            wire::HOLDINGS => answer(&cluster.holdings()),
-            wire::FLOOR_DUE => answer(&(from.is_member && cluster.take_floor(read(&body)?).await)),
-            wire::KEYHOLDER if from.is_member => {
-                answer(&cluster.answer_for_keyholder(from.node, read(&body)?).await)
+            wire::HOLDINGS => answer(&parts.greeter.holdings()),
+            wire::FLOOR_DUE => {
+                answer(&(from.is_member && parts.floor_keeper.take_floor(read(&body)?).await))
             }
+            wire::KEYHOLDER if from.is_member => answer(
+                &cluster
+                    .keyring
+                    .answer_for_keyholder(from.node, read(&body)?)
+                    .await,
+            ),
             wire::AUDIT_SEARCH if from.is_member => {
-                answer(&cluster.search_audit_here(read(&body)?).await)
+                answer(&parts.audit_search.search_audit_here(read(&body)?).await)
             }
             wire::WHO => answer(&()),
-            wire::RESTORED => match cluster.restored_here().await {
+            wire::RESTORED => match restored_here(&cluster.storage).await {
                 Ok(restored) => answer(&restored),
                 Err(error) => Err(ErrorResponse(
                     StatusCode::INTERNAL_SERVER_ERROR,
@@ -307,7 +328,7 @@ impl PeerService {
                 )),
             },
             wire::IDENTIFY => self.identify(&body).await,
-            wire::MEMBERSHIP => answer(&cluster.change_here(read(&body)?).await),
+            wire::MEMBERSHIP => answer(&parts.changer.change_here(read(&body)?).await),
             _ => Err(ErrorResponse(
                 StatusCode::NOT_FOUND,
                 format!("no such call: {path}"),
@@ -330,7 +351,7 @@ impl PeerService {
             return Err(ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
 
-        if !self.cluster.knows_of_floor(candidate) {
+        if !self.cluster.parts.floor_keeper.knows_of_floor(candidate) {
             return Err(ErrorResponse(
                 StatusCode::SERVICE_UNAVAILABLE,
                 FLOOR_IS_DUE.to_owned(),
@@ -396,10 +417,10 @@ impl PeerService {
 
     /// Runs on a blocking thread, because it reads the join token from its file.
     async fn identify(&self, body: &Bytes) -> Result<Bytes, ErrorResponse> {
-        let cluster = self.cluster.clone();
+        let identifier = self.cluster.parts.identifier.clone();
         let request = read(body)?;
         let identified =
-            tokio::task::spawn_blocking(move || cluster.identify_myself(request)).await;
+            tokio::task::spawn_blocking(move || identifier.identify_myself(request)).await;
 
         let failed = |_| {
             ErrorResponse(
@@ -423,11 +444,14 @@ impl PeerService {
         };
 
         answer(
-            &self
-                .cluster
-                .rows_for_peer(read(body)?)
-                .await
-                .map_err(failed)?,
+            &rows_for_peer(
+                &self.cluster.consensus,
+                &self.cluster.outbox,
+                &self.cluster.storage,
+                read(body)?,
+            )
+            .await
+            .map_err(failed)?,
         )
     }
 

@@ -1,17 +1,22 @@
 //! Obtains the verdicts on sign requests, locally or from the leader. Permits are minted only in
 //! [`crate::cluster`].
 
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
+use crate::disk::guard::DiskGuard;
+use crate::liveness::Liveness;
+use crate::peer::Peers;
 use crate::peer::latency::Work;
 use crate::peer::wire::{self, Failure};
 use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, Routing};
 use crate::proposals::batcher::name_bytes_max;
-use crate::proposals::screen::{Progress, Screened};
-use crate::proposals::trace;
+use crate::proposals::order::Orderer;
+use crate::proposals::screen::{Progress, Screened, Screener};
+use crate::proposals::{Proposals, trace};
 use crate::types::{Leadership, Logged};
 use consigner_base::trace::{Kind, Span};
 use consigner_rules::primitives::RequestId;
 use consigner_rules::{Ruling, SignIntent, SignRequest, Verdict};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -54,9 +59,20 @@ const PEER_CHARS_MAX: usize = 128;
 
 const NO_LEADER: &str = "no leader is known";
 
-impl Cluster {
+/// Takes sign requests from their arrival to their verdicts.
+pub struct Authorizer {
+    pub consensus: Consensus,
+    pub proposals: Arc<Proposals>,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub disk: Arc<DiskGuard>,
+    pub screener: Screener,
+    pub orderer: Orderer,
+}
+
+impl Authorizer {
     /// Does all the work of `authorize` except minting the permits.
-    pub(crate) async fn obtain_authorizations(
+    pub async fn obtain_authorizations(
         &self,
         group: RequestGroup<'_>,
     ) -> impl Iterator<Item = Result<Authorization, AuthorizeError>> + use<> {
@@ -64,9 +80,12 @@ impl Cluster {
         // because of that.
         let deadline = Instant::now()
             + self.liveness.timing.leader_wait
-            + (self.pace() * 2).min(DISTANCE_ALLOWANCE_MAX);
+            + (self.peers.pace(&self.consensus) * 2).min(DISTANCE_ALLOWANCE_MAX);
 
-        let mut screened = self.screen(group.requests, group.admit, deadline).await;
+        let mut screened = self
+            .screener
+            .screen(group.requests, group.admit, deadline)
+            .await;
         if screened.progress.iter().any(Progress::is_open)
             && let Err(error) = self.agree(group, &mut screened, deadline).await
         {
@@ -91,7 +110,7 @@ impl Cluster {
         screened: &mut Screened,
         deadline: Instant,
     ) -> Result<(), AuthorizeError> {
-        self.takes_proposals()?;
+        self.disk.takes_proposals()?;
 
         let mut last_reason = None;
         let mut min_timeout = self.liveness.timing.forward_try;
@@ -145,7 +164,7 @@ impl Cluster {
 
             last_reason = Some(reason);
             self.pause_for_leader(&mut leader).await;
-            self.readmit(group.requests, group.admit, screened);
+            self.screener.readmit(group.requests, group.admit, screened);
         }
 
         Ok(())
@@ -159,13 +178,13 @@ impl Cluster {
         min_timeout: Duration,
         remaining: Duration,
     ) -> Result<Option<Result<wire::Authorized, Failure>>, AuthorizeError> {
-        if self.accepts_intents() {
-            let record =
-                Span::child("record", Kind::Internal).around(self.submit(intents), trace::tried);
+        if self.orderer.accepts_intents() {
+            let record = Span::child("record", Kind::Internal)
+                .around(self.orderer.submit(intents), trace::tried);
             return Ok(tokio::time::timeout(remaining, record).await.ok());
         }
 
-        let Leadership::Other { id, member } = self.leadership() else {
+        let Leadership::Other { id, member } = self.liveness.leadership(&self.consensus) else {
             return Ok(Some(Err(Failure::Unreachable(NO_LEADER.to_owned()))));
         };
         if routing == Routing::Redirect && !member.api_url.is_empty() && self.can_redirect_to(id) {
@@ -216,8 +235,10 @@ impl Cluster {
     /// Waits until this node has applied the given policy version. Returns whether it did in time.
     async fn await_policy(&self, version: u64, deadline: Instant) -> bool {
         let mut applied = self.consensus.applied.watch_index();
-        let caught_up =
-            applied.wait_for(|_| self.read(|state| state.cluster().policy_version >= version));
+        let caught_up = applied.wait_for(|_| {
+            self.consensus
+                .read(|state| state.cluster().policy_version >= version)
+        });
         tokio::time::timeout_at(deadline, caught_up)
             .await
             .is_ok_and(|caught_up| caught_up.is_ok())
@@ -239,7 +260,7 @@ impl Cluster {
             Some(SignIntent {
                 // The request id need not be secret or unique, because a verdict must also match
                 // the key, the duty and the root.
-                request_id: RequestId::new(self.node_id(), fastrand::u64(..).to_be_bytes()),
+                request_id: RequestId::new(self.consensus.node_id, fastrand::u64(..).to_be_bytes()),
                 public_key: request.public_key,
                 duty: *duty,
                 signing_root: request.signing_root,

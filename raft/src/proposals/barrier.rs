@@ -1,14 +1,18 @@
 //! Read barriers: waiting until this node has applied everything that the leader had committed.
 
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
+use crate::liveness::Liveness;
+use crate::peer::Peers;
 use crate::peer::latency::Work;
 use crate::peer::wire::{self, Failure, Voted};
+use crate::proposals::Proposals;
 use crate::types::{Leadership, Unavailable};
 use consigner_base::error::one_line;
 use consigner_safety::quorum::is_quorum;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -18,23 +22,28 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-impl Cluster {
-    /// Returns once this node has applied everything that was committed when it was called. Fails
-    /// if no leader confirms, or this node does not catch up, within the deadline.
+/// Learns the commit index from a leader that a quorum has confirmed.
+#[derive(Clone)]
+pub struct Barriers {
+    pub consensus: Consensus,
+    pub proposals: Arc<Proposals>,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+}
+
+impl Barriers {
+    /// See [`crate::Cluster::barrier`].
     pub async fn barrier(&self, deadline: Duration) -> Result<(), Unavailable> {
         self.barrier_index(Instant::now() + deadline)
             .await
             .map(drop)
     }
 
-    /// Like [`Cluster::barrier`]; returns the index that was waited for.
+    /// Like [`Self::barrier`]; returns the index that was waited for.
     ///
     /// Callers that arrive while a request is in flight share the next one. Every sign request for
     /// an unknown key comes here, and must not cost a quorum round of its own.
-    pub(crate) async fn barrier_index(
-        &self,
-        deadline: Instant,
-    ) -> Result<Option<u64>, Unavailable> {
+    pub async fn barrier_index(&self, deadline: Instant) -> Result<Option<u64>, Unavailable> {
         loop {
             // Boxed, because this large future would otherwise inflate every sign request, though
             // few get here.
@@ -61,7 +70,7 @@ impl Cluster {
 
     /// One attempt to get the commit index from the leader, bounded by [`BARRIER_TIMEOUT`].
     async fn ask_commit_index(&self) -> Result<Option<u64>, String> {
-        match self.leadership() {
+        match self.liveness.leadership(&self.consensus) {
             Leadership::This => self
                 .confirm_together()
                 .await
@@ -83,14 +92,14 @@ impl Cluster {
         }
     }
 
-    /// Like [`Cluster::confirm_commit_index`], but shared among concurrent callers, local and
+    /// Like [`Self::confirm_commit_index`], but shared among concurrent callers, local and
     /// remote.
-    pub(crate) async fn confirm_together(&self) -> Result<Option<u64>, Failure> {
+    pub async fn confirm_together(&self) -> Result<Option<u64>, Failure> {
         if self.liveness.elections.lacks_quorum() {
             // Confirming sends appends, which the voters take as heartbeats. That would keep them
             // from electing another leader.
             return Err(Failure::NotLeader {
-                node: self.node_id(),
+                node: self.consensus.node_id,
             });
         }
 
@@ -104,27 +113,27 @@ impl Cluster {
     }
 
     /// The leader's commit index, confirmed by a quorum after the call.
-    pub(crate) async fn confirm_commit_index(&self) -> Result<Option<u64>, Failure> {
+    pub async fn confirm_commit_index(&self) -> Result<Option<u64>, Failure> {
         if self.liveness.elections.is_handing_over() {
             // Confirming sends appends, which would renew the voters' leases for this leader during
             // the transfer.
             return Err(Failure::NotLeader {
-                node: self.node_id(),
+                node: self.consensus.node_id,
             });
         }
 
         match self.consensus.raft.get_read_log_id().await {
             Ok((read, _)) => Ok(read.map(|read| read.index)),
             Err(_) => Err(Failure::NotLeader {
-                node: self.node_id(),
+                node: self.consensus.node_id,
             }),
         }
     }
 
-    /// Like [`Cluster::confirm_commit_index`], but only asks the voters for their current votes, so
+    /// Like [`Self::confirm_commit_index`], but only asks the voters for their current votes, so
     /// it waits for no disk write. As long as a quorum has not voted for a newer leader, no newer
     /// leader can have committed anything.
-    pub(crate) async fn confirm_by_votes(&self) -> Option<Option<u64>> {
+    pub async fn confirm_by_votes(&self) -> Option<Option<u64>> {
         let metrics = self.consensus.raft.metrics().borrow().clone();
         let own_id = metrics.id;
         let vote = metrics.vote;

@@ -2,14 +2,14 @@
 
 pub mod authorization;
 pub mod authorize;
-mod barrier;
+pub mod barrier;
 pub mod batcher;
 mod entry_time;
 pub mod forward;
 pub mod order;
 pub mod propose;
 pub mod rules_version;
-mod screen;
+pub mod screen;
 pub mod single_flight;
 pub mod trace;
 

@@ -2,20 +2,33 @@
 //! returns their verdicts.
 
 use crate::clock;
-use crate::cluster::Cluster;
-use crate::due_floor::FLOOR_IS_DUE;
+use crate::consensus::Consensus;
+use crate::disk::guard::DiskGuard;
+use crate::due_floor::{DueFloor, FLOOR_IS_DUE};
+use crate::liveness::Liveness;
 use crate::liveness::lease::Lease;
 use crate::peer::wire::{self, Failure};
 use crate::proposals::batcher::{Agreed, Batcher, Size};
-use crate::proposals::trace;
+use crate::proposals::{Proposals, trace};
 use crate::types::Logged;
 use consigner_base::trace::Span;
 use consigner_rules::{Command, Outcome, SignIntent};
 use http::HeaderMap;
 use openraft::ServerState;
 use std::mem::discriminant;
+use std::sync::Arc;
 
-impl Cluster {
+/// Puts intents into the log while this node leads.
+#[derive(Clone)]
+pub struct Orderer {
+    pub consensus: Consensus,
+    pub proposals: Arc<Proposals>,
+    pub liveness: Arc<Liveness>,
+    pub floor: Arc<DueFloor>,
+    pub disk: Arc<DiskGuard>,
+}
+
+impl Orderer {
     /// Submits intents to the local batcher as one entry. Only useful on the leader.
     pub(super) async fn submit(
         &self,
@@ -29,7 +42,7 @@ impl Cluster {
         let Logged { index, answer } = order(
             &self.proposals.batcher,
             &self.liveness.lease,
-            self.node_id(),
+            self.consensus.node_id,
             intents,
         )
         .await?;
@@ -46,7 +59,7 @@ impl Cluster {
     }
 
     /// Answers a follower's intents, in order.
-    pub(crate) async fn authorize_forwarded(
+    pub async fn authorize_forwarded(
         &self,
         intents: wire::Authorize,
         headers: &HeaderMap,
@@ -54,7 +67,7 @@ impl Cluster {
         if !self.accepts_intents() {
             return vec![
                 Err(Failure::NotLeader {
-                    node: self.node_id()
+                    node: self.consensus.node_id
                 });
                 intents.len()
             ];

@@ -1,12 +1,18 @@
 //! Proposes commands from any node and waits for their outcomes.
 
 use crate::clock;
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
+use crate::disk::guard::DiskGuard;
+use crate::liveness::Liveness;
+use crate::peer::Peers;
 use crate::peer::wire::{self, Failure};
+use crate::proposals::Proposals;
+use crate::status::StatusReporter;
 use crate::types::{Leadership, Logged, Unavailable};
 use consigner_base::error::one_line;
 use consigner_rules::command::{COMMAND_BYTES_MAX, Proposal, Rejection};
 use consigner_rules::{Command, Outcome, codec};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -37,8 +43,8 @@ pub enum ProposeError {
         /// Ids of the members that do not support the needed version, or that did not answer.
         waiting_for: Vec<u64>,
     },
-    /// The command was committed and changed nothing. Only [`Cluster::commit`] reports this as an
-    /// error.
+    /// The command was committed and changed nothing. Only [`crate::Cluster::commit`] reports this
+    /// as an error.
     #[error(transparent)]
     Rejected(Rejection),
 }
@@ -92,8 +98,19 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-impl Cluster {
-    /// Proposes one command from any node and waits for its answer.
+/// Gets commands into the log, through the leader if that is another node.
+#[derive(Clone)]
+pub struct Proposer {
+    pub consensus: Consensus,
+    pub proposals: Arc<Proposals>,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub disk: Arc<DiskGuard>,
+    pub reporter: StatusReporter,
+}
+
+impl Proposer {
+    /// See [`crate::Cluster::commit`].
     pub async fn commit<T>(
         &self,
         proposal: Proposal<T>,
@@ -107,8 +124,7 @@ impl Cluster {
         })
     }
 
-    /// Proposes commands from any node and waits for the answer to each, in order. After an error,
-    /// some of them may have been committed.
+    /// See [`crate::Cluster::commit_all`].
     pub async fn commit_all<T>(
         &self,
         proposals: Vec<Proposal<T>>,
@@ -135,11 +151,7 @@ impl Cluster {
         Ok(answers)
     }
 
-    /// Proposes commands from any node (forwarded to the leader) and waits for their outcomes, in
-    /// order.
-    ///
-    /// # Errors
-    /// [`ProposeError`]; some of the commands may have been committed.
+    /// See [`crate::Cluster::propose`].
     pub async fn propose(
         &self,
         commands: Vec<Command>,
@@ -149,10 +161,7 @@ impl Cluster {
         Ok(outcomes.into_iter().map(|logged| logged.answer).collect())
     }
 
-    /// Like [`Cluster::propose`], but also returns the log index of each outcome.
-    ///
-    /// # Errors
-    /// [`ProposeError`]; some of the commands may have been committed.
+    /// See [`crate::Cluster::propose_logged`].
     pub async fn propose_logged(
         &self,
         commands: Vec<Command>,
@@ -190,12 +199,12 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<Vec<Logged<Outcome>>, ProposeError> {
         if !commands.iter().all(drains_the_outbox) {
-            self.takes_proposals()?;
+            self.disk.takes_proposals()?;
         }
 
         loop {
             let remaining = deadline.saturating_duration_since(Instant::now());
-            let results: wire::Proposed = match self.leadership() {
+            let results: wire::Proposed = match self.liveness.leadership(&self.consensus) {
                 Leadership::This => {
                     match tokio::time::timeout(remaining, self.propose_here(commands.clone())).await
                     {
@@ -253,10 +262,10 @@ impl Cluster {
     }
 
     /// Proposes the commands, in order, on this node. Fails unless it is the leader.
-    pub(crate) async fn propose_here(&self, commands: wire::Propose) -> wire::Proposed {
-        if self.leadership() != Leadership::This {
+    pub async fn propose_here(&self, commands: wire::Propose) -> wire::Proposed {
+        if self.liveness.leadership(&self.consensus) != Leadership::This {
             return vec![Err(Failure::NotLeader {
-                node: self.node_id(),
+                node: self.consensus.node_id,
             })];
         }
         if self.disk.is_starved() {
@@ -266,7 +275,7 @@ impl Cluster {
             return vec![Err(failure)];
         }
 
-        let applied = self.applied_index();
+        let applied = self.consensus.applied_index();
         if commands
             .iter()
             .any(|command| marks_beyond(command, applied))

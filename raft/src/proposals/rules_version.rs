@@ -1,8 +1,7 @@
 //! Rolling upgrades: the rules version is raised once every member knows it, and is never lowered.
 
-use crate::cluster::Cluster;
 use crate::peer::wire::Failure;
-use crate::proposals::propose::ProposeError;
+use crate::proposals::propose::{ProposeError, Proposer};
 use crate::types::{Leadership, NodeStatus};
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
@@ -28,12 +27,12 @@ const RULES_IF_UNREPORTED: u32 = 1;
 
 /// While this node leads, raises the rules version as far as all members support, and sets the
 /// instance id once the rules version allows that. Runs until it is cancelled.
-pub async fn raise_rules(cluster: Cluster) {
+pub async fn raise_rules(proposer: Proposer) {
     // Start as soon as the cluster is initialised: until it has an instance id, it cannot be
     // distinguished from another cluster with the same keys.
-    let mut applied = cluster.consensus.applied.watch_index();
+    let mut applied = proposer.consensus.applied.watch_index();
     if applied
-        .wait_for(|_| cluster.read(|state| state.identity().is_some()))
+        .wait_for(|_| proposer.consensus.read(|state| state.identity().is_some()))
         .await
         .is_err()
     {
@@ -43,8 +42,8 @@ pub async fn raise_rules(cluster: Cluster) {
 
     let mut pauses = POLL_BACKOFF;
     loop {
-        if cluster.leadership() == Leadership::This {
-            raise_as_leader(&cluster).await;
+        if proposer.liveness.leadership(&proposer.consensus) == Leadership::This {
+            raise_as_leader(&proposer).await;
         }
 
         // A member's upgrade raises no event here, so the leader must ask again.
@@ -52,23 +51,23 @@ pub async fn raise_rules(cluster: Cluster) {
     }
 }
 
-async fn raise_as_leader(cluster: &Cluster) {
-    let current = cluster.read(|state| state.rules_version());
+async fn raise_as_leader(proposer: &Proposer) {
+    let current = proposer.consensus.read(|state| state.rules_version());
     if current < supported_rules() {
-        let known = known_to_all(&cluster.rules_known().await);
+        let known = known_to_all(&proposer.rules_known().await);
         if let Some(version) = known.filter(|known| *known > current) {
-            raise(cluster, version.min(supported_rules())).await;
+            raise(proposer, version.min(supported_rules())).await;
         }
     }
 
-    if cluster.read(|state| state.instance().is_none()) {
-        name_instance(cluster).await;
+    if proposer.consensus.read(|state| state.instance().is_none()) {
+        name_instance(proposer).await;
     }
 }
 
 /// Sets a random instance id. A restored cluster gets a new one too; it does not inherit the
 /// backup's.
-async fn name_instance(cluster: &Cluster) {
+async fn name_instance(proposer: &Proposer) {
     let mut random = [0; InstanceId::LENGTH];
     if let Err(error) = getrandom::fill(&mut random) {
         tracing::warn!(%error, "the cluster has no instance id yet: the system has no randomness");
@@ -76,11 +75,11 @@ async fn name_instance(cluster: &Cluster) {
     }
 
     let command = Command::SetInstance(InstanceId(random));
-    if cluster.read(|state| state.rules_version()) < command.rules_needed() {
+    if proposer.consensus.read(|state| state.rules_version()) < command.rules_needed() {
         return;
     }
 
-    if let Err(error) = cluster.propose(vec![command], RAISE_DEADLINE).await {
+    if let Err(error) = proposer.propose(vec![command], RAISE_DEADLINE).await {
         tracing::info!(
             error = one_line(&error),
             "the cluster has no instance id yet"
@@ -88,8 +87,8 @@ async fn name_instance(cluster: &Cluster) {
     }
 }
 
-async fn raise(cluster: &Cluster, version: u32) {
-    match cluster
+async fn raise(proposer: &Proposer, version: u32) {
+    match proposer
         .propose(vec![Command::RaiseRules { version }], RAISE_DEADLINE)
         .await
     {
@@ -134,23 +133,23 @@ fn needed_by(commands: &[Command]) -> u32 {
         .unwrap_or(0)
 }
 
-impl Cluster {
-    /// Ids of the members that do not support the given rules version, or that do not answer.
+impl Proposer {
+    /// See [`crate::Cluster::members_lacking_rules`].
     pub async fn members_lacking_rules(&self, needed: u32) -> Vec<u64> {
         lacking(&self.rules_known().await, needed)
     }
 
-    /// Whether commands that need this rules version can be proposed: the cluster already uses it,
-    /// or is about to because all members support it.
+    /// See [`crate::Cluster::supports_rules`].
     pub async fn supports_rules(&self, needed: u32) -> bool {
-        self.read(|state| state.rules_version()) >= needed
+        self.consensus.read(|state| state.rules_version()) >= needed
             || self.members_lacking_rules(needed).await.is_empty()
     }
 
     /// Asks every member, including learners, for the newest rules version that it supports.
     async fn rules_known(&self) -> MemberRules {
         let known = |status: NodeStatus| status.rules_max.max(RULES_IF_UNREPORTED);
-        self.cluster_status()
+        self.reporter
+            .cluster_status()
             .await
             .into_iter()
             .map(|(id, status)| (id, status.ok().map(known)))
@@ -158,17 +157,17 @@ impl Cluster {
     }
 
     /// Waits until the cluster's rules version is high enough for these commands.
-    pub(crate) async fn await_rules_for(
+    pub async fn await_rules_for(
         &self,
         commands: &[Command],
         deadline: Instant,
     ) -> Result<(), ProposeError> {
         let needed = needed_by(commands);
-        let current = || self.read(|state| state.rules_version());
+        let current = || self.consensus.read(|state| state.rules_version());
 
         // An uninitialised cluster cannot raise its rules version, so do not wait. The command will
         // be rejected because the cluster has no identity.
-        if current() >= needed || self.read(|state| state.identity().is_none()) {
+        if current() >= needed || self.consensus.read(|state| state.identity().is_none()) {
             return Ok(());
         }
 
@@ -192,8 +191,8 @@ impl Cluster {
 
     /// Refuses commands that a member may be unable to decode, and any raise to a rules version
     /// that this node does not support, since applying that would stop the node.
-    pub(crate) fn check_rules_of(&self, commands: &[Command]) -> Result<(), Failure> {
-        let current = self.read(|state| state.rules_version());
+    pub fn check_rules_of(&self, commands: &[Command]) -> Result<(), Failure> {
+        let current = self.consensus.read(|state| state.rules_version());
         let needed = needed_by(commands);
         if needed > current {
             return Err(Failure::NeedsRules { needed, current });

@@ -1,12 +1,16 @@
 //! The checks that a node makes on sign requests before it uses the log: policy, key and chain, all
 //! in one read of the state.
 
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
+use crate::liveness::Liveness;
 use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, awaited_resume};
+use crate::proposals::barrier::Barriers;
+use crate::same_network::SameNetwork;
 use crate::types::Unavailable;
 use consigner_rules::message::SignPath;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{SignRequest, State};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// How far a request has come.
@@ -63,7 +67,15 @@ impl Screened {
     }
 }
 
-impl Cluster {
+/// Answers the sign requests that need no verdict, and admits the others.
+pub struct Screener {
+    pub consensus: Consensus,
+    pub liveness: Arc<Liveness>,
+    pub network: Arc<SameNetwork>,
+    pub barriers: Barriers,
+}
+
+impl Screener {
     /// Checks the requests against the state. If an answer needs the lease or a barrier, waits for
     /// it once for all requests, and checks again.
     pub(super) async fn screen(
@@ -76,8 +88,8 @@ impl Cluster {
         let mut barrier_result = None;
         loop {
             let has_lease = self.liveness.lease.is_alive();
-            let network_check = self.signs_for_its_network();
-            let mut screened = self.read(|state| {
+            let network_check = self.network.signs_for_its_network(&self.consensus);
+            let mut screened = self.consensus.read(|state| {
                 let screen_one = |request| {
                     screen_request(state, request, admit, &network_check)
                         .unwrap_or_else(|denial| Progress::Done(Err(denial)))
@@ -105,7 +117,8 @@ impl Cluster {
                 && screened.progress.iter().any(Progress::needs_barrier)
             {
                 barrier_result = Some(
-                    self.barrier(wait_deadline.saturating_duration_since(Instant::now()))
+                    self.barriers
+                        .barrier(wait_deadline.saturating_duration_since(Instant::now()))
                         .await,
                 );
             } else {
@@ -128,7 +141,7 @@ impl Cluster {
         admit: Admit<'_>,
         screened: &mut Screened,
     ) {
-        self.read(|state| {
+        self.consensus.read(|state| {
             screened.policy_version = state.cluster().policy_version;
             for (request, progress) in requests.iter().zip(&mut screened.progress) {
                 if progress.is_open()

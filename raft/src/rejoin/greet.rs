@@ -1,24 +1,33 @@
 //! The answering side of the join handshake: decides whether to admit a peer that has just started.
 
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
+use crate::due_floor::DueFloor;
+use crate::peer::Peers;
 use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire::{self, Hello, LogStatusReply, RejoinResponse, Welcome};
+use crate::rejoin::Rejoin;
 use crate::rejoin::handshake::{HELLO_DEADLINE, SERVING_BOOT_TIMEOUT};
 use crate::rejoin::incarnations::{BootOrder, BootRefusal};
 use crate::types::Member;
 use consigner_base::time::now_ms;
 use consigner_net::ChannelError;
 use consigner_storage::LogPosition;
+use std::sync::Arc;
 
-impl Cluster {
+/// Answers the calls of peers that have just started.
+#[derive(Clone)]
+pub struct Greeter {
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub rejoin: Arc<Rejoin>,
+    pub floor: Arc<DueFloor>,
+}
+
+impl Greeter {
     /// Answers a node that asks to be admitted.
-    pub(crate) async fn greet(
-        &self,
-        from: Admitted,
-        hello: Hello,
-    ) -> Result<RejoinResponse, Refusal> {
+    pub async fn greet(&self, from: Admitted, hello: Hello) -> Result<RejoinResponse, Refusal> {
         let node = from.node;
         // A node without a membership has no grounds to refuse, and nothing to store.
         let Some(member) = self.peers.guard.member(node) else {
@@ -33,7 +42,7 @@ impl Cluster {
 
         // Check the log position even if this boot is already known: this node may have learned of
         // the boot from a member that knew of fewer acknowledgements.
-        let recorded_position = self.read(|state| state.position_of(node));
+        let recorded_position = self.consensus.read(|state| state.position_of(node));
         let minimum = self
             .rejoin
             .acked
@@ -87,7 +96,7 @@ impl Cluster {
             };
         }
 
-        let incarnations = std::sync::Arc::clone(&self.rejoin.incarnations);
+        let incarnations = Arc::clone(&self.rejoin.incarnations);
         let boot = from.boot;
         let stored = tokio::task::spawn_blocking(move || {
             incarnations.let_in(node, &boot, &member.incarnation)
@@ -142,7 +151,7 @@ impl Cluster {
     }
 
     /// This node's log status, for a peer that is rejoining.
-    pub(crate) fn holdings(&self) -> LogStatusReply {
+    pub fn holdings(&self) -> LogStatusReply {
         let is_floor_due = self.floor.is_due();
         let is_complete =
             self.rejoin.guard.is_open() && !is_floor_due && self.rejoin.completeness.is_complete();

@@ -4,11 +4,20 @@
 use super::quorum::RejoinQuorum;
 use super::wait_reason::wait_reason;
 use crate::clock;
-use crate::cluster::Cluster;
-use crate::consensus::log_store;
+use crate::consensus::{Consensus, log_store};
+use crate::due_floor::DueFloor;
+use crate::due_floor::raise::FloorKeeper;
+use crate::liveness::Liveness;
+use crate::local::LocalNode;
+use crate::membership::gossip::Gossip;
+use crate::peer::Peers;
 use crate::peer::error::CallError;
 use crate::peer::wire::{self, Hello, RejoinResponse, Welcome};
+use crate::rejoin::Rejoin;
 use crate::rejoin::guard::{AcceptRestartError, MembershipClaim};
+use crate::same_network::compare::NetworkWatch;
+use crate::status::StatusReporter;
+use crate::tasks::Tasks;
 use crate::types::{Election, Member};
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
@@ -21,6 +30,7 @@ use consigner_safety::admission::handshake::{
 use consigner_storage::Boot;
 use http::StatusCode;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for a hello, which includes a check of the caller's address and a disk write. The
@@ -47,34 +57,50 @@ const SOLE_VOTER_DELAY: Duration = Duration::from_millis(500);
 /// How long a sole voter waits for silent learners: one of them may have become a voter.
 const LEARNERS_WAIT: Duration = Duration::from_secs(5);
 
+/// Gets this node admitted after a start.
+#[derive(Clone)]
+pub struct Rejoiner {
+    pub local: Arc<LocalNode>,
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub rejoin: Arc<Rejoin>,
+    pub floor: Arc<DueFloor>,
+    pub tasks: Arc<Tasks>,
+    pub reporter: StatusReporter,
+    pub network_watch: NetworkWatch,
+    pub floor_keeper: FloorKeeper,
+    pub gossip: Gossip,
+}
+
 /// Asks to be admitted, then keeps announcing this boot to members that were away. Runs until it
 /// is cancelled.
-pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
-    cluster.compare_network_at_start().await;
+pub async fn run_handshake(rejoiner: Rejoiner, rejoin_quorum: RejoinQuorum) {
+    rejoiner.network_watch.compare_network_at_start().await;
 
-    let mut handshake = Handshake::new(cluster.node_id(), cluster.floor.is_due());
-    if !cluster.rejoin.guard.is_open() {
+    let mut handshake = Handshake::new(rejoiner.consensus.node_id, rejoiner.floor.is_due());
+    if !rejoiner.rejoin.guard.is_open() {
         // A sole voter is a quorum by itself, so no other voter can vouch for its disk.
         if rejoin_quorum.is_enough(&BTreeSet::new()) {
             tokio::time::sleep(SOLE_VOTER_DELAY).await;
-            if cluster.nobody_objects(&rejoin_quorum).await && cluster.is_alone().await {
-                cluster.rejoin.guard.open(None);
+            if rejoiner.nobody_objects(&rejoin_quorum).await && rejoiner.is_alone().await {
+                rejoiner.rejoin.guard.open(None);
             }
         } else {
-            cluster
+            rejoiner
                 .await_admission(&mut handshake, &rejoin_quorum)
                 .await;
         }
 
-        if cluster.rejoin.guard.is_open() {
-            cluster.entered();
+        if rejoiner.rejoin.guard.is_open() {
+            rejoiner.entered();
         }
     }
 
-    cluster.keep_announcing(&mut handshake).await;
+    rejoiner.keep_announcing(&mut handshake).await;
 }
 
-impl Cluster {
+impl Rejoiner {
     /// Returns when the members or the operator have opened the rejoin guard, or it is closed for
     /// good.
     async fn await_admission(&self, handshake: &mut Handshake, rejoin_quorum: &RejoinQuorum) {
@@ -189,15 +215,19 @@ impl Cluster {
         rejoin_quorum: &RejoinQuorum,
         eligible: &BTreeSet<u64>,
     ) -> bool {
-        if !self.demand_floor().await {
+        if !self.floor_keeper.demand_floor().await {
             return false;
         }
 
         let members = rejoin_quorum
             .others()
             .filter(|(id, _)| eligible.contains(id));
-        let announced = members
-            .map(|(id, member)| async move { self.announce_floor(id, member).await.then_some(id) });
+        let announced = members.map(|(id, member)| async move {
+            self.floor_keeper
+                .announce_floor(id, member)
+                .await
+                .then_some(id)
+        });
         let announced = futures::future::join_all(announced)
             .await
             .into_iter()
@@ -238,6 +268,7 @@ impl Cluster {
                 ..
             }) => {
                 let status = self
+                    .reporter
                     .status_within(node, member, HELLO_DEADLINE)
                     .await
                     .ok()?;
@@ -341,9 +372,9 @@ impl Cluster {
             }) => {
                 // The peer may have been down when this node joined, so send it the membership.
                 // Spawned, because an unresponsive member must not delay the round.
-                let cluster = self.clone();
+                let gossip = self.gossip.clone();
                 let member = member.clone();
-                tokio::spawn(async move { cluster.send_membership(node, &member).await });
+                tokio::spawn(async move { gossip.send_membership(node, &member).await });
                 Answer::Silent(reason)
             }
             // Only 503 and 425 mean that the peer is holding this node back. A member that does not
@@ -359,7 +390,7 @@ impl Cluster {
 
     /// Stores the members and boots that a peer reports in its welcome.
     async fn learn(&self, from: u64, welcome: Welcome) -> Answer {
-        let me = self.node_id();
+        let me = self.consensus.node_id;
         self.peers.guard.learn_members(from, welcome.members);
         if !self.peers.links.clocks.trusts_rollback_claims(from) {
             return Answer::Welcome;
@@ -373,7 +404,7 @@ impl Cluster {
             .filter_map(|(node, incarnation, tag)| Some((*node, Boot::parse(incarnation, tag)?)))
             .collect();
 
-        let store = std::sync::Arc::clone(&self.rejoin.incarnations);
+        let store = Arc::clone(&self.rejoin.incarnations);
         match tokio::task::spawn_blocking(move || store.learn(reported_boots)).await {
             Ok(Ok(())) => Answer::Welcome,
             Ok(Err(error)) => {
@@ -415,10 +446,10 @@ impl Cluster {
             members.extend(self.consensus.members());
             let unannounced = members
                 .iter()
-                .filter(|(node, _)| **node != self.node_id() && !announced.contains(*node));
+                .filter(|(node, _)| **node != self.consensus.node_id && !announced.contains(*node));
             let calls = unannounced.map(|(node, member)| async move {
                 let is_welcome = matches!(self.hello(*node, member, true).await, Answer::Welcome);
-                (is_welcome && self.send_membership(*node, member).await).then_some(*node)
+                (is_welcome && self.gossip.send_membership(*node, member).await).then_some(*node)
             });
             announced.extend(futures::future::join_all(calls).await.into_iter().flatten());
             drop(tokio::time::timeout(ANNOUNCE_EVERY, self.rejoin.guard.news.notified()).await);
@@ -442,7 +473,7 @@ impl Cluster {
         }
 
         let rejoin_quorum =
-            RejoinQuorum::from_membership(self.node_id(), &self.consensus.membership());
+            RejoinQuorum::from_membership(self.consensus.node_id, &self.consensus.membership());
         let round = self.request_admission(&rejoin_quorum, false).await;
 
         match handshake.give_up_reach(&self.local_view(&rejoin_quorum), &round) {
@@ -468,12 +499,7 @@ impl Cluster {
         }
     }
 
-    /// Lets this node take part on the operator's authority, although too few members answer to
-    /// vouch for its disk. The caller must audit this. Members that return later still check the
-    /// node, and stop it if its disk was rolled back.
-    ///
-    /// Returns the ids of the silent members, and the claim that this node follows to a newer
-    /// membership. A refusal by a member that answers cannot be overridden.
+    /// See [`crate::Cluster::accept_restart`].
     pub fn accept_restart(
         &self,
     ) -> Result<(BTreeSet<u64>, Option<MembershipClaim>), AcceptRestartError> {
@@ -495,11 +521,5 @@ impl Cluster {
         );
         self.entered();
         Ok((silent, claim))
-    }
-
-    /// What this node waits for before it takes part again; `None` once it does.
-    #[must_use]
-    pub fn rejoin_waits_for(&self) -> Option<String> {
-        self.rejoin.guard.waits_for()
     }
 }

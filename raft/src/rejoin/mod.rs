@@ -17,7 +17,7 @@
 
 pub mod acked;
 pub mod completeness;
-mod greet;
+pub mod greet;
 pub mod guard;
 pub mod handshake;
 pub mod incarnations;

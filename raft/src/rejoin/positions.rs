@@ -4,14 +4,19 @@
 //! When the gap rule is on, these entries are also written while the cluster is idle, so that idle
 //! time does not look like a gap. Otherwise an idle cluster writes nothing.
 
-use super::acked;
-use crate::cluster::Cluster;
+use super::{Rejoin, acked};
+use crate::consensus::Consensus;
+use crate::liveness::Liveness;
+use crate::local::LocalNode;
+use crate::proposals::propose::Proposer;
+use crate::status::time::open_gap;
 use crate::types::Leadership;
 use consigner_base::error::one_line;
 use consigner_base::time::Ticker;
 use consigner_rules::Command;
 use consigner_rules::command::NodePosition;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -28,8 +33,18 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Positions = BTreeMap<u64, NodePosition>;
 
+/// Collects the positions that the members have acknowledged.
+#[derive(Clone)]
+pub struct PositionRecorder {
+    pub local: Arc<LocalNode>,
+    pub consensus: Consensus,
+    pub liveness: Arc<Liveness>,
+    pub rejoin: Arc<Rejoin>,
+    pub proposer: Proposer,
+}
+
 /// Records positions while this node leads. Runs until it is cancelled.
-pub async fn note_positions(cluster: Cluster) {
+pub async fn note_positions(recorder: PositionRecorder) {
     let required_rules_version = Command::NotePositions(Positions::new()).rules_needed();
     let mut tick = Ticker::new(POLL_INTERVAL);
     let mut due = Instant::now();
@@ -40,30 +55,30 @@ pub async fn note_positions(cluster: Cluster) {
         tick.tick().await;
         // A stable cluster has no gap to close, so sleep until the next record is due.
         let _is_due =
-            tokio::time::timeout_at(due, cluster.liveness.stability.until_unstable()).await;
+            tokio::time::timeout_at(due, recorder.liveness.stability.until_unstable()).await;
 
         let now = Instant::now();
-        if now < due && cluster.open_gap().is_none() {
+        if now < due && open_gap(&recorder.local, &recorder.consensus).is_none() {
             continue;
         }
 
         due = now + RECORD_INTERVAL;
-        if cluster.leadership() != Leadership::This
-            || cluster.read(|state| state.rules_version()) < required_rules_version
+        if recorder.liveness.leadership(&recorder.consensus) != Leadership::This
+            || recorder.consensus.read(|state| state.rules_version()) < required_rules_version
         {
             continue;
         }
 
-        let acknowledged = cluster.acknowledged_positions();
-        let (recorded, is_gap_rule_on) = cluster.read(|state| {
+        let acknowledged = recorder.acknowledged_positions();
+        let (recorded, is_gap_rule_on) = recorder.consensus.read(|state| {
             (
                 state.positions().clone(),
-                cluster.local.time.rules(state).is_some(),
+                recorder.local.time.rules(state).is_some(),
             )
         });
 
         let news = news(&acknowledged, &recorded, last_record_index);
-        let voters_returned_command = cluster.voters_returned(&mut awaited);
+        let voters_returned_command = recorder.voters_returned(&mut awaited);
         if news.is_empty() && voters_returned_command.is_none() && !is_gap_rule_on {
             continue;
         }
@@ -73,7 +88,11 @@ pub async fn note_positions(cluster: Cluster) {
             .chain(voters_returned_command)
             .collect();
 
-        match cluster.propose_logged(commands, RECORD_TIMEOUT).await {
+        match recorder
+            .proposer
+            .propose_logged(commands, RECORD_TIMEOUT)
+            .await
+        {
             Ok(outcomes) => {
                 last_record_index = outcomes
                     .first()
@@ -116,7 +135,7 @@ fn news(acknowledged: &Positions, recorded: &Positions, last_record_index: u64) 
     }
 }
 
-impl Cluster {
+impl PositionRecorder {
     /// Returns the command that lifts the floor's bound on the source epoch, once every voter has
     /// acknowledged an index after the gap. `awaited` remembers the gap and that index between
     /// calls.
@@ -159,7 +178,7 @@ impl Cluster {
     /// The newest committed position that each member has acknowledged to this leader, and the
     /// leader's own.
     fn acknowledged_positions(&self) -> Positions {
-        let me = self.node_id();
+        let me = self.consensus.node_id;
         let members = self.consensus.applied_members();
         let position_of = |node: u64| {
             if node == me {

@@ -1,7 +1,6 @@
 //! Startup checks for a single-node cluster, which has no peers to detect that its disk is a copy.
 
-use super::handshake::{ANNOUNCE_EVERY, SERVING_BOOT_TIMEOUT};
-use crate::cluster::Cluster;
+use super::handshake::{ANNOUNCE_EVERY, Rejoiner, SERVING_BOOT_TIMEOUT};
 use crate::peer::refusal::Refusal;
 use crate::restore::old_members::is_other_machine_at;
 use crate::types::Member;
@@ -25,7 +24,7 @@ enum Original {
     Serving(String),
 }
 
-impl Cluster {
+impl Rejoiner {
     /// Waits until this node may run as the only instance of a single-node cluster; `false` if it
     /// was expelled instead.
     ///
@@ -33,7 +32,7 @@ impl Cluster {
     /// back, and only the operator can rule that out. What the original signed is unknown here, so
     /// a floor is made due first.
     pub(super) async fn is_alone(&self) -> bool {
-        let node = self.node_id();
+        let node = self.consensus.node_id;
         let own_address = &self.local.member.peer_addr;
         // If the membership has another address for this node, the disk may be a copy whose
         // original is just restarting.
@@ -58,8 +57,8 @@ impl Cluster {
             if is_copy {
                 // Demand the floor again in each round, because the original may sign until it
                 // stops.
-                let is_held_back =
-                    !self.demand_floor().await || matches!(original, Original::Serving(_));
+                let is_held_back = !self.floor_keeper.demand_floor().await
+                    || matches!(original, Original::Serving(_));
                 let reason = match original {
                     Original::Serving(address) => Refusal::TwoStarts { node, address }.to_string(),
                     Original::PossiblyRunning(address) => {

@@ -1,11 +1,13 @@
 //! Checks that a restored cluster may sign: its clock is not behind the restore's sources, and no
 //! node of the old cluster answers. Two clusters with the same keys get them slashed.
 
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
+use crate::disk::storage::OpenStorage;
 use crate::peer::error::CallError;
 use crate::peer::link::channel_to;
-use crate::peer::wire;
+use crate::peer::{Peers, wire};
 use crate::restore::check_clock;
+use crate::status::StatusReporter;
 use bytes::Bytes;
 use consigner_base::bail;
 use consigner_base::dial;
@@ -156,9 +158,16 @@ async fn connect(address: &str) -> Option<TcpStream> {
     dial::tcp_within(address, DEADLINE).await.ok()
 }
 
-impl Cluster {
-    /// Checks the record that the restore left (the file `restored`) for reasons not to sign yet.
-    /// Call this before proposing the floor.
+/// Looks for reasons why a restored cluster must not sign yet.
+pub struct ResumeCheck {
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub storage: Arc<OpenStorage>,
+    pub reporter: StatusReporter,
+}
+
+impl ResumeCheck {
+    /// See [`crate::Cluster::may_resume`].
     pub async fn may_resume(&self, now_ms: u64) -> Result<(), Error> {
         // A cluster that was restored by an older release has no such record.
         let Some(restored) = self.restored().await? else {
@@ -170,11 +179,9 @@ impl Cluster {
         ask_old_members(&restored.old_members, links.me().cluster_id, links.tls()).await
     }
 
-    /// Checks that every member accepts a floor that is lower than some validator's history. Older
-    /// releases, recognisable by not reporting their network, reject such a floor, so their state
-    /// would diverge.
+    /// See [`crate::Cluster::may_resume_below_histories`].
     pub async fn may_resume_below_histories(&self) -> Result<(), Error> {
-        let mut members = self.cluster_status().await.into_iter();
+        let mut members = self.reporter.cluster_status().await.into_iter();
         let incompatible = members.find(|(_, status)| {
             !status
                 .as_ref()
@@ -191,23 +198,10 @@ impl Cluster {
         )
     }
 
-    /// Reads the restore's record from this node's data directory.
-    pub(crate) async fn restored_here(&self) -> io::Result<Option<Restored>> {
-        let dir = self
-            .recovered
-            .lock()
-            .as_ref()
-            .map(|recovered| recovered.dir.path().to_path_buf());
-        let Some(dir) = dir else {
-            return Err(io::Error::other("the node is stopping"));
-        };
-        tokio::task::spawn_blocking(move || Restored::read(&dir)).await?
-    }
-
     /// Fetches the restore's record. Only the node that the restore created has it, which may be
     /// this node or another member.
     async fn restored(&self) -> Result<Option<Restored>, Error> {
-        let local = self.restored_here().await;
+        let local = restored_here(&self.storage).await;
         if let Some(restored) =
             local.context("the file `restored` in the data directory cannot be read")?
         {
@@ -215,7 +209,7 @@ impl Cluster {
         }
 
         let mut members = self.consensus.applied_members();
-        members.remove(&self.node_id());
+        members.remove(&self.consensus.node_id);
         let calls = members.iter().map(|(id, member)| async move {
             (
                 *id,
@@ -250,4 +244,13 @@ impl Cluster {
             )
         })
     }
+}
+
+/// Reads the restore's record from this node's data directory.
+pub async fn restored_here(storage: &OpenStorage) -> io::Result<Option<Restored>> {
+    let dir = storage.read(|recovered| recovered.dir.path().to_path_buf());
+    let Some(dir) = dir else {
+        return Err(io::Error::other("the node is stopping"));
+    };
+    tokio::task::spawn_blocking(move || Restored::read(&dir)).await?
 }

@@ -1,11 +1,14 @@
 //! Compares this node's network with that of the other members.
 
-use crate::cluster::Cluster;
-use crate::same_network::WrongNetwork;
-use crate::types::Unavailable;
+use crate::consensus::Consensus;
+use crate::rejoin::Rejoin;
+use crate::same_network::{SameNetwork, WrongNetwork};
+use crate::status::StatusReporter;
+use crate::tasks::Tasks;
 use consigner_base::time::now_ms;
 use consigner_storage::network as note;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -16,38 +19,36 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Replaces [`POLL_INTERVAL`] until enough members have answered for the network to be recorded.
 const INITIAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-impl Cluster {
-    /// Fails if the applied state belongs to a different network than the configured one. The node
-    /// then stops anyway; this check prevents signing in the moment before it does.
-    pub(crate) fn signs_for_its_network(&self) -> Result<(), Unavailable> {
-        let network = &self.network;
-        if network.is_noted() {
-            return Ok(());
-        }
+/// Stops this node if its cluster has another network.
+#[derive(Clone)]
+pub struct NetworkWatch {
+    pub consensus: Consensus,
+    pub rejoin: Arc<Rejoin>,
+    pub network: Arc<SameNetwork>,
+    pub tasks: Arc<Tasks>,
+    pub reporter: StatusReporter,
+}
 
-        self.read(|state| network.check_state(state))
-            .map_err(|error| Unavailable::because(error.to_string()))
-    }
-
+impl NetworkWatch {
     /// Asks the other members before this node rejoins with a network that its disk has not
     /// recorded.
-    pub(crate) async fn compare_network_at_start(&self) {
+    pub async fn compare_network_at_start(&self) {
         if !self.network.is_noted() && !self.rejoin.guard.is_open() {
             self.compare_networks().await;
         }
     }
 
     /// Runs until it is cancelled.
-    pub(crate) async fn watch_network(self) {
+    pub async fn watch_network(self) {
         let mut applied = self.consensus.applied.watch_index();
         // A node that joins, or replays its log, learns its cluster's identity only now.
-        while self.read(|state| state.identity().is_none()) {
+        while self.consensus.read(|state| state.identity().is_none()) {
             if applied.changed().await.is_err() {
                 return;
             }
         }
 
-        if let Err(error) = self.read(|state| self.network.check_state(state)) {
+        if let Err(error) = self.consensus.read(|state| self.network.check_state(state)) {
             return self.stop_for_wrong_network(&error);
         }
 
@@ -80,7 +81,7 @@ impl Cluster {
         let mut voter_conflicts = Vec::new();
         let mut differing = BTreeMap::new();
 
-        for (node, status) in self.status_of(self.consensus.members()).await {
+        for (node, status) in self.reporter.status_of(self.consensus.members()).await {
             let Ok(status) = status else { continue };
 
             // Older releases do not report their network. Assume that they agree.
@@ -122,18 +123,15 @@ impl Cluster {
     }
 
     async fn record_network(&self) {
-        let cluster = self.clone();
-        let write = move || {
-            let network = &cluster.network;
-            match network
-                .own
-                .iter()
-                .try_for_each(|own| note::write(&network.dir, own))
-            {
-                Ok(()) => network.is_noted.store(true, Ordering::Relaxed),
-                Err(error) => {
-                    tracing::warn!(%error, "failed to record the network in the data directory; will retry")
-                }
+        let network = Arc::clone(&self.network);
+        let write = move || match network
+            .own
+            .iter()
+            .try_for_each(|own| note::write(&network.dir, own))
+        {
+            Ok(()) => network.is_noted.store(true, Ordering::Relaxed),
+            Err(error) => {
+                tracing::warn!(%error, "failed to record the network in the data directory; will retry")
             }
         };
 

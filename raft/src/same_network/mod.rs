@@ -1,8 +1,10 @@
 //! Ensures that a node signs only for its cluster's network. The configured network is compared
 //! with the one recorded on disk, with the replicated state, and with the other members'.
 
-mod compare;
+pub mod compare;
 
+use crate::consensus::Consensus;
+use crate::types::Unavailable;
 use consigner_base::time::now_ms;
 use consigner_rules::State;
 use consigner_rules::network::{NetworkSpec, OtherNetwork};
@@ -79,6 +81,18 @@ impl SameNetwork {
             .map_or(Ok(true), |own| check_noted_network(dir, own))?
             .into();
         Ok(same)
+    }
+
+    /// Fails if the applied state belongs to a different network than the configured one. The node
+    /// then stops anyway; this check prevents signing in the moment before it does.
+    pub fn signs_for_its_network(&self, consensus: &Consensus) -> Result<(), Unavailable> {
+        if self.is_noted() {
+            return Ok(());
+        }
+
+        consensus
+            .read(|state| self.check_state(state))
+            .map_err(|error| Unavailable::because(error.to_string()))
     }
 
     fn check_state(&self, state: &State) -> Result<(), WrongNetwork> {

@@ -1,27 +1,36 @@
 //! Relays searches of the members' audit logs. This crate does not interpret them.
 
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
 use crate::peer::error::CallError;
-use crate::peer::wire;
+use crate::peer::{Peers, wire};
+use crate::status::StatusReporter;
 use crate::types::OnAuditSearch;
 use consigner_base::error::one_line;
 use http::StatusCode;
 use serde_bytes::ByteBuf;
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// A member must answer a status call within this time before it is searched, so that a frozen
 /// member does not use up the whole timeout of the search.
 const ALIVE_WITHIN: Duration = Duration::from_secs(3);
 
-impl Cluster {
-    /// Sets how this node answers [`Self::search_audit_logs`]; only the first call counts.
+/// Sends searches to the members, and answers theirs.
+pub struct AuditSearch {
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub reporter: StatusReporter,
+    pub on_audit_search: OnceLock<OnAuditSearch>,
+}
+
+impl AuditSearch {
+    /// See [`crate::Cluster::answer_audit_searches`].
     pub fn answer_audit_searches(&self, search: OnAuditSearch) {
         self.on_audit_search.get_or_init(|| search);
     }
 
-    /// Sends a search request to every member, this node included. `Err` holds why a member gave no
-    /// answer.
+    /// See [`crate::Cluster::search_audit_logs`].
     pub async fn search_audit_logs(
         &self,
         request: &[u8],
@@ -33,9 +42,11 @@ impl Cluster {
             .into_iter()
             .map(|(id, member)| async move {
                 let request = ByteBuf::from(request);
-                let answer = if id == self.node_id() {
+                let answer = if id == self.consensus.node_id {
                     self.search_audit_here(request).await
-                } else if let Err(reason) = self.status_within(id, &member, ALIVE_WITHIN).await {
+                } else if let Err(reason) =
+                    self.reporter.status_within(id, &member, ALIVE_WITHIN).await
+                {
                     Err(reason)
                 } else {
                     let call = self
@@ -51,7 +62,7 @@ impl Cluster {
         futures::future::join_all(calls).await.into_iter().collect()
     }
 
-    pub(crate) async fn search_audit_here(&self, request: ByteBuf) -> Result<ByteBuf, String> {
+    pub async fn search_audit_here(&self, request: ByteBuf) -> Result<ByteBuf, String> {
         let search = self
             .on_audit_search
             .get()

@@ -1,35 +1,59 @@
 //! The status of this node and of the other members.
 
 pub mod activity;
-mod audit_search;
+pub mod audit_search;
 pub mod description;
-mod readiness;
+pub mod readiness;
 pub mod telemetry;
-mod time;
+pub mod time;
 pub mod warnings;
 
-use crate::cluster::Cluster;
+use crate::archive::guard::OutboxGuard;
+use crate::consensus::Consensus;
 use crate::consensus::raft_types::Metrics;
+use crate::disk::guard::DiskGuard;
+use crate::liveness::Liveness;
+use crate::local::LocalNode;
 use crate::peer::latency::Work;
 use crate::peer::network::CALL_TIMEOUT_MIN;
-use crate::peer::wire;
+use crate::peer::{Peers, wire};
+use crate::rejoin::Rejoin;
+use crate::same_network::SameNetwork;
 use crate::status::activity::{ActivityLog, Elected};
 use crate::status::description::{Description, DiskUse};
+use crate::status::readiness::Readiness;
+use crate::status::time::time_status;
+use crate::status::warnings::current_warnings;
 use crate::types::{Member, NodeStatus, Role};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use openraft::ServerState;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for one member's status.
 const STATUS_DEADLINE: Duration = Duration::from_secs(1);
 
-impl Cluster {
-    /// This node's own status.
-    #[must_use]
+/// Builds this node's status, and asks the other members for theirs.
+#[derive(Clone)]
+pub struct StatusReporter {
+    pub local: Arc<LocalNode>,
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub rejoin: Arc<Rejoin>,
+    pub network: Arc<SameNetwork>,
+    pub disk: Arc<DiskGuard>,
+    pub outbox: Arc<OutboxGuard>,
+    pub activity: Arc<ActivityLog>,
+    pub readiness: Readiness,
+}
+
+impl StatusReporter {
+    /// See [`crate::Cluster::status`].
     pub fn status(&self) -> NodeStatus {
-        let ready = self.ready_to_sign();
+        let ready = self.readiness.ready_to_sign();
         let disk = self.disk.status();
         let disk_used_percent = (disk.total_bytes > 0).then_some(disk.used_percent);
         let disk = Some(DiskUse {
@@ -39,21 +63,25 @@ impl Cluster {
 
         let latencies = &self.peers.links.latencies;
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        let links = self.link_qualities();
+        let links = self.peers.link_qualities(&self.consensus);
         let reliable_links = links.iter().filter(|(_, link)| !link.is_lossy());
         let timeout = |node| micros(latencies.time_limit(node, Work::Write, CALL_TIMEOUT_MIN));
         let description = Description {
             disk,
             disk_used_percent,
-            disk_write_us: latencies.usual(self.node_id(), Work::Write).map(micros),
+            disk_write_us: latencies
+                .usual(self.consensus.node_id, Work::Write)
+                .map(micros),
             round_trips_us: reliable_links
                 .filter_map(|(node, link)| Some((*node, micros(link.round_trip?))))
                 .collect(),
             lease_us: Some(micros(self.liveness.lease.length())),
             timeouts_us: links.keys().map(|node| (*node, timeout(*node))).collect(),
-            warnings: self.warnings().into_values().collect(),
+            warnings: current_warnings(&self.consensus, &self.peers, &self.network)
+                .into_values()
+                .collect(),
             network: self.network.own.clone(),
-            time: Some(self.time_status()),
+            time: Some(time_status(&self.local, &self.consensus)),
             ..(self.local.describe)()
         };
 
@@ -73,7 +101,7 @@ impl Cluster {
         let metrics = self.consensus.raft.metrics();
         let current = metrics.borrow();
         NodeStatus {
-            id: self.node_id(),
+            id: self.consensus.node_id,
             member: self.local.member.clone(),
             role: role(&current),
             term: current.current_term,
@@ -96,8 +124,8 @@ impl Cluster {
                 .membership()
                 .learner_ids()
                 .collect(),
-            outbox_rows: self.outbox_rows(),
-            agrees_to_nothing: self.rejoin_waits_for().or_else(|| {
+            outbox_rows: self.outbox.rows(),
+            agrees_to_nothing: self.rejoin.guard.waits_for().or_else(|| {
                 self.disk
                     .is_starved()
                     .then(|| "its disk is full".to_owned())
@@ -108,7 +136,7 @@ impl Cluster {
     }
 
     /// This node's status in the form that was asked for.
-    pub(crate) fn status_in(&self, form: u32) -> NodeStatus {
+    pub fn status_in(&self, form: u32) -> NodeStatus {
         let read = || Box::new(self.activity.read(now_ms(), self.disk.status().level));
         NodeStatus {
             activity: (form == wire::STATUS_FORM_ACTIVITY).then(read),
@@ -116,47 +144,19 @@ impl Cluster {
         }
     }
 
-    /// The record of this node's recent answers to sign requests.
-    #[must_use]
-    pub fn activity(&self) -> &ActivityLog {
-        &self.activity
-    }
-
-    /// Records the leader of each term after `known_term` in the activity log. Runs until it is
-    /// cancelled.
-    pub(crate) async fn note_elections(self, known_term: u64) {
-        let mut server = self.consensus.raft.server_metrics();
-        loop {
-            let vote = server.borrow_and_update().vote;
-            let leader = vote.leader_id();
-            if vote.is_committed() && leader.term > known_term {
-                self.activity.elected(Elected {
-                    time_ms: now_ms(),
-                    term: leader.term,
-                    leader: leader.node_id,
-                });
-            }
-
-            if server.changed().await.is_err() {
-                return;
-            }
-        }
-    }
-
-    /// [`Self::cluster_status`] with each member's activity.
+    /// See [`crate::Cluster::cluster_activity`].
     pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
         self.statuses_in(wire::STATUS_FORM_ACTIVITY, self.consensus.applied_members())
             .await
     }
 
-    /// The status of every member, asked over the peer channel; `Err` holds why a member did not
-    /// answer.
+    /// See [`crate::Cluster::cluster_status`].
     pub async fn cluster_status(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
         self.status_of(self.consensus.applied_members()).await
     }
 
     /// The status of these members, and of this node.
-    pub(crate) async fn status_of(
+    pub async fn status_of(
         &self,
         members: impl IntoIterator<Item = (u64, Member)>,
     ) -> BTreeMap<u64, Result<NodeStatus, String>> {
@@ -178,13 +178,13 @@ impl Cluster {
             futures::future::join_all(calls).await.into_iter().collect();
 
         answers
-            .entry(self.node_id())
+            .entry(self.consensus.node_id)
             .or_insert_with(|| Ok(self.status_in(form)));
         answers
     }
 
     /// A member's status, or why there is none.
-    pub(crate) async fn status_within(
+    pub async fn status_within(
         &self,
         id: u64,
         member: &Member,
@@ -200,7 +200,7 @@ impl Cluster {
         member: (u64, &Member),
         timeout: Duration,
     ) -> Result<NodeStatus, String> {
-        if member.0 == self.node_id() {
+        if member.0 == self.consensus.node_id {
             return Ok(self.status_in(form));
         }
 
@@ -210,6 +210,27 @@ impl Cluster {
             .call(member, wire::STATUS, &form, timeout)
             .await;
         response.map_err(|error| one_line(&error))
+    }
+}
+
+/// Records the leader of each term after `known_term` in the activity log. Runs until it is
+/// cancelled.
+pub async fn note_elections(consensus: Consensus, activity: Arc<ActivityLog>, known_term: u64) {
+    let mut server = consensus.raft.server_metrics();
+    loop {
+        let vote = server.borrow_and_update().vote;
+        let leader = vote.leader_id();
+        if vote.is_committed() && leader.term > known_term {
+            activity.elected(Elected {
+                time_ms: now_ms(),
+                term: leader.term,
+                leader: leader.node_id,
+            });
+        }
+
+        if server.changed().await.is_err() {
+            return;
+        }
     }
 }
 

@@ -1,22 +1,42 @@
 //! Whether this node can serve, and why not.
 
-use crate::cluster::Cluster;
-use crate::due_floor::FLOOR_IS_DUE;
+use crate::consensus::Consensus;
+use crate::disk::guard::DiskGuard;
+use crate::due_floor::{DueFloor, FLOOR_IS_DUE};
+use crate::liveness::Liveness;
+use crate::local::LocalNode;
+use crate::peer::Peers;
 use crate::proposals::authorization::awaited_resume;
+use crate::rejoin::Rejoin;
+use crate::same_network::SameNetwork;
+use crate::status::time::open_gap;
 use crate::types::Unavailable;
+use std::sync::Arc;
 
-impl Cluster {
-    /// Whether this node can serve: it heard of a leader with a quorum within the lease, and is not
-    /// stopping.
+/// Judges whether this node can serve.
+#[derive(Clone)]
+pub struct Readiness {
+    pub local: Arc<LocalNode>,
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub rejoin: Arc<Rejoin>,
+    pub floor: Arc<DueFloor>,
+    pub network: Arc<SameNetwork>,
+    pub disk: Arc<DiskGuard>,
+}
+
+impl Readiness {
+    /// See [`crate::Cluster::ready`].
     pub fn ready(&self) -> Result<(), Unavailable> {
         if self.liveness.is_stopping() {
             return Err(Unavailable::because("the node is stopping"));
         }
-        if self.read(|state| state.identity().is_none()) {
+        if self.consensus.read(|state| state.identity().is_none()) {
             return Err(Unavailable::because("the cluster is not initialised"));
         }
 
-        self.signs_for_its_network()?;
+        self.network.signs_for_its_network(&self.consensus)?;
         if let Some(reason) = self.rejoin.guard.waits_for() {
             return Err(Unavailable::because(reason));
         }
@@ -43,28 +63,25 @@ impl Cluster {
             )));
         }
 
-        self.takes_proposals()
+        self.disk.takes_proposals()
     }
 
-    /// The readiness that monitors and load balancers see. It is stricter than [`Cluster::ready`]:
-    /// a restored cluster, for example, accepts its operator's commands but does not sign until it
-    /// is resumed.
-    ///
-    /// # Errors
-    /// Why this node does not sign.
+    /// See [`crate::Cluster::ready_to_sign`].
     pub fn ready_to_sign(&self) -> Result<(), Unavailable> {
         self.ready()?;
         let reason_to_wait = self
+            .consensus
             .read(awaited_resume)
-            .or_else(|| self.open_gap().map(Unavailable::because));
+            .or_else(|| open_gap(&self.local, &self.consensus).map(Unavailable::because));
         reason_to_wait.map_or(Ok(()), Err)
     }
 
-    /// Whether this node is a member and has heard of a leader with a quorum lately. A node that
-    /// was removed may never be told so; it only loses contact.
-    #[must_use]
+    /// See [`crate::Cluster::is_in_contact`].
     pub fn is_in_contact(&self) -> bool {
-        let is_member = self.consensus.members().contains_key(&self.node_id());
-        is_member && self.rejoin_waits_for().is_none() && self.liveness.lease.is_alive()
+        let is_member = self
+            .consensus
+            .members()
+            .contains_key(&self.consensus.node_id);
+        is_member && self.rejoin.guard.waits_for().is_none() && self.liveness.lease.is_alive()
     }
 }

@@ -1,16 +1,21 @@
 //! Probes the links to the other members. Warns when a member is unreachable, or when a link or the
 //! disk is too slow or unreliable to serve on.
 
-use crate::cluster::Cluster;
+use crate::consensus::Consensus;
+use crate::liveness::Liveness;
+use crate::peer::Peers;
 use crate::peer::error::CallError;
 use crate::peer::latency::Work;
 use crate::peer::presence::{Presence, PresenceChange};
 use crate::peer::probe::Quality;
+use crate::rejoin::Rejoin;
+use crate::same_network::SameNetwork;
 use crate::types::Member;
 use consigner_base::time::Ticker;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -85,47 +90,19 @@ fn warnings(
     warnings
 }
 
-impl Cluster {
-    /// The link to each other member.
-    pub(crate) fn link_qualities(&self) -> BTreeMap<u64, Quality> {
-        let others = self
-            .consensus
-            .members()
-            .into_keys()
-            .filter(|node| *node != self.node_id());
-        others
-            .map(|node| (node, self.peers.links.probes.quality(node)))
-            .collect()
-    }
+/// Measures the links to the other members, and logs the warnings.
+#[derive(Clone)]
+pub struct LinkProber {
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub rejoin: Arc<Rejoin>,
+    pub network: Arc<SameNetwork>,
+}
 
-    /// The current warnings: long or lossy links, a slow disk, differing fork schedules or clocks.
-    pub(crate) fn warnings(&self) -> BTreeMap<WarningKind, String> {
-        let mut all = warnings(
-            &self.link_qualities(),
-            self.peers
-                .links
-                .latencies
-                .usual(self.node_id(), Work::Write),
-        );
-
-        all.extend(
-            self.network
-                .differing()
-                .iter()
-                .map(|(node, how)| (WarningKind::OtherNetwork(*node), how.clone())),
-        );
-
-        let clocks = self.peers.links.clocks.disagreements();
-        all.extend(
-            clocks
-                .into_iter()
-                .map(|(node, warning)| (WarningKind::OtherTime(node), warning)),
-        );
-        all
-    }
-
+impl LinkProber {
     /// Runs until it is cancelled.
-    pub(crate) async fn probe_links(self) {
+    pub async fn probe_links(self) {
         let mut tick = Ticker::new(PROBE_EVERY);
         let mut probes = FuturesUnordered::new();
         let mut published = BTreeMap::new();
@@ -149,7 +126,7 @@ impl Cluster {
                 .consensus
                 .members()
                 .into_iter()
-                .filter(|(node, _)| *node != self.node_id());
+                .filter(|(node, _)| *node != self.consensus.node_id);
             probes.extend(others.map(|(node, member)| self.probe_link(node, member)));
 
             // A gauge cannot be removed: those of a member that has left go to zero, so that its
@@ -157,7 +134,7 @@ impl Cluster {
             published
                 .values_mut()
                 .for_each(|quality| *quality = Quality::default());
-            published.extend(self.link_qualities());
+            published.extend(self.peers.link_qualities(&self.consensus));
             crate::status::telemetry::links(&published);
 
             // Suppress the warning about a lossy link while a peer is down, and for a while after
@@ -216,13 +193,40 @@ impl Cluster {
 
     fn log_warnings(&self, logged: &mut BTreeMap<WarningKind, Instant>) {
         logged.retain(|_, at| at.elapsed() < REPEAT_EVERY);
-        for (kind, warning) in self.warnings() {
+        for (kind, warning) in current_warnings(&self.consensus, &self.peers, &self.network) {
             logged.entry(kind).or_insert_with(|| {
                 tracing::warn!("{warning}");
                 Instant::now()
             });
         }
     }
+}
+
+/// The current warnings: long or lossy links, a slow disk, differing fork schedules or clocks.
+pub fn current_warnings(
+    consensus: &Consensus,
+    peers: &Peers,
+    network: &SameNetwork,
+) -> BTreeMap<WarningKind, String> {
+    let mut all = warnings(
+        &peers.link_qualities(consensus),
+        peers.links.latencies.usual(consensus.node_id, Work::Write),
+    );
+
+    all.extend(
+        network
+            .differing()
+            .iter()
+            .map(|(node, how)| (WarningKind::OtherNetwork(*node), how.clone())),
+    );
+
+    let clocks = peers.links.clocks.disagreements();
+    all.extend(
+        clocks
+            .into_iter()
+            .map(|(node, warning)| (WarningKind::OtherTime(node), warning)),
+    );
+    all
 }
 
 #[cfg(test)]

@@ -255,7 +255,7 @@ impl Peak {
     /// Does what the node's housekeeping would have done in a day of real time, and measures.
     async fn end_day(&mut self, plan: &Plan, node: &Cluster, dir: &Path, epoch: u64) {
         let deadline = Instant::now() + PATIENCE;
-        while node.applied_index() > node.durable_index() + plan.snapshot_every {
+        while node.applied_index() > node.storage.durable_index() + plan.snapshot_every {
             assert!(Instant::now() < deadline, "no snapshot is made");
             // Only a commit starts one, and the last may have come while the one before was
             // written.
@@ -263,8 +263,12 @@ impl Peak {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
 
-        let outbox = node.outbox().unwrap();
-        while outbox.spill(plan.spill, node.durable_index()).unwrap() > 0 {}
+        let outbox = node.storage.outbox().unwrap();
+        while outbox
+            .spill(plan.spill, node.storage.durable_index())
+            .unwrap()
+            > 0
+        {}
         outbox.retain(plan.retention(), time_ms(epoch)).unwrap();
 
         let DataUse {
@@ -273,14 +277,14 @@ impl Peak {
             archive,
             ..
         } = data_use(&dir.join("data")).unwrap();
-        let snapshots = node.recovered(|open| open.snapshots.list()).unwrap();
+        let snapshots = node.storage.read(|open| open.snapshots.list()).unwrap();
 
         self.log_entries = self.log_entries.max(node.consensus.wal.bytes_after(None));
         self.log_files = self.log_files.max(log);
         self.state = self.state.max(state);
         self.rows_in_state = self
             .rows_in_state
-            .max(node.recovered(|open| open.store.outbox_len()).unwrap());
+            .max(node.storage.read(|open| open.store.outbox_len()).unwrap());
         self.snapshots = self
             .snapshots
             .max(snapshots.iter().map(|snapshot| snapshot.body_len).sum());
@@ -299,7 +303,7 @@ async fn crash(plan: &Plan, node: Cluster, dir: &Path) -> (Cluster, u64, Duratio
     let begun = Instant::now();
     let node = plan.open(dir).await;
     let elapsed = begun.elapsed();
-    let replayed = node.recovered(Recovered::entries_to_replay).unwrap();
+    let replayed = node.storage.read(Recovered::entries_to_replay).unwrap();
 
     until("a leader", async || {
         node.leadership() == Leadership::This && node.ready().is_ok()
@@ -309,7 +313,7 @@ async fn crash(plan: &Plan, node: Cluster, dir: &Path) -> (Cluster, u64, Duratio
         node.read(|state| state.histories().collect::<Vec<_>>()),
         histories
     );
-    assert_eq!(node.outbox().unwrap().holes().unwrap(), []);
+    assert_eq!(node.storage.outbox().unwrap().holes().unwrap(), []);
 
     (node, replayed, elapsed)
 }

@@ -1,0 +1,46 @@
+//! Backups, and the checks before a restored cluster signs.
+
+use super::Cluster;
+use crate::due_floor::raise::lacks_records;
+use crate::restore::backup::BackupSummary;
+use crate::restore::take_backup::{BackupError, take_backup};
+use consigner_base::error::Error;
+use std::time::Duration;
+
+impl Cluster {
+    /// The content of a backup that covers everything acknowledged before the call. `now_ms` is
+    /// written into it.
+    pub async fn backup(
+        &self,
+        now_ms: u64,
+        deadline: Duration,
+    ) -> Result<(BackupSummary, Vec<u8>), BackupError> {
+        take_backup(
+            &self.local,
+            &self.consensus,
+            &self.parts.barriers,
+            now_ms,
+            deadline,
+        )
+        .await
+    }
+
+    /// If this node's records of what was signed may be incomplete, the reason.
+    #[must_use]
+    pub fn lacks_records(&self) -> Option<&'static str> {
+        lacks_records(&self.local, &self.consensus, &self.floor)
+    }
+
+    /// Checks the record that the restore left (the file `restored`) for reasons not to sign yet.
+    /// Call this before proposing the floor.
+    pub async fn may_resume(&self, now_ms: u64) -> Result<(), Error> {
+        self.parts.resume_check.may_resume(now_ms).await
+    }
+
+    /// Checks that every member accepts a floor that is lower than some validator's history. Older
+    /// releases, recognisable by not reporting their network, reject such a floor, so their state
+    /// would diverge.
+    pub async fn may_resume_below_histories(&self) -> Result<(), Error> {
+        self.parts.resume_check.may_resume_below_histories().await
+    }
+}

@@ -1,0 +1,87 @@
+//! Readiness, statuses and audit searches.
+
+use super::Cluster;
+use crate::disk::guard::DiskStatus;
+use crate::status::activity::ActivityLog;
+use crate::types::{NodeStatus, OnAuditSearch, Unavailable};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+impl Cluster {
+    /// Whether this node can serve: it heard of a leader with a quorum within the lease, and is not
+    /// stopping.
+    pub fn ready(&self) -> Result<(), Unavailable> {
+        self.parts.readiness.ready()
+    }
+
+    /// The readiness that monitors and load balancers see. It is stricter than [`Cluster::ready`]:
+    /// a restored cluster, for example, accepts its operator's commands but does not sign until it
+    /// is resumed.
+    ///
+    /// # Errors
+    /// Why this node does not sign.
+    pub fn ready_to_sign(&self) -> Result<(), Unavailable> {
+        self.parts.readiness.ready_to_sign()
+    }
+
+    /// Whether this node is a member and has heard of a leader with a quorum lately. A node that
+    /// was removed may never be told so; it only loses contact.
+    #[must_use]
+    pub fn is_in_contact(&self) -> bool {
+        self.parts.readiness.is_in_contact()
+    }
+
+    /// Whether this node has reduced its calls and timers, because everything has been in order for
+    /// some seconds.
+    #[must_use]
+    pub fn is_stable(&self) -> bool {
+        self.liveness.stability.is_stable()
+    }
+
+    /// This node's own status.
+    #[must_use]
+    pub fn status(&self) -> NodeStatus {
+        self.parts.reporter.status()
+    }
+
+    /// The status of every member, asked over the peer channel; `Err` holds why a member did not
+    /// answer.
+    pub async fn cluster_status(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
+        self.parts.reporter.cluster_status().await
+    }
+
+    /// [`Self::cluster_status`] with each member's activity.
+    pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
+        self.parts.reporter.cluster_activity().await
+    }
+
+    /// The record of this node's recent answers to sign requests.
+    #[must_use]
+    pub fn activity(&self) -> &ActivityLog {
+        &self.activity
+    }
+
+    /// The last measurement of this node's disk.
+    #[must_use]
+    pub fn disk(&self) -> DiskStatus {
+        self.disk.status()
+    }
+
+    /// Sets how this node answers [`Self::search_audit_logs`]; only the first call counts.
+    pub fn answer_audit_searches(&self, search: OnAuditSearch) {
+        self.parts.audit_search.answer_audit_searches(search)
+    }
+
+    /// Sends a search request to every member, this node included. `Err` holds why a member gave no
+    /// answer.
+    pub async fn search_audit_logs(
+        &self,
+        request: &[u8],
+        timeout: Duration,
+    ) -> BTreeMap<u64, Result<Vec<u8>, String>> {
+        self.parts
+            .audit_search
+            .search_audit_logs(request, timeout)
+            .await
+    }
+}

@@ -1,0 +1,68 @@
+//! Decides whether everything is in order, as [stability](super::stability) requires.
+
+use crate::consensus::Consensus;
+use crate::liveness::Liveness;
+use crate::peer::Peers;
+use crate::status::readiness::Readiness;
+use crate::types::{Election, Leadership};
+use std::sync::Arc;
+
+/// A voter calls every other voter at least once in two renewal intervals. The third interval is a
+/// margin.
+const SILENT_INTERVALS_MAX: u32 = 3;
+
+/// The cluster is stable only if this many round trips fit into the voters' lease, which leaves
+/// time for disk writes. More distant followers need heartbeats to notice a dead leader early.
+const ROUND_TRIPS_PER_VOTER_LEASE: u32 = 4;
+
+/// Checks the leader, the membership and the links.
+#[derive(Clone)]
+pub struct StabilityCheck {
+    pub consensus: Consensus,
+    pub peers: Arc<Peers>,
+    pub liveness: Arc<Liveness>,
+    pub readiness: Readiness,
+}
+
+impl StabilityCheck {
+    /// Checks whether the cluster is stable. While it is, openraft's tick pauses, and with it the
+    /// heartbeats. The leader's lease renewals are appends too, so the voters still hear it.
+    pub fn check_stability(&self) -> bool {
+        self.liveness.stability.record(self.is_in_order())
+    }
+
+    fn is_in_order(&self) -> bool {
+        let leader = match self.liveness.leadership(&self.consensus) {
+            Leadership::This => self.consensus.node_id,
+            Leadership::Other { id, .. } => id,
+            Leadership::Unknown => return false,
+        };
+
+        // openraft's own elections need its tick, and learners get no renewals.
+        let membership = self.consensus.membership();
+        let needs_tick = self.liveness.timing.election == Election::Builtin
+            || membership.learner_ids().next().is_some()
+            || membership.get_joint_config().len() > 1;
+
+        !needs_tick
+            && self.liveness.lease.vouches_for(leader)
+            && self.readiness.ready_to_sign().is_ok()
+            && membership
+                .voter_ids()
+                .all(|node| node == self.consensus.node_id || self.is_link_in_order(node))
+    }
+
+    fn is_link_in_order(&self, node: u64) -> bool {
+        let links = &self.peers.links;
+        let timing = &self.liveness.timing;
+        let round_trip_max = timing.voter_lease() / ROUND_TRIPS_PER_VOTER_LEASE;
+        let silence_max = timing.renewal_interval() * SILENT_INTERVALS_MAX;
+
+        links.is_connected(node)
+            && links.probes.latest(node).is_some_and(|round_trip| round_trip <= round_trip_max)
+            && !links.probes.quality(node).is_lossy()
+            && links.silence(node).is_some_and(|silence| silence <= silence_max)
+            // A member with a shorter lease would miss the leader between two renewals.
+            && links.lease_of(node) == Some(timing.lease)
+    }
+}
