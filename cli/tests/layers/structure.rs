@@ -1,5 +1,5 @@
-//! The shape of the source: no circles of files that import each other, and no crate that holds
-//! most of the code.
+//! The shape of the source: no circles of files that import each other, no crate that holds most of
+//! the code, and no `Cluster` below the top layer of `raft`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -181,5 +181,64 @@ fn no_crate_holds_more_than_a_fifth_of_the_code() {
     assert!(
         lines.values().all(|count| count * 5 <= total),
         "of {total} lines: {lines:?}"
+    );
+}
+
+/// The modules of `raft` that may name `Cluster`, with their submodules.
+const RAFT_TOP_LAYER: &[&str] = &["raft::cluster", "raft::lifecycle", "raft::peer::service"];
+
+fn is_in_top_layer(module: &Module) -> bool {
+    (1..=module.len()).any(|length| RAFT_TOP_LAYER.contains(&module[..length].join("::").as_str()))
+}
+
+/// The modules of `raft` that import from its top layer, directly or through the crate's exports.
+fn reaching_up(sources: &BTreeMap<Module, String>) -> Vec<String> {
+    let is_export = |path: &String| {
+        let name = path
+            .split("::")
+            .find(|segment| !["crate", "super"].contains(segment));
+        matches!(name, Some("Cluster" | "PeerService"))
+    };
+
+    sources
+        .keys()
+        .filter(|module| module[0] == "raft" && module.len() > 1 && !is_in_top_layer(module))
+        .filter(|module| {
+            imports(module, sources).iter().any(is_in_top_layer)
+                || paths(&sources[*module]).iter().any(is_export)
+        })
+        .map(|module| module.join("::"))
+        .collect()
+}
+
+#[test]
+fn a_use_of_the_cluster_is_found_through_every_form_of_import() {
+    let files = [
+        ("raft", "pub use cluster::Cluster;"),
+        ("raft::cluster", "pub struct Cluster;"),
+        ("raft::cluster::parts", "use super::Cluster;"),
+        ("raft::a", "use crate::cluster::Cluster;"),
+        ("raft::b", "use crate::{Cluster, Member};"),
+        ("raft::c", "fn f(parts: &super::cluster::parts::Parts) {}"),
+        ("raft::d", "use crate::ClusterOptions; Wrong::Cluster"),
+    ];
+    let sources = files
+        .map(|(path, code)| {
+            (
+                path.split("::").map(str::to_owned).collect(),
+                code.to_owned(),
+            )
+        })
+        .into();
+
+    assert_eq!(reaching_up(&sources), ["raft::a", "raft::b", "raft::c"]);
+}
+
+#[test]
+fn only_the_top_layer_of_raft_names_the_cluster() {
+    let modules = reaching_up(&sources());
+    assert!(
+        modules.is_empty(),
+        "pass these the handles that they need: {modules:#?}"
     );
 }
