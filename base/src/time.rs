@@ -1,4 +1,4 @@
-//! The wall clock, timers that follow it, and RFC 3339 dates in UTC.
+//! The wall clock, timers that follow it, RFC 3339 dates in UTC, and durations as text.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use time::OffsetDateTime;
@@ -134,6 +134,30 @@ pub fn parse(text: &str) -> Option<u64> {
     u64::try_from(time.unix_timestamp_nanos().div_euclid(1_000_000)).ok()
 }
 
+/// The units of every duration, in settings and flags alike.
+pub const DURATION_UNITS: &str = "ms, s, min, h or d";
+
+/// Parses a whole number with one of [`DURATION_UNITS`]; `m` is short for `min`. Zero is accepted,
+/// so callers check their own bounds.
+#[must_use]
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    let unit_ms: u64 = match unit.trim() {
+        "ms" => 1,
+        "s" => 1_000,
+        "m" | "min" => 60_000,
+        "h" => 3_600_000,
+        "d" => 86_400_000,
+        _ => return None,
+    };
+
+    digits
+        .parse::<u64>()
+        .ok()?
+        .checked_mul(unit_ms)
+        .map(Duration::from_millis)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -154,6 +178,30 @@ mod tests {
         assert_eq!(format_ms(1_765_362_600_999), "2025-12-10T10:30:00Z");
         assert_eq!(format_secs(-1_i64), "1970-01-01T00:00:00Z");
         assert_eq!(format_secs(u64::MAX), "9999-12-31T23:59:59Z");
+    }
+
+    #[test]
+    fn a_duration_is_a_whole_number_with_a_unit() {
+        for (text, millis) in [
+            ("0s", 0),
+            ("350ms", 350),
+            ("90s", 90_000),
+            ("2m", 120_000),
+            ("2min", 120_000),
+            ("2 min", 120_000),
+            ("48h", 172_800_000),
+            ("30d", 2_592_000_000),
+            ("18446744073709551615ms", u64::MAX),
+        ] {
+            let expected = Duration::from_millis(millis);
+            assert_eq!(parse_duration(text), Some(expected), "{text}");
+        }
+
+        let malformed = ["", "5", "s", "-1s", "1.5s", "1h30m", "1w", "2M", "1é"];
+        let too_long = ["18446744073709551615s", "18446744073709551616ms"];
+        for text in malformed.into_iter().chain(too_long) {
+            assert_eq!(parse_duration(text), None, "{text}");
+        }
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Durations as they are written on the command line.
 
-use consigner_base::time;
-use consigner_node::config::values::{self, TIME_UNITS};
+use consigner_base::time::{self, DURATION_UNITS};
 use std::time::Duration;
 
 /// The longest certificate lifetime, which matches the lifetime of the CAs that `init` creates.
@@ -11,9 +10,9 @@ const DAY_SECONDS: u64 = 86_400;
 
 /// Parses a time of a second or more, such as `90s`, `10min`, `1h` or `2d`.
 pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
-    let duration = values::time_span(text).filter(|duration| duration.as_secs() > 0);
+    let duration = time::parse_duration(text).filter(|duration| duration.as_secs() > 0);
     duration.ok_or_else(|| {
-        format!("not a time of at least 1s with a unit {TIME_UNITS}, such as 90s or 10min")
+        format!("not a time of at least 1s with a unit {DURATION_UNITS}, such as 90s or 10min")
     })
 }
 
@@ -26,7 +25,7 @@ pub(crate) fn seconds_or_number(text: &str) -> Result<Duration, String> {
 
 /// Parses a time in whole days, or a bare number of them.
 pub(crate) fn days(text: &str) -> Result<u16, String> {
-    let seconds = values::time_span(text).map(|duration| duration.as_secs());
+    let seconds = time::parse_duration(text).map(|duration| duration.as_secs());
     let whole_days = seconds
         .filter(|seconds| seconds.is_multiple_of(DAY_SECONDS))
         .map(|seconds| seconds / DAY_SECONDS);

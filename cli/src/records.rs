@@ -4,7 +4,6 @@
 use crate::output;
 use crate::progress::Progress;
 use consigner_base::time;
-use consigner_node::config::values;
 use serde::Serialize;
 use std::collections::VecDeque;
 
@@ -91,7 +90,7 @@ pub(crate) fn time_or_age(text: &str) -> Result<u64, &'static str> {
 }
 
 fn age_ms(text: &str) -> Option<u64> {
-    values::time_span(text)?.as_millis().try_into().ok()
+    time::parse_duration(text)?.as_millis().try_into().ok()
 }
 
 #[cfg(test)]

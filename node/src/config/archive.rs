@@ -94,7 +94,7 @@ impl Resolver<'_> {
     fn time_span(&mut self, path: &str, units: &str, unit: Duration) -> Option<Duration> {
         let legacy_key = format!("{path}-{units}");
         if !self.is_set(&legacy_key) {
-            return self.optional(path, values::time_span);
+            return self.optional(path, consigner_base::time::parse_duration);
         }
 
         self.require(

@@ -1,6 +1,6 @@
 //! The forms of configuration values, and how error messages describe them.
 
-use super::values::TIME_UNITS;
+use consigner_base::time::DURATION_UNITS;
 
 /// The networks that are built in.
 pub const NETWORKS: &[&str] = consigner_rules::Network::NAMES;
@@ -124,8 +124,8 @@ impl Form {
                 "a date in UTC, e.g. 2020-12-01T12:00:23Z, or seconds since 1970: a whole number from 1 up".into()
             }
             Self::Switch => "true or false".into(),
-            Self::Duration => format!("a time with a unit {TIME_UNITS}, above zero and up to a day, e.g. 350ms"),
-            Self::TimeSpan => format!("a time with a unit {TIME_UNITS}, e.g. 30d"),
+            Self::Duration => format!("a time with a unit {DURATION_UNITS}, above zero and up to a day, e.g. 350ms"),
+            Self::TimeSpan => format!("a time with a unit {DURATION_UNITS}, e.g. 30d"),
         }
     }
 }

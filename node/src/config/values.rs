@@ -1,6 +1,7 @@
 //! Parsers for the text of one value.
 
 use consigner_api::ClientPolicy;
+use consigner_base::time;
 use consigner_net::HostAllowlist;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -25,8 +26,7 @@ pub fn ratio(text: &str) -> Option<f64> {
 
 /// Seconds since 1970, written as such or as a date.
 pub fn date(text: &str) -> Option<u64> {
-    number(text, 1)
-        .or_else(|| Some(consigner_base::time::parse(text)? / 1000).filter(|seconds| *seconds > 0))
+    number(text, 1).or_else(|| Some(time::parse(text)? / 1000).filter(|seconds| *seconds > 0))
 }
 
 /// The name of a node.
@@ -158,31 +158,9 @@ pub fn switch(text: &str) -> Option<bool> {
     }
 }
 
-/// The units of every duration, in settings and flags alike.
-pub const TIME_UNITS: &str = "ms, s, min, h or d";
-
-/// A length of time with one of [`TIME_UNITS`]; `m` is short for `min`.
-pub fn time_span(text: &str) -> Option<Duration> {
-    let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-    let unit_ms: u64 = match unit.trim() {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" | "min" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return None,
-    };
-
-    digits
-        .parse::<u64>()
-        .ok()?
-        .checked_mul(unit_ms)
-        .map(Duration::from_millis)
-}
-
-/// A [`time_span`] for a timer: never zero.
+/// A duration for a timer: above zero and at most a day.
 pub fn duration(text: &str) -> Option<Duration> {
-    time_span(text).filter(|duration| !duration.is_zero() && *duration <= DURATION_MAX)
+    time::parse_duration(text).filter(|duration| !duration.is_zero() && *duration <= DURATION_MAX)
 }
 
 /// No timer of a node is longer than a day; more is a typo, and sums of timers must not overflow.

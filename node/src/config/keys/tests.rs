@@ -10,6 +10,7 @@ Generated from `node/src/config/keys/rows.rs` by `CONSIGNER_UPDATE_DOCS=1 cargo 
 
 Each key is also a variable and a flag of `consigner run`: `api.tls.cert` is `CONSIGNER_API_TLS_CERT` and `--api-tls-cert`.
 A flag overrides a variable, which overrides the file. Relative paths start at the directory of the file.
+A duration is a whole number with the unit `ms`, `s`, `min` (or `m`), `h` or `d`, as in the flags of other commands.
 ";
 
 fn row(key: &Key) -> String {

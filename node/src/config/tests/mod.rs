@@ -168,6 +168,14 @@ fn a_flag_wins_over_the_environment_and_that_over_the_file() {
 }
 
 #[test]
+fn minutes_may_be_written_as_in_flags() {
+    for text in ["3m", "3min"] {
+        let config = loaded(MINIMAL, &[("CONSIGNER_API_IDLE_TIMEOUT", text)], &[]).unwrap();
+        assert_eq!(config.api.idle_timeout, Duration::from_secs(180), "{text}");
+    }
+}
+
+#[test]
 fn web3signer_flags_set_parts_of_an_address() {
     let api = |line: &str| {
         let (_dir, file) = written(MINIMAL);
