@@ -5,7 +5,7 @@ use crate::platform::require_linux;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use consigner_devnet::dev::{self, DevError, DevOptions};
-use consigner_node::config::keys::{FOLLOWER_REQUESTS, Form, NETWORKS};
+use consigner_node::config::keys::{Form, NETWORKS, TABLE};
 use consigner_rules::primitives::Root;
 use std::path::{Path, PathBuf};
 
@@ -43,7 +43,7 @@ pub struct DevArgs {
     #[arg(long, value_name = "0x..")]
     genesis_validators_root: Option<Root>,
     /// What followers do with requests that the leader must order
-    #[arg(long, value_name = "WHAT", default_value = "auto", value_parser = PossibleValuesParser::new(FOLLOWER_REQUESTS))]
+    #[arg(long, value_name = "WHAT", default_value = "auto", value_parser = PossibleValuesParser::new(TABLE.api.follower_requests.form.words()))]
     follower_requests: String,
     /// YAML merged into every node's configuration; relative paths in it start at DIR/node{i}
     #[arg(long, value_name = "FILE")]

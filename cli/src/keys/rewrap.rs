@@ -14,7 +14,7 @@ use consigner_api::client::{CallError, ClusterClient, RETRY_TIMEOUT, keys, membe
 use consigner_api::wire::{DataKeyEntry, DataKeys, RemovedDataKey, SealerEntry};
 use consigner_base::bail;
 use consigner_base::error::{Result, one_line};
-use consigner_node::config::keys::SEALERS;
+use consigner_node::config::keys::TABLE;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ pub(super) struct RewrapArgs {
     #[command(flatten)]
     access: AccessArgs,
     /// Kind of the sealer to move to [default: keys.sealer.use of the nodes]
-    #[arg(long, value_name = "KIND", value_parser = PossibleValuesParser::new(SEALERS))]
+    #[arg(long, value_name = "KIND", value_parser = PossibleValuesParser::new(TABLE.keys.sealer.in_use.form.words()))]
     to: Option<String>,
     /// Create a new data key even if one exists under the sealer's current master key
     #[arg(long)]

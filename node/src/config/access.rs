@@ -1,8 +1,9 @@
 //! The sections `api`, `keymanager`, `oauth`, `limits` and `audit`.
 
-use super::listener::{Listener, ListenerName};
+use super::keys::table::Rate;
+use super::keys::{Rows as _, TABLE};
+use super::listener::Listener;
 use super::resolve::Resolver;
-use super::values;
 use consigner_api::{CredentialBackoff, FollowerRequests, Limits, ListenerRates, RateLimit};
 use consigner_net::oauth::{KeySet, OAuth, OAuthError};
 use std::path::{Path, PathBuf};
@@ -73,25 +74,22 @@ pub struct AuditConfig {
 
 impl Resolver<'_> {
     pub(super) fn api(&mut self) -> ApiConfig {
+        let rows = &TABLE.api;
         let api = ApiConfig {
             listener: self.api_listener(),
-            advertise_url: self.optional("api.advertise-url", values::https_url),
-            follower_requests: match self.word("api.follower-requests") {
-                Some("redirect") => FollowerRequests::Redirect,
-                Some("forward") => FollowerRequests::Forward,
-                _ => FollowerRequests::Auto,
-            },
-            clients: self.list("api.clients", values::names).unwrap_or_default(),
-            admins: self.list("api.admins", values::names).unwrap_or_default(),
-            connections_max: self.number_up_to("api.connections-max", CONNECTIONS_MAX),
-            idle_timeout: self.duration("api.idle-timeout"),
-            drain_delay: self.duration("api.drain-delay"),
+            advertise_url: self.get(&rows.advertise_url),
+            follower_requests: self.value(&rows.follower_requests),
+            clients: self.get(&rows.clients).unwrap_or_default(),
+            admins: self.value(&rows.admins),
+            connections_max: self.up_to(&rows.connections_max, CONNECTIONS_MAX),
+            idle_timeout: self.value(&rows.idle_timeout),
+            drain_delay: self.value(&rows.drain_delay),
         };
 
         let message = format!("must be at most {DRAIN_DELAY_MAX:?}");
         self.require(
             api.drain_delay <= DRAIN_DELAY_MAX,
-            "api.drain-delay",
+            &rows.drain_delay,
             message,
         );
 
@@ -99,51 +97,48 @@ impl Resolver<'_> {
     }
 
     pub(super) fn keymanager(&mut self, api: &Listener) -> Option<KeyManagerConfig> {
-        const CERTIFICATE: &str = "keymanager.tls.client-certificate";
+        let rows = &TABLE.keymanager;
         let keymanager = KeyManagerConfig {
-            listener: self.extra_listener(ListenerName::KeyManager, api),
-            token_file: self.path("keymanager.token-file"),
-            rate: self.rate("keymanager.rate"),
+            listener: self.keymanager_listener(api),
+            token_file: self.get(&rows.token_file),
+            rate: self.rate(&rows.rate),
         };
 
         if self
             .settings
-            .text(CERTIFICATE)
+            .text(rows.tls.client_certificate.path)
             .is_some_and(|word| word.eq_ignore_ascii_case("optional"))
         {
             let message = "may be optional only with keymanager.token-file or oauth.issuer: callers must \
                  authenticate";
             self.require(
-                keymanager.token_file.is_some() || self.is_set("oauth.issuer"),
-                CERTIFICATE,
+                keymanager.token_file.is_some() || self.is_set(&TABLE.oauth.issuer),
+                &rows.tls.client_certificate,
                 message,
             );
         }
 
-        self.switch("keymanager.enabled").then_some(keymanager)
+        self.value(&rows.enabled).then_some(keymanager)
     }
 
     pub(super) fn oauth(&mut self) -> Option<OAuth> {
-        let issuer = self.text("oauth.issuer");
-        let audiences = self.list("oauth.audience", values::texts);
-        let file = self.path("oauth.jwks-file");
-        let url = self.optional("oauth.jwks-url", values::link);
-        let ca = self.path("oauth.ca");
-        let leeway = self.duration("oauth.leeway");
-        let refresh = self.duration("oauth.refresh");
+        let rows = &TABLE.oauth;
+        let issuer = self.get(&rows.issuer);
+        let audiences = self.get(&rows.audience);
+        let file = self.get(&rows.jwks_file);
+        let url = self.get(&rows.jwks_url);
+        let ca = self.get(&rows.ca);
+        let leeway = self.value(&rows.leeway);
+        let refresh = self.value(&rows.refresh);
 
-        if !self.is_set("oauth.issuer") {
-            self.unused(
-                |path| path.starts_with("oauth."),
-                "oauth.issuer",
-                "no token would be accepted",
-            );
+        if !self.is_set(&rows.issuer) {
+            self.unused(&rows.keys(), &rows.issuer, "no token would be accepted");
             return None;
         }
 
         if audiences.as_ref().is_some_and(Vec::is_empty) {
             self.complain(
-                "oauth.audience",
+                rows.audience.path,
                 "missing; without an audience a token for another service would be accepted here \
                  too",
             );
@@ -151,8 +146,8 @@ impl Resolver<'_> {
         }
 
         self.excludes(
-            "oauth.jwks-url",
-            "oauth.jwks-file",
+            &rows.jwks_url,
+            &rows.jwks_file,
             "the keys come from one place",
         );
         let keys = match (file, url) {
@@ -160,14 +155,14 @@ impl Resolver<'_> {
             (Some(file), None) => {
                 self.require(
                     ca.is_none(),
-                    "oauth.ca",
+                    &rows.ca,
                     "set without oauth.jwks-url: it is only used to fetch that URL",
                 );
                 KeySet::File(file)
             }
             (None, None) => {
                 self.needs(
-                    "oauth.jwks-url",
+                    &rows.jwks_url,
                     "oauth.issuer is set, which needs its keys here or in oauth.jwks-file",
                 );
                 return None;
@@ -186,33 +181,34 @@ impl Resolver<'_> {
             Err(OAuthError::Setting { setting, reason }) => {
                 self.complain(&format!("oauth.{setting}"), reason)
             }
-            Err(error) => self.complain("oauth.issuer", error.to_string()),
+            Err(error) => self.complain(rows.issuer.path, error.to_string()),
         }
         Some(oauth)
     }
 
     pub(super) fn limits(&mut self) -> Limits {
+        let rows = &TABLE.limits;
         let back_off = CredentialBackoff {
-            free: self.number("limits.failed-credentials.free"),
-            first: self.duration("limits.failed-credentials.pause"),
-            longest: self.duration("limits.failed-credentials.pause-max"),
+            free: self.value(&rows.failed_credentials.free),
+            first: self.value(&rows.failed_credentials.pause),
+            longest: self.value(&rows.failed_credentials.pause_max),
         };
 
         let message = "must be at least limits.failed-credentials.pause";
         self.require(
             back_off.longest >= back_off.first,
-            "limits.failed-credentials.pause-max",
+            &rows.failed_credentials.pause_max,
             message,
         );
 
         Limits {
-            sign_requests_max: self.number("api.sign-requests-max"),
-            per_identity: self.rate("limits.identity"),
+            sign_requests_max: self.value(&TABLE.api.sign_requests_max),
+            per_identity: self.rate(&rows.identity),
             per_listener: ListenerRates {
-                api: self.rate("limits.api"),
-                keymanager: self.rate("limits.keymanager"),
-                admin: self.rate("limits.admin"),
-                token_listener: self.rate("limits.token-door"),
+                api: self.rate(&rows.api),
+                keymanager: self.rate(&rows.keymanager),
+                admin: self.rate(&rows.admin),
+                token_listener: self.rate(&rows.token_door),
             },
             failed_credentials: (back_off.free > 0).then_some(back_off),
             ..Limits::default()
@@ -220,35 +216,36 @@ impl Resolver<'_> {
     }
 
     /// Reads a rate limit. Returns `None`, meaning unlimited, if `per-second` is 0.
-    fn rate(&mut self, section: &str) -> Option<RateLimit> {
-        let per_second = self.number(&format!("{section}.per-second"));
-        let burst = self.number(&format!("{section}.burst"));
+    fn rate(&mut self, rows: &Rate) -> Option<RateLimit> {
+        let per_second = self.value(&rows.per_second);
+        let burst = self.value(&rows.burst);
         (per_second > 0).then_some(RateLimit { per_second, burst })
     }
 
     pub(super) fn audit(&mut self, data_dir: &Path) -> Option<AuditConfig> {
+        let rows = &TABLE.audit;
         let audit = AuditConfig {
             dir: self
-                .path("audit.dir")
+                .get(&rows.dir)
                 .unwrap_or_else(|| data_dir.join("audit")),
-            rotate_bytes: self.value("audit.rotate-size", values::bytes),
-            files_max: self.number("audit.files-max"),
-            attestation_sample: self.number("audit.attestation-sample"),
-            checkpoint_lines: self.number("audit.checkpoint-lines"),
-            checkpoint_interval: self.duration("audit.checkpoint-interval"),
-            anchor_interval: self.duration("audit.anchor-interval"),
+            rotate_bytes: self.value(&rows.rotate_size),
+            files_max: self.value(&rows.files_max),
+            attestation_sample: self.value(&rows.attestation_sample),
+            checkpoint_lines: self.value(&rows.checkpoint_lines),
+            checkpoint_interval: self.value(&rows.checkpoint_interval),
+            anchor_interval: self.value(&rows.anchor_interval),
         };
 
         let message = format!("must be at least {} KiB", ROTATE_BYTES_MIN >> 10);
         self.require(
             audit.rotate_bytes >= ROTATE_BYTES_MIN,
-            "audit.rotate-size",
+            &rows.rotate_size,
             message,
         );
         let message = "must be 0 (all are kept) or at least 2: the previous file is always kept";
-        self.require(audit.files_max != 1, "audit.files-max", message);
+        self.require(audit.files_max != 1, &rows.files_max, message);
 
-        self.switch("audit.enabled").then_some(audit)
+        self.value(&rows.enabled).then_some(audit)
     }
 }
 

@@ -1,12 +1,12 @@
 //! `archive.*`: the outbox's share of the disk, how long records are kept, and the database, if
 //! there is one.
 
+use super::keys::{Key, Rows as _, Setting, TABLE};
 use super::resolve::Resolver;
-use super::values;
 use consigner_storage::database::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
 use std::time::Duration;
 
-/// See `archive.*` in [`super::keys::KEYS`].
+/// See `archive.*` in [`TABLE`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveConfig {
     /// The outbox's largest share of the data directory's file system, in percent.
@@ -48,110 +48,94 @@ const DEADLINE_MAX: Duration = Duration::from_secs(120);
 const HOUR: Duration = Duration::from_secs(60 * 60);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-const URL: &str = "archive.postgres.url";
-const KEEP_CONFIRMED: &str = "archive.postgres.keep-confirmed";
-const RETENTION: &str = "archive.retention";
-
 impl Resolver<'_> {
     pub(super) fn archive(&mut self) -> ArchiveConfig {
+        let rows = &TABLE.archive;
         // Require at least a day: `6m` means minutes, and an operator who meant months would
         // otherwise lose the archive.
-        let retention = self.time_span(RETENTION, "days", DAY);
+        let retention = self.time_span(&rows.retention, &rows.retention_days, DAY);
         self.require(
             retention.is_none_or(|age| age >= DAY),
-            RETENTION,
+            &rows.retention,
             "must be at least 1d",
         );
 
         let archive = ArchiveConfig {
-            outbox_share_percent: self
-                .number_up_to("archive.outbox-share-percent", SHARE_PERCENT_MAX),
+            outbox_share_percent: self.up_to(&rows.outbox_share_percent, SHARE_PERCENT_MAX),
             retention,
-            retention_bytes: self.optional("archive.retention-bytes", values::bytes),
+            retention_bytes: self.get(&rows.retention_bytes),
             keep_confirmed: self
-                .time_span(KEEP_CONFIRMED, "hours", HOUR)
+                .time_span(
+                    &rows.postgres.keep_confirmed,
+                    &rows.postgres.keep_confirmed_hours,
+                    HOUR,
+                )
                 .unwrap_or_default(),
             postgres: self.postgres(),
         };
 
-        for key in [
-            RETENTION,
-            "archive.retention-days",
-            "archive.retention-bytes",
-        ] {
-            let message = format!(
-                "cannot be set together with {URL}: with a database, {KEEP_CONFIRMED} decides how \
-                 long the nodes keep their rows"
-            );
-            self.require(!(self.is_set(URL) && self.is_set(key)), key, message);
+        let reason = format!(
+            "with a database, {} decides how long the nodes keep their rows",
+            rows.postgres.keep_confirmed.path
+        );
+        let retention_keys: [&Key; 3] =
+            [&rows.retention, &rows.retention_days, &rows.retention_bytes];
+        for key in retention_keys {
+            self.excludes(key, &rows.postgres.url, &reason);
         }
 
         archive
     }
 
-    /// Reads a time span. Earlier releases took it as a bare number under the key `{path}-{units}`,
-    /// such as `archive.retention-days`; that form is still accepted.
-    fn time_span(&mut self, path: &str, units: &str, unit: Duration) -> Option<Duration> {
-        let legacy_key = format!("{path}-{units}");
-        if !self.is_set(&legacy_key) {
-            return self.optional(path, consigner_base::time::parse_duration);
+    /// Reads a time span. Earlier releases took it as a bare number of `unit`s under the key
+    /// `legacy`, such as `archive.retention-days`; that form is still accepted.
+    fn time_span(
+        &mut self,
+        setting: &Setting<Duration>,
+        legacy: &Setting<u64>,
+        unit: Duration,
+    ) -> Option<Duration> {
+        if !self.is_set(legacy) {
+            return self.get(setting);
         }
 
-        self.require(
-            !self.is_set(path),
-            &legacy_key,
-            format!("cannot be set together with {path}, which replaces it: remove it"),
+        let message = format!(
+            "cannot be set together with {}, which replaces it: remove it",
+            setting.path
         );
+        self.require(!self.is_set(setting), legacy, message);
 
-        let count = u32::try_from(self.number::<u64>(&legacy_key)).unwrap_or(u32::MAX);
-        // A retention of zero days was already reported as invalid, so do not report it twice. Zero
-        // is valid for `keep-confirmed`.
-        Some(unit * count).filter(|span| path == KEEP_CONFIRMED || !span.is_zero())
+        let count = u32::try_from(self.get(legacy)?).unwrap_or(u32::MAX);
+        Some(unit * count)
     }
 
     fn postgres(&mut self) -> Option<PostgresConfig> {
-        if !self.is_set(URL) {
-            self.unused(
-                |path| path.starts_with("archive.postgres."),
-                URL,
-                "it has no effect",
-            );
+        let rows = &TABLE.archive.postgres;
+        if !self.is_set(&rows.url) {
+            self.unused(&rows.keys(), &rows.url, "it has no effect");
             return None;
         }
-        self.needs_feature(URL, "postgres", cfg!(feature = "postgres"));
+        self.needs_feature(&rows.url, "postgres", cfg!(feature = "postgres"));
 
         let server = self.postgres_server();
         let password = self.postgres_password();
         let strictest = ChannelBinding::strictest(&server, &password);
-        let binding = |word| {
-            if word == "require" {
-                ChannelBinding::Require
-            } else {
-                ChannelBinding::Prefer
-            }
-        };
-        let channel_binding = self
-            .word("archive.postgres.channel-binding")
-            .map_or(strictest, binding);
+        let channel_binding = self.get(&rows.channel_binding).unwrap_or(strictest);
 
-        let batch_rows = self.number_up_to("archive.postgres.batch-rows", BATCH_ROWS_MAX);
-        let flush_interval = self.duration("archive.postgres.flush-interval");
-        let deadline = self.duration("archive.postgres.deadline");
-        let url = self.text(URL)?;
+        let batch_rows = self.up_to(&rows.batch_rows, BATCH_ROWS_MAX);
+        let flush_interval = self.value(&rows.flush_interval);
+        let deadline = self.value(&rows.deadline);
+        let url = self.get(&rows.url)?;
 
         let is_binding_possible =
             channel_binding == ChannelBinding::Prefer || strictest == ChannelBinding::Require;
         let message = "require needs TLS and a password: there is nothing to bind, so every connection \
              would fail";
-        self.require(
-            is_binding_possible,
-            "archive.postgres.channel-binding",
-            message,
-        );
+        self.require(is_binding_possible, &rows.channel_binding, message);
         let message = format!("must lie between {DEADLINE_MIN:?} and {DEADLINE_MAX:?}");
         self.require(
             (DEADLINE_MIN..=DEADLINE_MAX).contains(&deadline),
-            "archive.postgres.deadline",
+            &rows.deadline,
             message,
         );
 
@@ -165,7 +149,7 @@ impl Resolver<'_> {
         };
         #[cfg(feature = "postgres")]
         if let Err(error) = database.check_url() {
-            self.complain(URL, error.to_string());
+            self.complain(rows.url.path, error.to_string());
         }
 
         Some(PostgresConfig {
@@ -176,44 +160,43 @@ impl Resolver<'_> {
     }
 
     fn postgres_server(&mut self) -> ServerProof {
-        const CA: &str = "archive.postgres.ca";
-        const CERT: &str = "archive.postgres.cert";
-        const KEY: &str = "archive.postgres.key";
-
-        if self.switch("archive.postgres.insecure-no-tls") {
-            for key in [CA, CERT, KEY] {
-                let message = "cannot be set together with archive.postgres.insecure-no-tls: without TLS \
-                     no certificate is used";
-                self.require(!self.is_set(key), key, message);
+        let rows = &TABLE.archive.postgres;
+        if self.value(&rows.insecure_no_tls) {
+            for key in [&rows.ca, &rows.cert, &rows.key] {
+                self.excludes(
+                    key,
+                    &rows.insecure_no_tls,
+                    "without TLS no certificate is used",
+                );
             }
             return ServerProof::None;
         }
 
-        for (one, other) in [(CERT, KEY), (KEY, CERT)] {
+        for (one, other) in [(&rows.cert, &rows.key), (&rows.key, &rows.cert)] {
             if self.is_set(one) {
-                self.needs(other, &format!("{one} is set, which needs this too"));
+                self.needs(other, &format!("{} is set, which needs this too", one.path));
             }
         }
 
         let reason = "the CAs that may issue the server's certificate (optional only with \
              archive.postgres.insecure-no-tls: true, for a database on this machine)";
-        self.needs(CA, reason);
+        self.needs(&rows.ca, reason);
 
         ServerProof::Tls {
-            ca: self.path(CA).unwrap_or_default(),
-            identity: self.path(CERT).zip(self.path(KEY)),
+            ca: self.get(&rows.ca).unwrap_or_default(),
+            identity: self.get(&rows.cert).zip(self.get(&rows.key)),
         }
     }
 
     fn postgres_password(&mut self) -> PasswordSource {
-        const FILE: &str = "archive.postgres.password-file";
-        const VARIABLE: &str = "archive.postgres.password-env";
-
-        self.excludes(VARIABLE, FILE, "choose one source for the password");
-        let variable = self
-            .optional(VARIABLE, values::variable)
-            .map(PasswordSource::Env);
-        self.path(FILE)
+        let rows = &TABLE.archive.postgres;
+        self.excludes(
+            &rows.password_env,
+            &rows.password_file,
+            "choose one source for the password",
+        );
+        let variable = self.get(&rows.password_env).map(PasswordSource::Env);
+        self.get(&rows.password_file)
             .map(PasswordSource::File)
             .or(variable)
             .unwrap_or(PasswordSource::None)

@@ -3,7 +3,8 @@
 
 use super::diagnostics::Diagnostics;
 use super::error::ConfigError;
-use super::keys::NETWORKS;
+use super::keys::table::Vault;
+use super::keys::{Key, NETWORKS, TABLE};
 use super::listener::ListenerName;
 use super::node::Config;
 use super::sealer::LocalSecret;
@@ -52,42 +53,41 @@ struct Files<'c>(Vec<(String, &'c Path, Kind)>);
 impl<'c> Files<'c> {
     fn add<P: AsRef<Path> + 'c>(
         &mut self,
-        key: &str,
+        key: &Key,
         files: impl IntoIterator<Item = &'c P>,
         kind: Kind,
     ) {
         self.0.extend(
             files
                 .into_iter()
-                .map(|file| (key.to_owned(), file.as_ref(), kind)),
+                .map(|file| (key.path.to_owned(), file.as_ref(), kind)),
         );
     }
 
-    fn add_vault(&mut self, section: &str, access: &'c VaultConfig) {
-        let key = |word: &str| format!("{section}.{word}");
-        self.add(&key("ca"), &access.ca, Kind::Public);
+    fn add_vault(&mut self, rows: &Vault, access: &'c VaultConfig) {
+        self.add(&rows.ca, &access.ca, Kind::Public);
         match &access.auth {
-            VaultAuth::Token { file } => self.add(&key("token-file"), file, SECRET),
+            VaultAuth::Token { file } => self.add(&rows.token_file, file, SECRET),
             VaultAuth::TokenText(_) => {}
             VaultAuth::AppRole {
                 role_id_file,
                 secret_id_file,
                 ..
             } => {
-                self.add(&key("role-id-file"), [role_id_file], Kind::Public);
-                self.add(&key("secret-id-file"), [secret_id_file], SECRET);
+                self.add(&rows.role_id_file, [role_id_file], Kind::Public);
+                self.add(&rows.secret_id_file, [secret_id_file], SECRET);
             }
             // Kubernetes sets the mode of a projected token.
             VaultAuth::Kubernetes { jwt_file, .. } => {
-                self.add(&key("jwt-file"), [jwt_file], Kind::Public)
+                self.add(&rows.jwt_file, [jwt_file], Kind::Public)
             }
             VaultAuth::Certificate {
                 cert,
                 key: private_key,
                 ..
             } => {
-                self.add(&key("cert"), [cert], Kind::Public);
-                self.add(&key("cert-key"), [private_key], SECRET);
+                self.add(&rows.cert, [cert], Kind::Public);
+                self.add(&rows.cert_key, [private_key], SECRET);
             }
         }
     }
@@ -176,26 +176,26 @@ impl Config {
         }
 
         match self.oauth.as_ref().map(|oauth| &oauth.keys) {
-            Some(KeySet::File(file)) => files.add("oauth.jwks-file", [file], Kind::Public),
-            Some(KeySet::Url { ca, .. }) => files.add("oauth.ca", ca, Kind::Public),
+            Some(KeySet::File(file)) => files.add(&TABLE.oauth.jwks_file, [file], Kind::Public),
+            Some(KeySet::Url { ca, .. }) => files.add(&TABLE.oauth.ca, ca, Kind::Public),
             None => {}
         }
 
         files.add(
-            "keys.import.raw-keys-file",
+            &TABLE.keys.import.raw_keys_file,
             &self.keys.import.raw_keys_file,
             Kind::Secret(self.keys.import.loose),
         );
 
         if !NETWORKS.contains(&self.network.name_or_file.as_str()) {
-            files.add("network", [&self.network.name_or_file], Kind::Public);
+            files.add(&TABLE.network, [&self.network.name_or_file], Kind::Public);
         }
         if let Some(keymanager) = &self.keymanager {
-            files.add("keymanager.token-file", &keymanager.token_file, SECRET);
+            files.add(&TABLE.keymanager.token_file, &keymanager.token_file, SECRET);
         }
         if let Some(traces) = &self.traces {
-            files.add("traces.ca", &traces.ca, Kind::Public);
-            files.add("traces.headers-file", &traces.headers_file, SECRET);
+            files.add(&TABLE.traces.ca, &traces.ca, Kind::Public);
+            files.add(&TABLE.traces.headers_file, &traces.headers_file, SECRET);
         }
 
         if let Some(enclave) = self
@@ -204,29 +204,35 @@ impl Config {
             .as_ref()
             .and_then(|keyholder| keyholder.enclave.as_ref())
         {
-            files.add("keys.keyholder.root-ca", &enclave.root_ca, Kind::Public);
+            files.add(
+                &TABLE.keys.keyholder.root_ca,
+                &enclave.root_ca,
+                Kind::Public,
+            );
         }
 
         if let Some(local) = &self.keys.sealer.local {
             let (key, file) = match &local.secret {
-                LocalSecret::KeyFile(file) => ("keys.sealer.local.key-file", file),
-                LocalSecret::PassphraseFile(file) => ("keys.sealer.local.passphrase-file", file),
+                LocalSecret::KeyFile(file) => (&TABLE.keys.sealer.local.key_file, file),
+                LocalSecret::PassphraseFile(file) => {
+                    (&TABLE.keys.sealer.local.passphrase_file, file)
+                }
             };
             files.add(key, [file], Kind::SealerSecret);
             files.add(
-                "keys.sealer.local.previous-key-files",
+                &TABLE.keys.sealer.local.previous_key_files,
                 &local.previous_key_files,
                 Kind::SealerSecret,
             );
             files.add(
-                "keys.sealer.local.previous-passphrase-files",
+                &TABLE.keys.sealer.local.previous_passphrase_files,
                 &local.previous_passphrase_files,
                 Kind::SealerSecret,
             );
         }
 
         if let Some(transit) = &self.keys.sealer.vault_transit {
-            files.add_vault("keys.sealer.vault-transit", &transit.vault);
+            files.add_vault(&TABLE.keys.sealer.vault_transit.vault, &transit.vault);
         }
 
         files
@@ -237,27 +243,27 @@ impl Config {
         let mut files = Files::default();
         let source = &self.keys.source;
         files.add(
-            "keys.source.key-config-path",
+            &TABLE.keys.source.key_config_path,
             &source.key_config,
             Kind::Directory,
         );
 
         if let Some(keystores) = &source.keystores {
             files.add(
-                "keys.source.keystores-path",
+                &TABLE.keys.source.keystores_path,
                 [&keystores.keystores],
                 Kind::Directory,
             );
             match &keystores.passwords {
                 Passwords::Beside => {}
                 Passwords::Directory(path) => files.add(
-                    "keys.source.keystores-passwords-path",
+                    &TABLE.keys.source.keystores_passwords_path,
                     [path],
                     Kind::Directory,
                 ),
                 Passwords::File(file) => {
                     files.add(
-                        "keys.source.keystores-password-file",
+                        &TABLE.keys.source.keystores_password_file,
                         [file],
                         Kind::Secret(source.loose_files()),
                     );
@@ -268,25 +274,29 @@ impl Config {
         if let Some(azure) = &source.azure_vault
             && let Some(ClientSecret::File(file)) = &azure.vault.client_secret
         {
-            files.add("keys.source.azure-vault.client-secret-file", [file], SECRET);
+            files.add(
+                &TABLE.keys.source.azure_vault.client_secret_file,
+                [file],
+                SECRET,
+            );
         }
         if let Some(kv) = &source.vault_kv {
-            files.add_vault("keys.source.vault-kv", &kv.vault);
+            files.add_vault(&TABLE.keys.source.vault_kv.vault, &kv.vault);
         }
 
         let Some(postgres) = &self.archive.postgres else {
             return files;
         };
         if let ServerProof::Tls { ca, identity } = &postgres.database.server {
-            files.add("archive.postgres.ca", [ca], Kind::Public);
+            files.add(&TABLE.archive.postgres.ca, [ca], Kind::Public);
             if let Some((cert, key)) = identity {
-                files.add("archive.postgres.cert", [cert], Kind::Public);
-                files.add("archive.postgres.key", [key], PRIVATE_KEY);
+                files.add(&TABLE.archive.postgres.cert, [cert], Kind::Public);
+                files.add(&TABLE.archive.postgres.key, [key], PRIVATE_KEY);
             }
         }
 
         if let PasswordSource::File(file) = &postgres.database.password {
-            files.add("archive.postgres.password-file", [file], SECRET);
+            files.add(&TABLE.archive.postgres.password_file, [file], SECRET);
         }
 
         files

@@ -82,6 +82,36 @@ impl Form {
         )
     }
 
+    /// The words of a [`Form::Word`]; no other form has any.
+    #[must_use]
+    pub const fn words(self) -> &'static [&'static str] {
+        if let Self::Word(words) = self {
+            words
+        } else {
+            &[]
+        }
+    }
+
+    /// The items of a list, or a single value as the only item.
+    pub(super) fn split(self, text: &str) -> Vec<String> {
+        if !self.is_list() {
+            return vec![text.trim().to_owned()];
+        }
+
+        // Web3Signer separates tags with `|`.
+        let separator = |c| c == ',' || (c == '|' && self == Self::Pairs);
+        text.split(separator)
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// The error message for a value that does not have this form.
+    pub(super) fn mismatch(self, text: &str) -> String {
+        format!("\"{text}\" is invalid; expected {}", self.allowed())
+    }
+
     /// The end of an error message: what is allowed, with an example.
     #[must_use]
     pub fn allowed(self) -> String {

@@ -1,7 +1,6 @@
 //! `keys.keyholder.*`: the keyholder that holds the keys instead of this process, and the enclave
 //! images that are trusted with them.
 
-use super::resolve::Resolver;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::pem;
 use consigner_keyholder::attestation::{Expected, Pcr, aws_root};
@@ -9,11 +8,6 @@ use consigner_keyholder::socket::VSOCK_PORT;
 use consigner_rules::primitives::decode_fixed;
 use std::fmt;
 use std::path::{Path, PathBuf};
-
-const ADDRESS: &str = "keys.keyholder.address";
-const PCR0: &str = "keys.keyholder.pcr0";
-const PCR8: &str = "keys.keyholder.pcr8";
-const ROOT_CA: &str = "keys.keyholder.root-ca";
 
 /// The longest path of a Unix socket.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
@@ -101,7 +95,7 @@ impl Measurements {
 }
 
 impl KeyholderAddress {
-    fn parse(text: &str, base: &Path) -> std::result::Result<Self, String> {
+    pub(super) fn parse(text: &str, base: &Path) -> std::result::Result<Self, String> {
         let allowed = "expected `child`, the path of a socket such as /run/consigner-keyholder.sock, or \
              vsock:CID[:PORT]";
         let invalid = || format!("\"{text}\" is invalid; {allowed}");
@@ -154,58 +148,6 @@ impl fmt::Display for KeyholderAddress {
             Self::Unix(path) => path.display().fmt(formatter),
             Self::Vsock(cid, port) => write!(formatter, "vsock:{cid}:{port}"),
         }
-    }
-}
-
-impl Resolver<'_> {
-    pub(super) fn keyholder(&mut self) -> Option<KeyholderConfig> {
-        if !self.is_set(ADDRESS) {
-            self.unused(
-                |path| path.starts_with("keys.keyholder."),
-                ADDRESS,
-                "the keys stay in the node's process",
-            );
-            return None;
-        }
-
-        let base = self.settings.base();
-        let address = self.checked(ADDRESS, |texts| {
-            KeyholderAddress::parse(&texts.concat(), base)
-        });
-        let pcr0 = self.checked(PCR0, |texts| {
-            texts
-                .iter()
-                .map(|text| Measurements::parse_pcr(text))
-                .collect()
-        });
-        let pcr8 = self.checked(PCR8, |texts| Measurements::parse_pcr(&texts.concat()));
-        let is_measured = !self.settings.texts(PCR0).concat().is_empty() || self.is_set(PCR8);
-        let measurements = Measurements {
-            pcr0: pcr0.unwrap_or_default(),
-            pcr8,
-            root_ca: self.path(ROOT_CA),
-        };
-
-        if matches!(address, Some(KeyholderAddress::Vsock(..))) || measurements.root_ca.is_some() {
-            let message =
-                format!("missing; name the enclave's image here, or its signer in {PCR8}");
-            self.require(is_measured, PCR0, message);
-        }
-
-        let is_attested_child = is_measured && address == Some(KeyholderAddress::Child);
-        self.require(
-            !is_attested_child,
-            ADDRESS,
-            format!(
-                "a keyholder that runs as a child process cannot attest itself; remove {PCR0} \
-                 and {PCR8}"
-            ),
-        );
-
-        Some(KeyholderConfig {
-            address: address?,
-            enclave: is_measured.then_some(measurements),
-        })
     }
 }
 

@@ -1,11 +1,12 @@
 //! Listeners: address, allowlists and TLS. The API, peers, key manager, admin and token listeners
 //! share one type.
 
+use super::keys::table::{Access, OperatorTls, Tls, TlsRules};
+use super::keys::{Key, Rows as _, Setting, TABLE};
 use super::resolve::Resolver;
-use super::values;
 use consigner_net::tls::{
-    CipherSuites, ClientAuth, ClientTrust, ListenerTls, OutgoingTls, ServerIdentity, StaleCrl,
-    TlsVersion, TlsVersions,
+    CipherSuites, ClientAuth, ClientTrust, ListenerTls, OutgoingTls, ServerIdentity, TlsVersion,
+    TlsVersions,
 };
 use consigner_net::{Balancers, IpAllowlist};
 use consigner_net::{ClientTls, HostAllowlist, ServerTls};
@@ -132,20 +133,18 @@ impl Listener {
 
 impl Resolver<'_> {
     pub(super) fn api_listener(&mut self) -> Listener {
-        if !["cert", "key", "pkcs12", "pkcs12-password-file"]
-            .iter()
-            .any(|word| self.is_set(&format!("api.tls.{word}")))
-        {
-            for path in ["api.tls.cert", "api.tls.key"] {
+        let rows = &TABLE.api.tls;
+        if !identity_files(rows).iter().any(|file| self.is_set(file)) {
+            for file in [&rows.cert, &rows.key] {
                 self.needs(
-                    path,
+                    file,
                     "a path, or api.tls.pkcs12 with api.tls.pkcs12-password-file",
                 );
             }
         }
 
-        if !self.is_set("api.tls.known-clients") {
-            self.needs("api.tls.client-ca", "a path, or api.tls.known-clients");
+        if !self.is_set(&rows.known_clients) {
+            self.needs(&rows.client_ca, "a path, or api.tls.known-clients");
         }
 
         let unset = ServerTls {
@@ -153,65 +152,100 @@ impl Resolver<'_> {
             key: PathBuf::new(),
             client_ca: PathBuf::new(),
         };
-        let tls = self.tls(ListenerName::Api, unset.into());
-        self.listener(ListenerName::Api, tls)
+        let tls = self.tls(rows, unset.into());
+        self.listener(ListenerName::Api, &TABLE.api.listen, &TABLE.api.access, tls)
     }
 
-    /// An additional listener, if it has an address. It inherits from `api` whatever its `tls`
+    pub(super) fn keymanager_listener(&mut self, api: &Listener) -> Option<Listener> {
+        let rows = &TABLE.keymanager;
+        let base = self.operator_tls(&rows.tls, &rows.listen, api);
+        self.extra_listener(
+            ListenerName::KeyManager,
+            &rows.listen,
+            &rows.access,
+            &rows.tls.inherited,
+            base,
+        )
+    }
+
+    pub(super) fn admin_listener(&mut self, api: &Listener) -> Option<Listener> {
+        let rows = &TABLE.admin;
+        let base = self.operator_tls(&rows.tls, &rows.listen, api);
+        self.extra_listener(
+            ListenerName::Admin,
+            &rows.listen,
+            &rows.access,
+            &rows.tls.inherited,
+            base,
+        )
+    }
+
+    pub(super) fn token_listener(&mut self, api: &Listener) -> Option<Listener> {
+        let rows = &TABLE.token_door;
+        // There is no `client-certificate` setting, because this listener exists for callers
+        // without a certificate.
+        let base = ListenerTls {
+            client_auth: ClientAuth::Optional,
+            ..api.tls.clone()
+        };
+        self.extra_listener(
+            ListenerName::Token,
+            &rows.listen,
+            &rows.access,
+            &rows.tls,
+            base,
+        )
+    }
+
+    /// The TLS of the API port, with the section's own `client-certificate`.
+    fn operator_tls(&mut self, rows: &OperatorTls, listen: &Key, api: &Listener) -> ListenerTls {
+        let client_auth = self.value(&rows.client_certificate);
+        if client_auth == ClientAuth::Optional {
+            let message = format!("may be optional only with {listen}, never on the API port");
+            self.require(self.is_set(listen), &rows.client_certificate, message);
+        }
+
+        ListenerTls {
+            client_auth,
+            ..api.tls.clone()
+        }
+    }
+
+    /// An additional listener, if it has an address. It inherits from `base` whatever its `tls`
     /// section leaves out.
-    pub(super) fn extra_listener(
+    fn extra_listener(
         &mut self,
         section: ListenerName,
-        api: &Listener,
+        listen: &Setting<SocketAddr>,
+        access: &Access,
+        tls_rows: &Tls,
+        base: ListenerTls,
     ) -> Option<Listener> {
-        let listen = format!("{section}.listen");
-        let certificate = format!("{section}.tls.client-certificate");
-        // The token listener has no `client-certificate` setting, because it exists for callers
-        // without a certificate.
-        let client_auth = match self.word(&certificate) {
-            Some("optional") => {
-                let message = format!("may be optional only with {listen}, never on the API port");
-                self.require(self.is_set(&listen), &certificate, message);
-                ClientAuth::Optional
-            }
-            _ if section == ListenerName::Token => ClientAuth::Optional,
-            _ => ClientAuth::Required,
-        };
-
-        let tls = self.tls(
-            section,
-            ListenerTls {
-                client_auth,
-                ..api.tls.clone()
-            },
-        );
-        let listener = self.listener(section, tls);
-
-        if self.is_set(&listen) {
+        let tls = self.tls(tls_rows, base);
+        let listener = self.listener(section, listen, access, tls);
+        if self.is_set(listen) {
             return Some(listener);
         }
 
         // Report these settings if the listener is not configured. They would have no effect, and
         // an operator who set them would wrongly rely on them.
-        let prefixes = ["host-allowlist", "ip-allowlist", "balancers", "tls."]
-            .map(|word| format!("{section}.{word}"));
-        let applies = |path: &str| {
-            path != certificate && prefixes.iter().any(|prefix| path.starts_with(prefix))
-        };
-        self.unused(applies, &listen, "it has no effect without that listener");
+        let keys = [access.keys(), tls_rows.keys()].concat();
+        self.unused(&keys, listen, "it has no effect without that listener");
 
         None
     }
 
     pub(super) fn peer(&mut self) -> PeerConfig {
+        let rows = &TABLE.peer;
         let files = ClientTls {
-            cert: self.path("peer.tls.cert").unwrap_or_default(),
-            key: self.path("peer.tls.key").unwrap_or_default(),
-            ca: self.path("peer.tls.ca").unwrap_or_default(),
+            cert: self.get(&rows.tls.cert).unwrap_or_default(),
+            key: self.get(&rows.tls.key).unwrap_or_default(),
+            ca: self.get(&rows.tls.ca).unwrap_or_default(),
         };
         let ClientTls { cert, key, ca } = files.clone();
         let tls = self.tls_rules(
-            ListenerName::Peer,
+            &rows.tls.rules,
+            &rows.tls.min_version,
             ServerTls {
                 cert,
                 key,
@@ -227,16 +261,23 @@ impl Resolver<'_> {
             suites,
             ..
         } = tls.clone();
-        let listener = self.listener(ListenerName::Peer, tls);
+        let listener = Listener {
+            section: ListenerName::Peer,
+            listen: self.address(&rows.listen),
+            host_allowlist: HostAllowlist::default(),
+            ip_allowlist: self.value(&rows.ip_allowlist),
+            balancers: None,
+            tls,
+        };
         if listener.listen.ip().is_unspecified() {
             self.needs(
-                "peer.advertise",
+                &rows.advertise,
                 "peer.listen is an address that no other node can connect to",
             );
         }
 
         let advertise = self
-            .optional("peer.advertise", values::host_port)
+            .get(&rows.advertise)
             .unwrap_or(listener.listen.to_string());
 
         PeerConfig {
@@ -253,72 +294,57 @@ impl Resolver<'_> {
     }
 
     pub(super) fn metrics(&mut self) -> Option<MetricsConfig> {
+        let rows = &TABLE.metrics;
         let metrics = MetricsConfig {
-            listen: self.address("metrics.listen"),
-            host_allowlist: self.host_allowlist(ListenerName::Metrics),
-            ip_allowlist: self.ip_allowlist(ListenerName::Metrics),
+            listen: self.address(&rows.listen),
+            host_allowlist: self
+                .get(&rows.allowlists.host_allowlist)
+                .unwrap_or_default(),
+            ip_allowlist: self.value(&rows.allowlists.ip_allowlist),
         };
-        self.switch("metrics.enabled").then_some(metrics)
+        self.value(&rows.enabled).then_some(metrics)
     }
 
-    fn listener(&mut self, section: ListenerName, tls: ListenerTls) -> Listener {
-        let balancers = |entries: &[String]| {
-            (!entries.is_empty())
-                .then(|| Balancers::parse(entries))
-                .transpose()
-        };
-
+    fn listener(
+        &mut self,
+        section: ListenerName,
+        listen: &Setting<SocketAddr>,
+        access: &Access,
+        tls: ListenerTls,
+    ) -> Listener {
         Listener {
             section,
-            listen: self.address(&format!("{section}.listen")),
-            host_allowlist: self.host_allowlist(section),
-            ip_allowlist: self.ip_allowlist(section),
-            balancers: self
-                .checked(&format!("{section}.balancers"), balancers)
-                .flatten(),
+            listen: self.address(listen),
+            host_allowlist: self
+                .get(&access.allowlists.host_allowlist)
+                .unwrap_or_default(),
+            ip_allowlist: self.value(&access.allowlists.ip_allowlist),
+            balancers: self.value(&access.balancers),
             tls,
         }
     }
 
-    fn host_allowlist(&mut self, section: ListenerName) -> HostAllowlist {
-        self.checked(&format!("{section}.host-allowlist"), HostAllowlist::parse)
-            .unwrap_or_default()
-    }
-
-    fn ip_allowlist(&mut self, section: ListenerName) -> IpAllowlist {
-        let parse = |entries: &[String]| match entries {
-            [] => Err("an empty list lets nobody in; use \"*\" to allow every address".to_owned()),
-            entries => IpAllowlist::parse(entries).map_err(|error| error.to_string()),
-        };
-        self.checked(&format!("{section}.ip-allowlist"), parse)
-            .unwrap_or_default()
-    }
-
     /// Overrides `tls` with the section's settings. The server identity and the client trust are
     /// each replaced as a whole, never mixed with inherited files.
-    fn tls(&mut self, section: ListenerName, mut tls: ListenerTls) -> ListenerTls {
-        let key = |word: &str| format!("{section}.tls.{word}");
-        tls.identity = self.identity(section).unwrap_or(tls.identity);
-        tls.trust = match (
-            self.path(&key("client-ca")),
-            self.path(&key("known-clients")),
-        ) {
+    fn tls(&mut self, rows: &Tls, mut tls: ListenerTls) -> ListenerTls {
+        tls.identity = self.identity(rows).unwrap_or(tls.identity);
+        tls.trust = match (self.get(&rows.client_ca), self.get(&rows.known_clients)) {
             (Some(ca), Some(known_clients)) => ClientTrust::Both { ca, known_clients },
             (Some(ca), None) => ClientTrust::Ca(ca),
             (None, Some(known_clients)) => ClientTrust::KnownClients(known_clients),
             (None, None) => tls.trust,
         };
-        tls.admin_ca = self.path(&key("admin-ca")).or(tls.admin_ca);
+        tls.admin_ca = self.get(&rows.admin_ca).or(tls.admin_ca);
 
-        let tls = self.tls_rules(section, tls);
+        let tls = self.tls_rules(&rows.rules, &rows.min_version, tls);
 
         // Problems with inherited values were already reported for the API.
-        if self.is_set(&key("crl")) || self.is_set(&key("known-clients")) {
+        if self.is_set(&rows.rules.crl) || self.is_set(&rows.known_clients) {
             let message = "revocation lists need a CA (client-ca): to revoke a known client, remove it \
                  from the known-clients file instead";
             self.require(
                 tls.crls.is_empty() || tls.trust.ca().is_some() || tls.admin_ca.is_some(),
-                &key("crl"),
+                &rows.rules.crl,
                 message,
             );
         }
@@ -326,12 +352,11 @@ impl Resolver<'_> {
         tls
     }
 
-    fn identity(&mut self, section: ListenerName) -> Option<ServerIdentity> {
-        let paths = ["cert", "key", "pkcs12", "pkcs12-password-file"]
-            .map(|word| format!("{section}.tls.{word}"));
-        let [cert, key, pkcs12, password] = &paths;
+    fn identity(&mut self, rows: &Tls) -> Option<ServerIdentity> {
+        let files = identity_files(rows);
+        let [cert, key, pkcs12, password] = files.map(|file| -> &Key { file });
 
-        match paths.each_ref().map(|path| self.path(path)) {
+        match files.map(|file| self.get(file)) {
             [None, None, None, None] => {}
             [Some(cert), Some(key), None, None] => return Some(ServerIdentity::Pem { cert, key }),
             [None, None, Some(file), Some(password_file)] => {
@@ -352,7 +377,7 @@ impl Resolver<'_> {
                 self.needs(missing, &format!("{cert} and {key} must be set together"));
             }
             _ => self.complain(
-                pkcs12,
+                pkcs12.path,
                 format!(
                     "cannot be set together with {cert} and key: a listener has one certificate"
                 ),
@@ -363,41 +388,24 @@ impl Resolver<'_> {
     }
 
     /// Overrides revocation lists, versions and suites with what the section sets.
-    fn tls_rules(&mut self, section: ListenerName, mut tls: ListenerTls) -> ListenerTls {
-        let key = |word: &str| format!("{section}.tls.{word}");
-        tls.crls = self.paths(&key("crl")).unwrap_or(tls.crls);
-
-        if let Some(word) = self.word(&key("stale-crl")) {
-            tls.stale_crl = if word == "refuse" {
-                StaleCrl::Refuse
-            } else {
-                StaleCrl::Warn
-            };
-        }
-
-        if let Some(min) = self
-            .word(&key("min-version"))
-            .and_then(|word| word.parse().ok())
-        {
+    fn tls_rules(
+        &mut self,
+        rows: &TlsRules,
+        min_version: &Setting<TlsVersion>,
+        mut tls: ListenerTls,
+    ) -> ListenerTls {
+        tls.crls = self.get(&rows.crl).unwrap_or(tls.crls);
+        tls.stale_crl = self.get(&rows.stale_crl).unwrap_or(tls.stale_crl);
+        if let Some(min) = self.get(min_version) {
             tls.versions = TlsVersions { min };
         }
+        tls.suites = self.get(&rows.cipher_suites).unwrap_or(tls.suites);
 
-        let suites = |names: &[String]| {
-            if names.is_empty() {
-                Ok(CipherSuites::default())
-            } else {
-                CipherSuites::named(names)
-            }
-        };
-        tls.suites = self
-            .checked(&key("cipher-suites"), suites)
-            .unwrap_or(tls.suites);
-
-        if (self.is_set(&key("min-version")) || self.is_set(&key("cipher-suites")))
+        if (self.is_set(min_version) || self.is_set(&rows.cipher_suites))
             && tls.suites != CipherSuites::default()
             && let Some(message) = suite_mismatch(tls.versions.min, &tls.suites)
         {
-            self.complain(&key("cipher-suites"), message);
+            self.complain(rows.cipher_suites.path, message);
         }
 
         tls
@@ -417,6 +425,16 @@ impl Resolver<'_> {
             }
         }
     }
+}
+
+/// The settings that name a listener's certificate and its key.
+fn identity_files(rows: &Tls) -> [&Setting<PathBuf>; 4] {
+    [
+        &rows.cert,
+        &rows.key,
+        &rows.pkcs12,
+        &rows.pkcs12_password_file,
+    ]
 }
 
 /// Why the chosen suites do not fit the versions.

@@ -1,8 +1,8 @@
 //! The configuration of one node: from a YAML file, variables and flags to one checked [`Config`].
 //!
-//! [`Settings`] holds the text and origin of each key of the table [`keys::KEYS`]; [`resolve`]
-//! gives the values their types and reports every problem at once. To add a setting, add a row to
-//! `keys/rows.rs` and read it into a field.
+//! Each setting is declared in [`keys::TABLE`]. [`Settings`] holds the text and origin of each;
+//! [`resolve`] parses them, checks how they fit together, and reports every problem at once. To add
+//! a setting, add a row to `keys/table.rs` and read it into a field.
 
 mod access;
 pub mod archive;
@@ -33,13 +33,14 @@ pub use diagnostics::Diagnostics;
 pub use error::{ConfigError, Origin, Problem};
 pub use listener::{Listener, ListenerName, MetricsConfig, PeerConfig};
 pub use node::{
-    Config, DiskConfig, ImportConfig, KeysConfig, LogConfig, LogFormat, NetworkConfig, NodeConfig,
+    Config, DiskConfig, ImportConfig, KeysConfig, LogConfig, NetworkConfig, NodeConfig,
 };
 pub use sealer::SealerConfig;
 pub use settings::{FlagValue, Settings};
 pub use source::{DecryptConfig, SourceConfig};
 pub use traces::TracesConfig;
 pub use tree::FILE_BYTES_MAX;
+pub use values::LogFormat;
 
 use std::path::Path;
 use tree::Tree;

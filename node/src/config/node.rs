@@ -5,14 +5,14 @@ use super::access::{ApiConfig, AuditConfig, KeyManagerConfig};
 use super::archive::ArchiveConfig;
 use super::error::Problem;
 use super::keyholder::KeyholderConfig;
-use super::keys::NETWORKS;
+use super::keys::TABLE;
 use super::listener::{Listener, ListenerName, MetricsConfig, PeerConfig};
 use super::resolve::Resolver;
 use super::sealer::SealerConfig;
 use super::settings::Settings;
 use super::source::{DecryptConfig, SourceConfig};
 use super::traces::TracesConfig;
-use super::values;
+use super::values::LogFormat;
 use consigner_api::Limits;
 use consigner_keys::source::LoosePermissions;
 use consigner_net::oauth::OAuth;
@@ -160,15 +160,6 @@ pub struct LogConfig {
     pub format: LogFormat,
 }
 
-/// Form of the log lines.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LogFormat {
-    /// Plain text.
-    Text,
-    /// One JSON object per line.
-    Json,
-}
-
 impl NetworkConfig {
     /// A network without a configured genesis time.
     #[must_use]
@@ -260,16 +251,14 @@ impl Config {
 impl Resolver<'_> {
     fn config(&mut self) -> Config {
         let node = NodeConfig {
-            id: self.number("node.id"),
-            name: self.value("node.name", values::name),
-            data_dir: self.path("node.data-dir").unwrap_or_default(),
-            pid_file: self.path("node.pid-file"),
-            start_timeout: self.duration("node.start-timeout"),
-            join_token_file: self.path("cluster.join-token-file"),
+            id: self.get(&TABLE.node.id).unwrap_or_default(),
+            name: self.get(&TABLE.node.name).unwrap_or_default(),
+            data_dir: self.get(&TABLE.node.data_dir).unwrap_or_default(),
+            pid_file: self.get(&TABLE.node.pid_file),
+            start_timeout: self.value(&TABLE.node.start_timeout),
+            join_token_file: self.get(&TABLE.cluster.join_token_file),
         };
-        let cluster_id = self
-            .optional("cluster.id", |text| text.parse().ok())
-            .unwrap_or(ClusterId([0; 16]));
+        let cluster_id = self.get(&TABLE.cluster.id).unwrap_or(ClusterId([0; 16]));
         let network = self.network();
         let api = self.api();
 
@@ -278,12 +267,8 @@ impl Resolver<'_> {
             metrics: self.metrics(),
             keys: self.keys(),
             log: LogConfig {
-                level: self.word("log.level").unwrap_or_default().to_owned(),
-                format: if self.word("log.format") == Some("json") {
-                    LogFormat::Json
-                } else {
-                    LogFormat::Text
-                },
+                level: self.value(&TABLE.log.level).to_owned(),
+                format: self.value(&TABLE.log.format),
             },
             traces: self.traces(),
             raft: self.timing(),
@@ -291,13 +276,13 @@ impl Resolver<'_> {
             limits: self.limits(),
             audit: self.audit(&node.data_dir),
             keymanager: self.keymanager(&api.listener),
-            admin: self.extra_listener(ListenerName::Admin, &api.listener),
-            token_listener: self.extra_listener(ListenerName::Token, &api.listener),
-            preferred_leader: self.switch("raft.preferred-leader"),
-            rules_max: NonZeroU32::new(self.number("raft.rules-max")),
-            clock_protection: self.switch("cluster.clock-protection"),
-            pause_after_outage: self.optional("cluster.pause-after-outage", values::switch),
-            snapshot_every: self.number("raft.snapshot-every"),
+            admin: self.admin_listener(&api.listener),
+            token_listener: self.token_listener(&api.listener),
+            preferred_leader: self.value(&TABLE.raft.preferred_leader),
+            rules_max: NonZeroU32::new(self.value(&TABLE.raft.rules_max)),
+            clock_protection: self.value(&TABLE.cluster.clock_protection),
+            pause_after_outage: self.get(&TABLE.cluster.pause_after_outage),
+            snapshot_every: self.value(&TABLE.raft.snapshot_every),
             disk: self.disk(),
             archive: self.archive(),
             accept_digest: None,
@@ -309,20 +294,10 @@ impl Resolver<'_> {
     }
 
     fn network(&mut self) -> NetworkConfig {
-        let base = self.settings.base();
-        let name_or_file = |text: &str| {
-            if NETWORKS.iter().any(|name| text.eq_ignore_ascii_case(name)) {
-                return Some(text.to_ascii_lowercase());
-            }
-            (text.contains(['/', '.']) && !text.contains("://"))
-                .then(|| base.join(text).display().to_string())
-        };
-
         NetworkConfig {
-            name_or_file: self.value("network", name_or_file),
-            genesis_validators_root: self
-                .optional("genesis-validators-root", |text| text.parse().ok()),
-            genesis_time: self.optional("genesis-time", values::date),
+            name_or_file: self.value(&TABLE.network),
+            genesis_validators_root: self.get(&TABLE.genesis_validators_root),
+            genesis_time: self.get(&TABLE.genesis_time),
         }
     }
 
@@ -330,9 +305,9 @@ impl Resolver<'_> {
         let sealer = self.sealer();
         let source = self.source();
         let import = ImportConfig {
-            interop_count: self.number("keys.import.interop-count"),
-            is_interop_set: self.is_set("keys.import.interop-count"),
-            raw_keys_file: self.path("keys.import.raw-keys-file"),
+            interop_count: self.value(&TABLE.keys.import.interop_count),
+            is_interop_set: self.is_set(&TABLE.keys.import.interop_count),
+            raw_keys_file: self.get(&TABLE.keys.import.raw_keys_file),
             loose: source.loose_files(),
         };
 
@@ -346,18 +321,15 @@ impl Resolver<'_> {
     }
 
     fn timing(&mut self) -> Timing {
+        let rows = &TABLE.raft;
         let timing = Timing {
-            heartbeat: self.duration("raft.heartbeat"),
-            election_min: self.duration("raft.election-min"),
-            election_max: self.duration("raft.election-max"),
-            lease: self.duration("raft.lease"),
-            leader_wait: self.duration("raft.leader-wait"),
-            forward_try: self.duration("raft.forward-try"),
-            election: if self.word("raft.election") == Some("builtin") {
-                Election::Builtin
-            } else {
-                Election::Driver
-            },
+            heartbeat: self.value(&rows.heartbeat),
+            election_min: self.value(&rows.election_min),
+            election_max: self.value(&rows.election_max),
+            lease: self.value(&rows.lease),
+            leader_wait: self.value(&rows.leader_wait),
+            forward_try: self.value(&rows.forward_try),
+            election: self.value(&rows.election),
         };
 
         let Timing {
@@ -369,17 +341,17 @@ impl Resolver<'_> {
         } = timing;
         self.require(
             election_min > heartbeat * 2,
-            "raft.election-min",
+            &rows.election_min,
             "must be more than twice raft.heartbeat",
         );
         self.require(
             election_max > election_min,
-            "raft.election-max",
+            &rows.election_max,
             "must be greater than raft.election-min",
         );
 
         let message = format!("must lie between {:?} and {:?}", LEASE.start(), LEASE.end());
-        self.require(LEASE.contains(&lease), "raft.lease", message);
+        self.require(LEASE.contains(&lease), &rows.lease, message);
 
         let message = format!(
             "must be at most a fifth of raft.lease, {:?}",
@@ -387,14 +359,14 @@ impl Resolver<'_> {
         );
         self.require(
             heartbeat * HEARTBEATS_PER_LEASE <= lease,
-            "raft.heartbeat",
+            &rows.heartbeat,
             message,
         );
 
         if timing.election == Election::Driver {
             self.require(
                 heartbeat >= HEARTBEAT_MIN,
-                "raft.heartbeat",
+                &rows.heartbeat,
                 format!("must be at least {HEARTBEAT_MIN:?}"),
             );
         }
@@ -404,19 +376,19 @@ impl Resolver<'_> {
 
     fn disk(&mut self) -> DiskConfig {
         let disk = DiskConfig {
-            warn_percent: self.number_up_to("disk.warn-percent", DISK_PERCENT_MAX),
-            stop_percent: self.number_up_to("disk.stop-percent", DISK_PERCENT_MAX),
-            snapshot_bytes: self.value("raft.snapshot-bytes", values::bytes),
+            warn_percent: self.up_to(&TABLE.disk.warn_percent, DISK_PERCENT_MAX),
+            stop_percent: self.up_to(&TABLE.disk.stop_percent, DISK_PERCENT_MAX),
+            snapshot_bytes: self.value(&TABLE.raft.snapshot_bytes),
         };
 
         self.require(
             disk.warn_percent < disk.stop_percent,
-            "disk.warn-percent",
+            &TABLE.disk.warn_percent,
             "must be less than disk.stop-percent",
         );
         self.require(
             disk.snapshot_bytes >= SNAPSHOT_BYTES_MIN,
-            "raft.snapshot-bytes",
+            &TABLE.raft.snapshot_bytes,
             "must be at least 16MiB",
         );
 

@@ -5,13 +5,9 @@
 //! with such a configuration.
 
 use super::error::Problem;
-use super::keys::{self, Form, KEYS};
+use super::keys::{Defaulted, Key, Setting};
 use super::settings::Settings;
-use super::values;
-use std::fmt::Display;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
-use std::time::Duration;
 
 pub(super) struct Resolver<'s> {
     pub(super) settings: &'s Settings,
@@ -19,107 +15,45 @@ pub(super) struct Resolver<'s> {
 }
 
 impl Resolver<'_> {
-    /// The value of a key; `None` if it has none, or after reporting why `parse` refused it.
-    pub(super) fn checked<T, E: Display>(
-        &mut self,
-        path: &str,
-        parse: impl FnOnce(&[String]) -> Result<T, E>,
-    ) -> Option<T> {
-        let key = keys::find(path)?;
-        let Some(setting) = self.settings.get(key) else {
-            self.require(
-                !key.required,
-                path,
-                format!("missing; {}", key.form.allowed()),
-            );
+    /// The value of a setting; `None` if it has none, or after reporting that it is invalid.
+    pub(super) fn get<T>(&mut self, setting: &Setting<T>) -> Option<T> {
+        let Some(value) = self.settings.get(setting) else {
+            let message = format!("missing; {}", setting.form.allowed());
+            self.require(!setting.required, setting, message);
             return None;
         };
 
-        parse(&setting.texts)
-            .map_err(|error| self.complain(path, error.to_string()))
+        setting
+            .parse(&value.texts, self.settings.directories())
+            .map_err(|message| self.complain(setting.path, message))
             .ok()
     }
 
-    /// Like [`Self::checked`], for a parser that returns no error message. The message is built
-    /// from the key's form instead.
-    pub(super) fn list<T>(
+    /// The value of a setting; its default after reporting that it is invalid.
+    pub(super) fn value<T: Clone>(&mut self, setting: &Defaulted<T>) -> T {
+        self.get(setting)
+            .unwrap_or_else(|| setting.default_value().clone())
+    }
+
+    /// A number of at most `max`, which must fit into a `T`.
+    pub(super) fn up_to<T: TryFrom<u64> + Default>(
         &mut self,
-        path: &str,
-        parse: impl FnOnce(&[String]) -> Option<T>,
-    ) -> Option<T> {
-        let allowed = keys::find(path)?.form.allowed();
-        // It is safe to quote the value, because no setting holds a secret.
-        let mismatch =
-            |texts: &[String]| format!("\"{}\" is invalid; expected {allowed}", texts.join(","));
-        self.checked(path, |texts| parse(texts).ok_or_else(|| mismatch(texts)))
-    }
-
-    pub(super) fn optional<T>(
-        &mut self,
-        path: &str,
-        parse: impl FnOnce(&str) -> Option<T>,
-    ) -> Option<T> {
-        self.list(path, |texts| parse(texts.first()?))
-    }
-
-    /// The value of a key that is required or has a default.
-    pub(super) fn value<T: Default>(&mut self, path: &str, parse: impl Fn(&str) -> Option<T>) -> T {
-        self.optional(path, &parse)
-            .or_else(|| parse(keys::find(path)?.default?))
-            .unwrap_or_default()
-    }
-
-    pub(super) fn number<T: TryFrom<u64> + Default>(&mut self, path: &str) -> T {
-        let min = keys::find(path)
-            .is_some_and(|key| key.form == Form::Id)
-            .into();
-        self.value(path, |text| values::number(text, min)?.try_into().ok())
-    }
-
-    pub(super) fn number_up_to<T: TryFrom<u64> + Default>(&mut self, path: &str, max: u64) -> T {
-        let number: u64 = self.number(path);
-        self.require(number <= max, path, format!("must be at most {max}"));
+        setting: &Defaulted<u64>,
+        max: u64,
+    ) -> T {
+        let number = self.value(setting);
+        self.require(number <= max, setting, format!("must be at most {max}"));
         number.min(max).try_into().unwrap_or_default()
     }
 
-    pub(super) fn switch(&mut self, path: &str) -> bool {
-        self.value(path, values::switch)
+    /// An address to listen on. A missing or invalid one gets port 0, so that it is not also
+    /// reported as taken by another listener.
+    pub(super) fn address(&mut self, setting: &Setting<SocketAddr>) -> SocketAddr {
+        self.get(setting).unwrap_or((Ipv4Addr::LOCALHOST, 0).into())
     }
 
-    pub(super) fn duration(&mut self, path: &str) -> Duration {
-        self.value(path, values::duration)
-    }
-
-    pub(super) fn text(&mut self, path: &str) -> Option<String> {
-        self.optional(path, values::text)
-    }
-
-    pub(super) fn word(&mut self, path: &str) -> Option<&'static str> {
-        let Form::Word(words) = keys::find(path)?.form else {
-            return None;
-        };
-        self.optional(path, |text| values::word(text, words))
-    }
-
-    pub(super) fn path(&mut self, path: &str) -> Option<PathBuf> {
-        let base = self.settings.base();
-        self.optional(path, |text| (!text.is_empty()).then(|| base.join(text)))
-    }
-
-    pub(super) fn paths(&mut self, path: &str) -> Option<Vec<PathBuf>> {
-        let base = self.settings.base();
-        self.list(path, |texts| {
-            Some(texts.iter().map(|text| base.join(text)).collect())
-        })
-    }
-
-    pub(super) fn address(&mut self, path: &str) -> SocketAddr {
-        self.optional(path, values::listen)
-            .unwrap_or((Ipv4Addr::LOCALHOST, 0).into())
-    }
-
-    pub(super) fn is_set(&self, path: &str) -> bool {
-        self.settings.is_set(path)
+    pub(super) fn is_set(&self, key: &Key) -> bool {
+        self.settings.is_set(key.path)
     }
 
     pub(super) fn complain(&mut self, path: &str, what: impl Into<String>) {
@@ -127,47 +61,47 @@ impl Resolver<'_> {
             .push(Problem::new(self.settings.origin(path), path, what.into()));
     }
 
-    pub(super) fn require(&mut self, condition: bool, path: &str, message: impl Into<String>) {
+    pub(super) fn require(&mut self, condition: bool, key: &Key, message: impl Into<String>) {
         if !condition {
-            self.complain(path, message);
+            self.complain(key.path, message);
         }
     }
 
     /// Reports a key that another setting makes necessary, unless it is set.
-    pub(super) fn needs(&mut self, path: &str, reason: &str) {
-        self.require(self.is_set(path), path, format!("missing; {reason}"));
+    pub(super) fn needs(&mut self, key: &Key, reason: &str) {
+        self.require(self.is_set(key), key, format!("missing; {reason}"));
     }
 
-    /// Reports `path` if `other` is set too.
-    pub(super) fn excludes(&mut self, path: &str, other: &str, reason: &str) {
-        let are_both_set = self.is_set(path) && self.is_set(other);
+    /// Reports `key` if `other` is set too.
+    pub(super) fn excludes(&mut self, key: &Key, other: &Key, reason: &str) {
+        let are_both_set = self.is_set(key) && self.is_set(other);
         self.require(
             !are_both_set,
-            path,
+            key,
             format!("cannot be set together with {other}: {reason}"),
         );
     }
 
-    /// Reports the keys selected by `applies`, which have no effect because `switch` is not set. A
-    /// value equal to the default is accepted, because copies of an earlier example file list all
+    /// Reports those of `keys` that are set, because they have no effect without `switch`. A value
+    /// equal to the default is accepted, because copies of an earlier example file list all
     /// defaults.
-    pub(super) fn unused(&mut self, applies: impl Fn(&str) -> bool, switch: &str, effect: &str) {
-        for key in KEYS.iter().filter(|key| applies(key.path)) {
-            let is_overridden = self.is_set(key.path)
-                && key.default != Some(&self.settings.texts(key.path).join(","));
+    pub(super) fn unused(&mut self, keys: &[&Key], switch: &Key, effect: &str) {
+        for key in keys {
+            let is_overridden =
+                self.is_set(key) && key.default != Some(&self.settings.texts(key.path).join(","));
             self.require(
                 !is_overridden,
-                key.path,
+                key,
                 format!("set without {switch}: {effect}"),
             );
         }
     }
 
     /// Reports a section that needs a Cargo feature which this build lacks.
-    pub(super) fn needs_feature(&mut self, path: &str, feature: &str, is_built: bool) {
+    pub(super) fn needs_feature(&mut self, key: &Key, feature: &str, is_built: bool) {
         let message = format!(
             "this program was built without `{feature}`; build it with --features {feature}"
         );
-        self.require(is_built, path, message);
+        self.require(is_built, key, message);
     }
 }

@@ -2,7 +2,7 @@
 //! wins.
 
 use super::error::{Origin, Problem};
-use super::keys::{self, Form, KEYS, Key, VARIABLE_PREFIX};
+use super::keys::{self, Directories, KEYS, Key, VARIABLE_PREFIX};
 use super::tree::{Tree, Value};
 use consigner_keys::remote::SecretText;
 use consigner_rules::nearest::nearest;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 /// One value as somebody wrote it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Setting {
+pub struct RawValue {
     /// The text; for lists, one per item.
     pub texts: Vec<String>,
     /// Where it was set.
@@ -21,7 +21,7 @@ pub struct Setting {
 /// All values, and the problems found so far.
 #[derive(Debug, Default, Clone)]
 pub struct Settings {
-    by_path: BTreeMap<&'static str, Setting>,
+    by_path: BTreeMap<&'static str, RawValue>,
     /// The file, for problems with keys that nobody set.
     pub file: PathBuf,
     /// The reason why the file could not be read or parsed at all, if so.
@@ -64,10 +64,10 @@ pub struct FlagValue {
 impl Settings {
     /// The value of a key: flag, else variable, else file, else the default.
     #[must_use]
-    pub fn get(&self, key: &Key) -> Option<Setting> {
+    pub fn get(&self, key: &Key) -> Option<RawValue> {
         self.by_path.get(key.path).cloned().or_else(|| {
-            let texts = split(key, key.default?);
-            Some(Setting {
+            let texts = key.form.split(key.default?);
+            Some(RawValue {
                 texts,
                 origin: Origin::Default,
             })
@@ -89,7 +89,7 @@ impl Settings {
         };
         self.by_path
             .get(path)
-            .map_or_else(whole_file, |setting| setting.origin.clone())
+            .map_or_else(whole_file, |value| value.origin.clone())
     }
 
     /// The text of a key that is no list, unchecked; an empty one counts as none.
@@ -106,7 +106,7 @@ impl Settings {
     pub fn texts(&self, path: &str) -> Vec<String> {
         keys::find(path)
             .and_then(|key| self.get(key))
-            .map(|setting| setting.texts)
+            .map(|value| value.texts)
             .unwrap_or_default()
     }
 
@@ -116,13 +116,11 @@ impl Settings {
         self.text(key).map(|text| self.base().join(text))
     }
 
-    /// The systemd credential that `text` names, if there is one; else the path.
-    #[must_use]
-    pub fn credential_or_path(&self, text: &str) -> PathBuf {
-        let credential = self.credentials_dir.as_ref().map(|dir| dir.join(text));
-        credential
-            .filter(|file| file.exists())
-            .unwrap_or_else(|| self.base().join(text))
+    pub(super) fn directories(&self) -> Directories<'_> {
+        Directories {
+            base: self.base(),
+            credentials: self.credentials_dir.as_deref(),
+        }
     }
 
     /// The directory of the file.
@@ -176,7 +174,7 @@ impl Settings {
         };
         let texts = match &tree.value {
             Value::Null => return,
-            Value::Text(text) => split(key, text),
+            Value::Text(text) => key.form.split(text),
             Value::List(items) if key.form.is_list() => {
                 match items.iter().map(plain).collect::<Option<Vec<_>>>() {
                     Some(texts) => texts,
@@ -188,7 +186,7 @@ impl Settings {
             }
         };
 
-        self.by_path.insert(key.path, Setting { texts, origin });
+        self.by_path.insert(key.path, RawValue { texts, origin });
     }
 
     /// Takes every `CONSIGNER_` variable that names a key, and systemd's `CREDENTIALS_DIRECTORY`.
@@ -234,8 +232,8 @@ impl Settings {
     pub fn set(&mut self, key: &Key, text: &str, origin: Origin) {
         self.by_path.insert(
             key.path,
-            Setting {
-                texts: split(key, text),
+            RawValue {
+                texts: key.form.split(text),
                 origin,
             },
         );
@@ -259,20 +257,6 @@ fn plain(item: &Tree) -> Option<String> {
     match &item.value {
         Value::Text(text) => Some(text.clone()),
         Value::Null | Value::List(_) | Value::Map(_) => None,
-    }
-}
-
-fn split(key: &Key, text: &str) -> Vec<String> {
-    if key.form.is_list() {
-        // Web3Signer separates tags with `|`.
-        let separator = |c| c == ',' || (c == '|' && key.form == Form::Pairs);
-        text.split(separator)
-            .map(str::trim)
-            .filter(|item| !item.is_empty())
-            .map(str::to_owned)
-            .collect()
-    } else {
-        vec![text.trim().to_owned()]
     }
 }
 

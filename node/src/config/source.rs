@@ -1,8 +1,8 @@
 //! `keys.source.*` and `keys.decrypt.*`: where a node finds keys to import.
 
+use super::keys::{Defaulted, TABLE};
 use super::resolve::Resolver;
-use super::values;
-use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject};
+use consigner_keys::remote::{AzureVault, ClientSecret, GcpProject};
 use consigner_keys::source::{
     AwsSecretsSource, AzureVaultSource, DirectorySource, GcpSecretsSource, LoosePermissions,
     Passwords, VaultKvSource,
@@ -71,160 +71,132 @@ pub struct DecryptConfig {
 /// such keystore.
 const DECRYPT_MEMORY_MIN: u64 = 256 << 20;
 
-/// `name=value`, or a name alone for a tag without a value, as Web3Signer has it.
-#[must_use]
-pub fn azure_tag(text: &str) -> Option<(String, String)> {
-    let (name, value) = text.split_once('=').unwrap_or((text, ""));
-    Some((values::text(name.trim())?, value.trim().to_owned()))
-}
-
 impl Resolver<'_> {
     pub(super) fn source(&mut self) -> SourceConfig {
+        let rows = &TABLE.keys.source;
         SourceConfig {
-            key_config: self.path("keys.source.key-config-path"),
+            key_config: self.get(&rows.key_config_path),
             keystores: self.keystores(),
             aws_secrets: self.aws_secrets(),
             azure_vault: self.azure_vault(),
             gcp_secrets: self.gcp_secrets(),
             vault_kv: self.vault_kv(),
-            poll_interval: self.duration("keys.source.poll-interval"),
-            allow_loose_permissions: self.switch("keys.source.allow-loose-permissions"),
+            poll_interval: self.value(&rows.poll_interval),
+            allow_loose_permissions: self.value(&rows.allow_loose_permissions),
             awaits_history: self.settings.has_slashing_database,
         }
     }
 
     fn keystores(&mut self) -> Option<DirectorySource> {
-        const PATH: &str = "keys.source.keystores-path";
-        const DIRECTORY: &str = "keys.source.keystores-passwords-path";
-        const FILE: &str = "keys.source.keystores-password-file";
+        let rows = &TABLE.keys.source;
+        let directory = self
+            .get(&rows.keystores_passwords_path)
+            .map(Passwords::Directory);
+        let file = self.get(&rows.keystores_password_file).map(Passwords::File);
 
-        let directory = self.path(DIRECTORY).map(Passwords::Directory);
-        let file = self.path(FILE).map(Passwords::File);
-
-        if !self.is_set(PATH) {
+        if !self.is_set(&rows.keystores_path) {
             self.unused(
-                |path| [DIRECTORY, FILE].contains(&path),
-                PATH,
+                &[
+                    &rows.keystores_passwords_path,
+                    &rows.keystores_password_file,
+                ],
+                &rows.keystores_path,
                 "there are no keystores to open",
             );
         }
 
-        self.excludes(FILE, DIRECTORY, "choose one source for the passwords");
+        self.excludes(
+            &rows.keystores_password_file,
+            &rows.keystores_passwords_path,
+            "choose one source for the passwords",
+        );
         Some(DirectorySource {
-            keystores: self.path(PATH)?,
+            keystores: self.get(&rows.keystores_path)?,
             passwords: directory.or(file).unwrap_or(Passwords::Beside),
         })
     }
 
     fn aws_secrets(&mut self) -> Option<AwsSecretsSource> {
+        let rows = &TABLE.keys.source.aws_secrets;
         let source = AwsSecretsSource {
-            aws: self.aws_access("keys.source.aws-secrets"),
+            aws: self.aws_access(&rows.aws),
             access_key: self.settings.logins.aws.clone(),
-            prefixes: self
-                .list("keys.source.aws-secrets.prefixes-filter", values::texts)
-                .unwrap_or_default(),
-            tags: self
-                .list("keys.source.aws-secrets.tags", values::pairs)
-                .unwrap_or_default(),
+            prefixes: self.value(&rows.prefixes_filter),
+            tags: self.value(&rows.tags),
         };
-        self.enabled(
-            "keys.source.aws-secrets.enabled",
-            "aws",
-            cfg!(feature = "aws"),
-        )
-        .then_some(source)
+        self.enabled(&rows.enabled, "aws", cfg!(feature = "aws"))
+            .then_some(source)
     }
 
     fn azure_vault(&mut self) -> Option<AzureVaultSource> {
-        let key = |word: &str| format!("keys.source.azure-vault.{word}");
-        let secret_file = self
-            .path(&key("client-secret-file"))
-            .map(ClientSecret::File);
+        let rows = &TABLE.keys.source.azure_vault;
+        let secret_file = self.get(&rows.client_secret_file).map(ClientSecret::File);
         let vault = AzureVault {
             authority: None,
             ca: None,
-            name: self.text(&key("name")).unwrap_or_default(),
-            endpoint: self.optional(&key("endpoint"), values::service_url),
-            auth_mode: self
-                .optional(&key("auth-mode"), AzureAuthMode::named)
-                .unwrap_or(AzureAuthMode::ClientSecret),
-            tenant_id: self.text(&key("tenant-id")),
-            client_id: self.text(&key("client-id")),
+            name: self.get(&rows.name).unwrap_or_default(),
+            endpoint: self.get(&rows.endpoint),
+            auth_mode: self.value(&rows.auth_mode),
+            tenant_id: self.get(&rows.tenant_id),
+            client_id: self.get(&rows.client_id),
             client_secret: secret_file
                 .or_else(|| self.settings.logins.azure.clone().map(ClientSecret::Text)),
-            timeout: self.duration(&key("timeout")),
+            timeout: self.value(&rows.timeout),
         };
-        let tags = self
-            .list(&key("tags"), |tags| {
-                tags.iter().map(|tag| azure_tag(tag)).collect()
-            })
-            .unwrap_or_default();
+        let tags = self.value(&rows.tags);
 
-        if !self.enabled(&key("enabled"), "azure", cfg!(feature = "azure")) {
+        if !self.enabled(&rows.enabled, "azure", cfg!(feature = "azure")) {
             return None;
         }
-        self.needs(&key("name"), "needed because this source is enabled");
+        self.needs(&rows.name, "needed because this source is enabled");
         Some(AzureVaultSource { vault, tags })
     }
 
     fn gcp_secrets(&mut self) -> Option<GcpSecretsSource> {
+        let rows = &TABLE.keys.source.gcp_secrets;
         let project = GcpProject {
-            id: self
-                .text("keys.source.gcp-secrets.project-id")
-                .unwrap_or_default(),
-            endpoint: self.optional("keys.source.gcp-secrets.endpoint", values::service_url),
+            id: self.get(&rows.project_id).unwrap_or_default(),
+            endpoint: self.get(&rows.endpoint),
         };
-        let filter = self.text("keys.source.gcp-secrets.filter");
+        let filter = self.get(&rows.filter);
 
-        if !self.enabled(
-            "keys.source.gcp-secrets.enabled",
-            "gcp",
-            cfg!(feature = "gcp"),
-        ) {
+        if !self.enabled(&rows.enabled, "gcp", cfg!(feature = "gcp")) {
             return None;
         }
-        self.needs(
-            "keys.source.gcp-secrets.project-id",
-            "needed because this source is enabled",
-        );
+        self.needs(&rows.project_id, "needed because this source is enabled");
         Some(GcpSecretsSource { project, filter })
     }
 
     /// Whether a source is switched on; it then needs its Cargo feature.
-    fn enabled(&mut self, path: &str, feature: &str, is_built: bool) -> bool {
-        let enabled = self.switch(path);
+    fn enabled(&mut self, switch: &Defaulted<bool>, feature: &str, is_built: bool) -> bool {
+        let enabled = self.value(switch);
         if enabled {
-            self.needs_feature(path, feature, is_built);
+            self.needs_feature(switch, feature, is_built);
         }
         enabled
     }
 
     fn vault_kv(&mut self) -> Option<VaultKvSource> {
-        let mount = self.value("keys.source.vault-kv.mount", values::text);
-        let path = self.value("keys.source.vault-kv.path", |path| {
-            Some(path.trim_matches('/').to_owned())
-        });
+        let rows = &TABLE.keys.source.vault_kv;
+        let mount = self.value(&rows.mount);
+        let path = self.value(&rows.path);
         Some(VaultKvSource {
-            vault: self.vault_access("keys.source.vault-kv")?,
+            vault: self.vault_access(&rows.address, &rows.vault)?,
             mount,
             path,
         })
     }
 
     pub(super) fn decrypt(&mut self) -> DecryptConfig {
-        let threads =
-            NonZeroUsize::new(self.number("keys.decrypt.threads")).unwrap_or(NonZeroUsize::MIN);
-        let memory_max = self.value("keys.decrypt.memory-max", values::bytes);
+        let rows = &TABLE.keys.decrypt;
+        let threads = NonZeroUsize::new(self.value(&rows.threads)).unwrap_or(NonZeroUsize::MIN);
+        let memory_max = self.value(&rows.memory_max);
 
         let message = format!(
             "must be at least {} MiB, which is the memory needed to decrypt one scrypt keystore",
             DECRYPT_MEMORY_MIN >> 20
         );
-        self.require(
-            memory_max >= DECRYPT_MEMORY_MIN,
-            "keys.decrypt.memory-max",
-            message,
-        );
+        self.require(memory_max >= DECRYPT_MEMORY_MIN, &rows.memory_max, message);
 
         DecryptConfig {
             threads,

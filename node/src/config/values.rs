@@ -1,5 +1,6 @@
-//! Parsers for the text of one value.
+//! Parsers for the text of one value, and the enums that only the configuration has.
 
+use super::form::Form;
 use consigner_api::ClientPolicy;
 use consigner_base::time;
 use consigner_net::HostAllowlist;
@@ -11,6 +12,71 @@ const NAME_LENGTH_MAX: usize = 64;
 
 /// Longer than any ARN, namespace or tag (AWS: 2,048 bytes at most for any identifier).
 const TEXT_LENGTH_MAX: usize = 2048;
+
+/// Where OTLP/HTTP takes traces.
+const COLLECTOR_PATH: &str = "v1/traces";
+
+/// Form of the log lines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogFormat {
+    /// Plain text.
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+/// A kind of sealer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SealerKind {
+    /// A key file or a passphrase.
+    Local,
+    /// AWS KMS.
+    AwsKms,
+    /// The transit engine of a Vault server.
+    VaultTransit,
+}
+
+impl SealerKind {
+    pub(super) const ALL: [Self; 3] = [Self::Local, Self::AwsKms, Self::VaultTransit];
+
+    /// Its word in the configuration and in the replicated state.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::AwsKms => "aws-kms",
+            Self::VaultTransit => "vault-transit",
+        }
+    }
+}
+
+/// A way to log in to Vault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VaultMethod {
+    Token,
+    AppRole,
+    Kubernetes,
+    Certificate,
+}
+
+impl VaultMethod {
+    pub(super) const ALL: [Self; 4] = [
+        Self::Token,
+        Self::AppRole,
+        Self::Kubernetes,
+        Self::Certificate,
+    ];
+
+    /// Its word in the configuration, which is also where Vault mounts it by default.
+    pub(super) const fn word(self) -> &'static str {
+        match self {
+            Self::Token => "token",
+            Self::AppRole => "approle",
+            Self::Kubernetes => "kubernetes",
+            Self::Certificate => "cert",
+        }
+    }
+}
 
 /// A whole number of at least `min`.
 pub fn number(text: &str, min: u64) -> Option<u64> {
@@ -106,6 +172,36 @@ pub fn link(text: &str) -> Option<String> {
         .map(|_| text.to_owned())
 }
 
+/// Parses the collector's URL. Unlike other services, a collector on another machine may use plain
+/// HTTP, because spans hold no secrets.
+pub(super) fn collector(text: &str) -> Result<String, String> {
+    if text.contains('@') {
+        // Do not quote the URL, because it may hold a password.
+        return Err(
+            "a URL with credentials is not accepted; put them into traces.headers-file".to_owned(),
+        );
+    }
+
+    let invalid = || Form::Collector.mismatch(text);
+    let (scheme, rest) = text
+        .split_once("://")
+        .filter(|(scheme, _)| matches!(*scheme, "http" | "https"))
+        .ok_or_else(invalid)?;
+    link(&format!("https://{rest}")).ok_or_else(invalid)?;
+
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let url = format!(
+        "{scheme}://{authority}/{}",
+        if path.is_empty() {
+            COLLECTOR_PATH
+        } else {
+            path
+        }
+    );
+    url.parse::<http::Uri>().map_err(|_| invalid())?;
+    Ok(url)
+}
+
 /// One line of text without control characters.
 pub fn text(text: &str) -> Option<String> {
     let fits =
@@ -133,6 +229,13 @@ pub fn pairs(items: &[String]) -> Option<Vec<(String, String)>> {
         Some((text(name.trim())?, text(value.trim())?))
     };
     items.iter().map(pair).collect()
+}
+
+/// `name=value`, or a name alone for a tag without a value, as Web3Signer has it.
+#[must_use]
+pub fn azure_tag(text: &str) -> Option<(String, String)> {
+    let (name, value) = text.split_once('=').unwrap_or((text, ""));
+    Some((self::text(name.trim())?, value.trim().to_owned()))
 }
 
 /// An amount of memory with a binary unit; never zero.
@@ -205,4 +308,44 @@ fn common_name(text: &str) -> Option<String> {
         && text.trim() == text
         && text.chars().all(visible);
     fits.then(|| text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endpoint_without_a_path_gets_the_standard_one() {
+        for (text, url) in [
+            ("http://collector:4318", "http://collector:4318/v1/traces"),
+            ("https://[::1]:4318/", "https://[::1]:4318/v1/traces"),
+            (
+                "https://otlp.example/otlp/v1/traces",
+                "https://otlp.example/otlp/v1/traces",
+            ),
+        ] {
+            assert_eq!(collector(text).unwrap(), url);
+        }
+
+        for text in [
+            "",
+            "collector:4318",
+            "grpc://collector:4317",
+            "http://",
+            "http://a:0",
+            "http://a:65536",
+            "http://a/b c",
+        ] {
+            assert!(
+                collector(text).unwrap_err().contains("is invalid"),
+                "{text}"
+            );
+        }
+
+        assert!(
+            !collector("https://user:hunter2@otlp.example")
+                .unwrap_err()
+                .contains("hunter2")
+        );
+    }
 }

@@ -1,66 +1,70 @@
 //! How a Vault server is reached and logged in to; the same keys below `keys.sealer.vault-transit`
 //! and `keys.source.vault-kv`.
 
+use super::keys::Setting;
+use super::keys::table::Vault;
 use super::resolve::Resolver;
-use super::values;
+use super::values::VaultMethod;
 use consigner_keys::remote::{VaultAuth, VaultConfig};
+use std::path::PathBuf;
 
 impl Resolver<'_> {
     /// The server of a section, if it has an address.
-    pub(super) fn vault_access(&mut self, section: &str) -> Option<VaultConfig> {
-        let key = |word: &str| format!("{section}.{word}");
-        let namespace = self.text(&key("namespace"));
-        let ca = self.path(&key("ca"));
-        let address = self.optional(&key("address"), values::service_url)?;
-        self.needs_feature(&key("address"), "vault", cfg!(feature = "vault"));
+    pub(super) fn vault_access(
+        &mut self,
+        server: &Setting<String>,
+        rows: &Vault,
+    ) -> Option<VaultConfig> {
+        let namespace = self.get(&rows.namespace);
+        let ca = self.get(&rows.ca);
+        let address = self.get(server)?;
+        self.needs_feature(server, "vault", cfg!(feature = "vault"));
 
         Some(VaultConfig {
             address,
             namespace,
             ca,
-            auth: self.vault_auth(section),
+            auth: self.vault_auth(rows),
         })
     }
 
-    fn vault_auth(&mut self, section: &str) -> VaultAuth {
-        let key = |word: &str| format!("{section}.{word}");
-        let method = self.word(&key("auth")).unwrap_or_default();
+    fn vault_auth(&mut self, rows: &Vault) -> VaultAuth {
+        let method = self.value(&rows.auth);
         let mount = self
-            .text(&key("auth-mount"))
-            .unwrap_or_else(|| method.to_owned());
-        let role = self.text(&key("role"));
-        let mut file = |word: &str| {
-            self.needs(
-                &key(word),
-                &format!("auth is {method}, which needs a path here"),
-            );
-            self.path(&key(word)).unwrap_or_default()
-        };
+            .get(&rows.auth_mount)
+            .unwrap_or_else(|| method.word().to_owned());
+        let role = self.get(&rows.role);
 
         match method {
-            "approle" => VaultAuth::AppRole {
-                mount,
-                role_id_file: file("role-id-file"),
-                secret_id_file: file("secret-id-file"),
+            VaultMethod::Token => VaultAuth::Token {
+                file: self.get(&rows.token_file),
             },
-            "cert" => VaultAuth::Certificate {
+            VaultMethod::AppRole => VaultAuth::AppRole {
+                mount,
+                role_id_file: self.login_file(&rows.role_id_file, method),
+                secret_id_file: self.login_file(&rows.secret_id_file, method),
+            },
+            VaultMethod::Certificate => VaultAuth::Certificate {
                 mount,
                 role,
-                cert: file("cert"),
-                key: file("cert-key"),
+                cert: self.login_file(&rows.cert, method),
+                key: self.login_file(&rows.cert_key, method),
             },
-            "kubernetes" => {
-                self.needs(&key("role"), "auth is kubernetes, which needs a role");
-                let jwt_file = self.path(&key("jwt-file")).unwrap_or_default();
+            VaultMethod::Kubernetes => {
+                self.needs(&rows.role, "auth is kubernetes, which needs a role");
                 VaultAuth::Kubernetes {
                     mount,
                     role: role.unwrap_or_default(),
-                    jwt_file,
+                    jwt_file: self.value(&rows.jwt_file),
                 }
             }
-            _ => VaultAuth::Token {
-                file: self.path(&key("token-file")),
-            },
         }
+    }
+
+    /// A file without which `method` cannot log in.
+    fn login_file(&mut self, setting: &Setting<PathBuf>, method: VaultMethod) -> PathBuf {
+        let reason = format!("auth is {}, which needs a path here", method.word());
+        self.needs(setting, &reason);
+        self.get(setting).unwrap_or_default()
     }
 }

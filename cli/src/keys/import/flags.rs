@@ -10,7 +10,6 @@ use consigner_keys::remote::{
 use consigner_keys::source::{
     AwsSecretsSource, AzureVaultSource, DirectorySource, GcpSecretsSource, Passwords, VaultKvSource,
 };
-use consigner_node::config::source::azure_tag;
 use consigner_node::config::{SourceConfig, values};
 use consigner_rules::PublicKey;
 use std::num::NonZeroUsize;
@@ -125,7 +124,7 @@ struct AzureArgs {
     #[arg(long, value_name = "FILE", requires = "azure_vault")]
     azure_client_secret_file: Option<PathBuf>,
     /// Only secrets with this tag; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", requires = "azure_vault", value_parser = |text: &str| azure_tag(text).ok_or("NAME=VALUE"))]
+    #[arg(long, value_name = "NAME=VALUE", requires = "azure_vault", value_parser = |text: &str| values::azure_tag(text).ok_or("NAME=VALUE"))]
     azure_tag: Vec<(String, String)>,
     /// Address to use instead of the vault's usual one
     #[arg(long, value_name = "URL", requires = "azure_vault", value_parser = service_url)]

@@ -6,7 +6,7 @@ const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/setti
 
 const HEAD: &str = "# Settings
 
-Generated from `node/src/config/keys/rows.rs` by `CONSIGNER_UPDATE_DOCS=1 cargo test --workspace --lib reference`.
+Generated from `node/src/config/keys/table.rs` by `CONSIGNER_UPDATE_DOCS=1 cargo test --workspace --lib reference`.
 
 Each key is also a variable and a flag of `consigner run`: `api.tls.cert` is `CONSIGNER_API_TLS_CERT` and `--api-tls-cert`.
 A flag overrides a variable, which overrides the file. Relative paths start at the directory of the file.

@@ -13,7 +13,7 @@ pub use given::{CommandLine, begins_command_line};
 pub use options::help;
 
 use super::error::{Origin, Problem};
-use super::keys::{self, KEYS};
+use super::keys::{KEYS, TABLE};
 use super::settings::{FlagValue, Settings};
 use super::tree::Tree;
 use given::{OptionValue, is_web3signers};
@@ -82,9 +82,8 @@ pub fn gather(
 
     // Default to not pausing: Web3Signer resumes signing by itself after any outage, and its
     // operators rely on that.
-    if let Some(pause) =
-        keys::find("cluster.pause-after-outage").filter(|key| !settings.is_set(key.path))
-    {
+    let pause = &TABLE.cluster.pause_after_outage;
+    if !settings.is_set(pause.path) {
         settings.set(pause, "false", Origin::Default);
     }
 

@@ -1,8 +1,10 @@
 //! Every option of Web3Signer's `eth2` mode, those of older releases included, and its meaning
 //! here.
 
+use crate::config::keys::{self, TABLE};
 use Meaning::{Credential, DataPath, Database, File, Ignored, Key, Off, Refused, Replaced};
 use Shape::{List, One, Switch};
+use std::sync::LazyLock;
 
 /// An option of Web3Signer.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,7 +30,7 @@ pub(super) enum Shape {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Meaning {
     /// It sets this key of ours, or a part of it.
-    Key(&'static str, Part),
+    Key(&'static keys::Key, Part),
     /// It is accepted and ignored, with this note.
     Ignored(&'static str),
     /// It is refused for this reason; a switch only when it is on.
@@ -73,7 +75,7 @@ const fn opt(names: &'static str, shape: Shape, meaning: Meaning) -> Opt {
     }
 }
 
-const fn same(names: &'static str, shape: Shape, key: &'static str) -> Opt {
+const fn same(names: &'static str, shape: Shape, key: &'static keys::Key) -> Opt {
     opt(names, shape, Key(key, Part::Whole))
 }
 
@@ -99,264 +101,296 @@ const ENCLAVE: &str =
     "there is no enclave signer here: keys are sealed by keys.sealer, which can be AWS KMS";
 
 /// The options before `eth2`.
-pub(super) const GLOBAL: &[Opt] = &[
-    opt("config-file", One, File),
-    opt("data-path", One, DataPath),
-    same(
-        "key-config-path key-store-path",
-        One,
-        "keys.source.key-config-path",
-    ),
-    opt(
-        "key-store-config-file-max-size",
-        One,
-        Ignored("not needed: a key file may have up to 100 MiB"),
-    ),
-    same("logging l", One, "log.level"),
-    same("logging-format", One, "log.format"),
-    opt("http-listen-host", One, Key("api.listen", Part::Host)),
-    opt("http-listen-port", One, Key("api.listen", Part::Port)),
-    same("http-host-allowlist", List(","), "api.host-allowlist"),
-    opt(
-        "http-cors-origins",
-        List(","),
-        Ignored("no CORS headers are sent: browsers cannot call the API"),
-    ),
-    opt(
-        "idle-connection-timeout-seconds",
-        One,
-        Key("api.idle-timeout", Part::Seconds),
-    ),
-    opt(
-        "access-logs-enabled",
-        Switch,
-        Ignored("there is no access log: `consigner audit show` lists the requests"),
-    ),
-    opt(
-        "swagger-ui-enabled",
-        Switch,
-        Ignored("there is no Swagger UI: docs/reference/api.md describes the API"),
-    ),
-    opt(
-        "vertx-worker-pool-size Xworker-pool-size",
-        One,
-        Ignored("not needed: api.sign-requests-max limits the load"),
-    ),
-    opt("reload-timeout", One, Ignored(LOADER)),
-    opt("signer-load-timeout", One, Ignored(LOADER)),
-    opt("signer-load-batch-size", One, Ignored(LOADER)),
-    opt("signer-load-sequential-threshold", One, Ignored(LOADER)),
-    opt("signer-load-parallel", Switch, Ignored(LOADER)),
-    same("metrics-enabled", Switch, "metrics.enabled"),
-    opt("metrics-host", One, Key("metrics.listen", Part::Host)),
-    opt("metrics-port", One, Key("metrics.listen", Part::Port)),
-    same(
-        "metrics-host-allowlist",
-        List(","),
-        "metrics.host-allowlist",
-    ),
-    opt(
-        "metrics-category metrics-categories",
-        List(","),
-        Ignored("not needed: all metrics are served"),
-    ),
-    opt("metrics-push-enabled", Switch, Refused(PUSH)),
-    opt("metrics-push-host", One, Ignored(PUSH)),
-    opt("metrics-push-port", One, Ignored(PUSH)),
-    opt("metrics-push-interval", One, Ignored(PUSH)),
-    opt("metrics-push-prometheus-job", One, Ignored(PUSH)),
-    same("tls-keystore-file", One, "api.tls.pkcs12"),
-    same(
-        "tls-keystore-password-file",
-        One,
-        "api.tls.pkcs12-password-file",
-    ),
-    same("tls-known-clients-file", One, "api.tls.known-clients"),
-    opt("tls-allow-any-client", Switch, Refused(ANY_CLIENT)),
-    opt("tls-allow-ca-clients", Switch, Refused(CA_CLIENTS)),
-];
+pub(super) static GLOBAL: LazyLock<Vec<Opt>> = LazyLock::new(|| {
+    vec![
+        opt("config-file", One, File),
+        opt("data-path", One, DataPath),
+        same(
+            "key-config-path key-store-path",
+            One,
+            &TABLE.keys.source.key_config_path,
+        ),
+        opt(
+            "key-store-config-file-max-size",
+            One,
+            Ignored("not needed: a key file may have up to 100 MiB"),
+        ),
+        same("logging l", One, &TABLE.log.level),
+        same("logging-format", One, &TABLE.log.format),
+        opt("http-listen-host", One, Key(&TABLE.api.listen, Part::Host)),
+        opt("http-listen-port", One, Key(&TABLE.api.listen, Part::Port)),
+        same(
+            "http-host-allowlist",
+            List(","),
+            &TABLE.api.access.allowlists.host_allowlist,
+        ),
+        opt(
+            "http-cors-origins",
+            List(","),
+            Ignored("no CORS headers are sent: browsers cannot call the API"),
+        ),
+        opt(
+            "idle-connection-timeout-seconds",
+            One,
+            Key(&TABLE.api.idle_timeout, Part::Seconds),
+        ),
+        opt(
+            "access-logs-enabled",
+            Switch,
+            Ignored("there is no access log: `consigner audit show` lists the requests"),
+        ),
+        opt(
+            "swagger-ui-enabled",
+            Switch,
+            Ignored("there is no Swagger UI: docs/reference/api.md describes the API"),
+        ),
+        opt(
+            "vertx-worker-pool-size Xworker-pool-size",
+            One,
+            Ignored("not needed: api.sign-requests-max limits the load"),
+        ),
+        opt("reload-timeout", One, Ignored(LOADER)),
+        opt("signer-load-timeout", One, Ignored(LOADER)),
+        opt("signer-load-batch-size", One, Ignored(LOADER)),
+        opt("signer-load-sequential-threshold", One, Ignored(LOADER)),
+        opt("signer-load-parallel", Switch, Ignored(LOADER)),
+        same("metrics-enabled", Switch, &TABLE.metrics.enabled),
+        opt("metrics-host", One, Key(&TABLE.metrics.listen, Part::Host)),
+        opt("metrics-port", One, Key(&TABLE.metrics.listen, Part::Port)),
+        same(
+            "metrics-host-allowlist",
+            List(","),
+            &TABLE.metrics.allowlists.host_allowlist,
+        ),
+        opt(
+            "metrics-category metrics-categories",
+            List(","),
+            Ignored("not needed: all metrics are served"),
+        ),
+        opt("metrics-push-enabled", Switch, Refused(PUSH)),
+        opt("metrics-push-host", One, Ignored(PUSH)),
+        opt("metrics-push-port", One, Ignored(PUSH)),
+        opt("metrics-push-interval", One, Ignored(PUSH)),
+        opt("metrics-push-prometheus-job", One, Ignored(PUSH)),
+        same("tls-keystore-file", One, &TABLE.api.tls.pkcs12),
+        same(
+            "tls-keystore-password-file",
+            One,
+            &TABLE.api.tls.pkcs12_password_file,
+        ),
+        same("tls-known-clients-file", One, &TABLE.api.tls.known_clients),
+        opt("tls-allow-any-client", Switch, Refused(ANY_CLIENT)),
+        opt("tls-allow-ca-clients", Switch, Refused(CA_CLIENTS)),
+    ]
+});
 
 /// The options of `eth2`.
-pub(super) const ETH2: &[Opt] = &[
-    same("network", One, "network"),
-    opt("Xnetwork-altair-fork-epoch", One, Refused(FORK)),
-    opt("Xnetwork-bellatrix-fork-epoch", One, Refused(FORK)),
-    opt("Xnetwork-capella-fork-epoch", One, Refused(FORK)),
-    opt("Xnetwork-deneb-fork-epoch", One, Refused(FORK)),
-    opt("Xnetwork-electra-fork-epoch", One, Refused(FORK)),
-    opt("Xnetwork-fulu-fork-epoch", One, Refused(FORK)),
-    opt("Xnetwork-gloas-fork-epoch", One, Refused(FORK)),
-    opt(
-        "Xtrusted-setup",
-        One,
-        Ignored("not needed: signing takes no trusted setup"),
-    ),
-    opt(
-        "slashing-protection-enabled",
-        Switch,
-        Off(
-            "slashing protection is always on here and needs no database: leave the option out, and bring the \
+pub(super) static ETH2: LazyLock<Vec<Opt>> = LazyLock::new(|| {
+    vec![
+        same("network", One, &TABLE.network),
+        opt("Xnetwork-altair-fork-epoch", One, Refused(FORK)),
+        opt("Xnetwork-bellatrix-fork-epoch", One, Refused(FORK)),
+        opt("Xnetwork-capella-fork-epoch", One, Refused(FORK)),
+        opt("Xnetwork-deneb-fork-epoch", One, Refused(FORK)),
+        opt("Xnetwork-electra-fork-epoch", One, Refused(FORK)),
+        opt("Xnetwork-fulu-fork-epoch", One, Refused(FORK)),
+        opt("Xnetwork-gloas-fork-epoch", One, Refused(FORK)),
+        opt(
+            "Xtrusted-setup",
+            One,
+            Ignored("not needed: signing takes no trusted setup"),
+        ),
+        opt(
+            "slashing-protection-enabled",
+            Switch,
+            Off(
+                "slashing protection is always on here and needs no database: leave the option out, and bring the \
              validator client's history along with `consigner history import --from FILE`",
+            ),
         ),
-    ),
-    opt("slashing-protection-db-url", One, Database),
-    opt("slashing-protection-db-username", One, Ignored(NO_DATABASE)),
-    opt("slashing-protection-db-password", One, Ignored(NO_DATABASE)),
-    opt(
-        "slashing-protection-db-pool-configuration-file",
-        One,
-        Ignored(NO_DATABASE),
-    ),
-    opt(
-        "slashing-protection-db-health-check-timeout-milliseconds",
-        One,
-        Ignored(NO_DATABASE),
-    ),
-    opt(
-        "slashing-protection-db-health-check-interval-milliseconds",
-        One,
-        Ignored(NO_DATABASE),
-    ),
-    opt(
-        "Xslashing-protection-db-connection-pool-enabled",
-        Switch,
-        Ignored(NO_DATABASE),
-    ),
-    opt(
-        "slashing-protection-pruning-enabled",
-        Switch,
-        Ignored(PRUNING),
-    ),
-    opt(
-        "slashing-protection-pruning-at-boot-enabled",
-        Switch,
-        Ignored(PRUNING),
-    ),
-    opt(
-        "slashing-protection-pruning-epochs-to-keep",
-        One,
-        Ignored(PRUNING),
-    ),
-    opt(
-        "slashing-protection-pruning-slots-per-epoch",
-        One,
-        Ignored(PRUNING),
-    ),
-    opt(
-        "slashing-protection-pruning-interval",
-        One,
-        Ignored(PRUNING),
-    ),
-    opt(
-        "slashing-protection-pruning-db-pool-configuration-file",
-        One,
-        Ignored(PRUNING),
-    ),
-    same(
-        "key-manager-api-enabled enable-key-manager-api",
-        Switch,
-        "keymanager.enabled",
-    ),
-    opt(
-        "Xkey-manager-skip-keystore-storage",
-        Switch,
-        Ignored(
-            "no keystore is written, but imported keys stay in the cluster, sealed, until they are deleted",
+        opt("slashing-protection-db-url", One, Database),
+        opt("slashing-protection-db-username", One, Ignored(NO_DATABASE)),
+        opt("slashing-protection-db-password", One, Ignored(NO_DATABASE)),
+        opt(
+            "slashing-protection-db-pool-configuration-file",
+            One,
+            Ignored(NO_DATABASE),
         ),
-    ),
-    same("keystores-path", One, "keys.source.keystores-path"),
-    same(
-        "keystores-passwords-path",
-        One,
-        "keys.source.keystores-passwords-path",
-    ),
-    same(
-        "keystores-password-file",
-        One,
-        "keys.source.keystores-password-file",
-    ),
-    same(
-        "aws-secrets-enabled",
-        Switch,
-        "keys.source.aws-secrets.enabled",
-    ),
-    same("aws-secrets-region", One, "keys.source.aws-secrets.region"),
-    same(
-        "aws-secrets-prefixes-filter",
-        List(","),
-        "keys.source.aws-secrets.prefixes-filter",
-    ),
-    same("aws-secrets-tag", List("|"), "keys.source.aws-secrets.tags"),
-    opt("aws-secrets-tag-names-filter", List(","), Replaced(TAGS)),
-    opt("aws-secrets-tag-values-filter", List(","), Replaced(TAGS)),
-    same(
-        "aws-endpoint-override",
-        One,
-        "keys.source.aws-secrets.endpoint",
-    ),
-    opt("aws-secrets-auth-mode", One, Credential(Login::AwsMode)),
-    opt(
-        "aws-secrets-access-key-id",
-        One,
-        Credential(Login::AwsKeyId),
-    ),
-    opt(
-        "aws-secrets-secret-access-key",
-        One,
-        Credential(Login::AwsSecret),
-    ),
-    opt(
-        "aws-connection-cache-size",
-        One,
-        Ignored("not needed: connections to AWS are kept"),
-    ),
-    same(
-        "azure-vault-enabled",
-        Switch,
-        "keys.source.azure-vault.enabled",
-    ),
-    same("azure-vault-name", One, "keys.source.azure-vault.name"),
-    same(
-        "azure-vault-auth-mode",
-        One,
-        "keys.source.azure-vault.auth-mode",
-    ),
-    same("azure-tenant-id", One, "keys.source.azure-vault.tenant-id"),
-    same("azure-client-id", One, "keys.source.azure-vault.client-id"),
-    opt("azure-client-secret", One, Credential(Login::AzureSecret)),
-    same(
-        "azure-tags azure-secrets-tags",
-        List("|"),
-        "keys.source.azure-vault.tags",
-    ),
-    opt(
-        "azure-response-timeout",
-        One,
-        Key("keys.source.azure-vault.timeout", Part::Seconds),
-    ),
-    same(
-        "gcp-secrets-enabled",
-        Switch,
-        "keys.source.gcp-secrets.enabled",
-    ),
-    same("gcp-project-id", One, "keys.source.gcp-secrets.project-id"),
-    same("gcp-secrets-filter", One, "keys.source.gcp-secrets.filter"),
-    opt("commit-boost-api-enabled", Switch, Ignored(COMMIT_BOOST)),
-    opt("proxy-keystores-path", One, Ignored(PROXY_KEYS)),
-    opt("proxy-keystores-password-file", One, Ignored(PROXY_KEYS)),
-    opt(
-        "Xsigning-ext-enabled",
-        Switch,
-        Refused(
-            "/api/v1/eth2/ext/sign is not served: only /api/v1/eth2/sign is. Leave the option out",
+        opt(
+            "slashing-protection-db-health-check-timeout-milliseconds",
+            One,
+            Ignored(NO_DATABASE),
         ),
-    ),
-    opt("Xenclave-signer-enabled", Switch, Refused(ENCLAVE)),
-    opt("Xenclave-signer-address", One, Ignored(ENCLAVE)),
-    opt("Xenclave-signer-connections", One, Ignored(ENCLAVE)),
-    opt("Xenclave-signer-max-batch", One, Ignored(ENCLAVE)),
-    opt("Xenclave-signer-request-timeout-ms", One, Ignored(ENCLAVE)),
-];
+        opt(
+            "slashing-protection-db-health-check-interval-milliseconds",
+            One,
+            Ignored(NO_DATABASE),
+        ),
+        opt(
+            "Xslashing-protection-db-connection-pool-enabled",
+            Switch,
+            Ignored(NO_DATABASE),
+        ),
+        opt(
+            "slashing-protection-pruning-enabled",
+            Switch,
+            Ignored(PRUNING),
+        ),
+        opt(
+            "slashing-protection-pruning-at-boot-enabled",
+            Switch,
+            Ignored(PRUNING),
+        ),
+        opt(
+            "slashing-protection-pruning-epochs-to-keep",
+            One,
+            Ignored(PRUNING),
+        ),
+        opt(
+            "slashing-protection-pruning-slots-per-epoch",
+            One,
+            Ignored(PRUNING),
+        ),
+        opt(
+            "slashing-protection-pruning-interval",
+            One,
+            Ignored(PRUNING),
+        ),
+        opt(
+            "slashing-protection-pruning-db-pool-configuration-file",
+            One,
+            Ignored(PRUNING),
+        ),
+        same(
+            "key-manager-api-enabled enable-key-manager-api",
+            Switch,
+            &TABLE.keymanager.enabled,
+        ),
+        opt(
+            "Xkey-manager-skip-keystore-storage",
+            Switch,
+            Ignored(
+                "no keystore is written, but imported keys stay in the cluster, sealed, until they are deleted",
+            ),
+        ),
+        same("keystores-path", One, &TABLE.keys.source.keystores_path),
+        same(
+            "keystores-passwords-path",
+            One,
+            &TABLE.keys.source.keystores_passwords_path,
+        ),
+        same(
+            "keystores-password-file",
+            One,
+            &TABLE.keys.source.keystores_password_file,
+        ),
+        same(
+            "aws-secrets-enabled",
+            Switch,
+            &TABLE.keys.source.aws_secrets.enabled,
+        ),
+        same(
+            "aws-secrets-region",
+            One,
+            &TABLE.keys.source.aws_secrets.aws.region,
+        ),
+        same(
+            "aws-secrets-prefixes-filter",
+            List(","),
+            &TABLE.keys.source.aws_secrets.prefixes_filter,
+        ),
+        same(
+            "aws-secrets-tag",
+            List("|"),
+            &TABLE.keys.source.aws_secrets.tags,
+        ),
+        opt("aws-secrets-tag-names-filter", List(","), Replaced(TAGS)),
+        opt("aws-secrets-tag-values-filter", List(","), Replaced(TAGS)),
+        same(
+            "aws-endpoint-override",
+            One,
+            &TABLE.keys.source.aws_secrets.aws.endpoint,
+        ),
+        opt("aws-secrets-auth-mode", One, Credential(Login::AwsMode)),
+        opt(
+            "aws-secrets-access-key-id",
+            One,
+            Credential(Login::AwsKeyId),
+        ),
+        opt(
+            "aws-secrets-secret-access-key",
+            One,
+            Credential(Login::AwsSecret),
+        ),
+        opt(
+            "aws-connection-cache-size",
+            One,
+            Ignored("not needed: connections to AWS are kept"),
+        ),
+        same(
+            "azure-vault-enabled",
+            Switch,
+            &TABLE.keys.source.azure_vault.enabled,
+        ),
+        same("azure-vault-name", One, &TABLE.keys.source.azure_vault.name),
+        same(
+            "azure-vault-auth-mode",
+            One,
+            &TABLE.keys.source.azure_vault.auth_mode,
+        ),
+        same(
+            "azure-tenant-id",
+            One,
+            &TABLE.keys.source.azure_vault.tenant_id,
+        ),
+        same(
+            "azure-client-id",
+            One,
+            &TABLE.keys.source.azure_vault.client_id,
+        ),
+        opt("azure-client-secret", One, Credential(Login::AzureSecret)),
+        same(
+            "azure-tags azure-secrets-tags",
+            List("|"),
+            &TABLE.keys.source.azure_vault.tags,
+        ),
+        opt(
+            "azure-response-timeout",
+            One,
+            Key(&TABLE.keys.source.azure_vault.timeout, Part::Seconds),
+        ),
+        same(
+            "gcp-secrets-enabled",
+            Switch,
+            &TABLE.keys.source.gcp_secrets.enabled,
+        ),
+        same(
+            "gcp-project-id",
+            One,
+            &TABLE.keys.source.gcp_secrets.project_id,
+        ),
+        same(
+            "gcp-secrets-filter",
+            One,
+            &TABLE.keys.source.gcp_secrets.filter,
+        ),
+        opt("commit-boost-api-enabled", Switch, Ignored(COMMIT_BOOST)),
+        opt("proxy-keystores-path", One, Ignored(PROXY_KEYS)),
+        opt("proxy-keystores-password-file", One, Ignored(PROXY_KEYS)),
+        opt(
+            "Xsigning-ext-enabled",
+            Switch,
+            Refused(
+                "/api/v1/eth2/ext/sign is not served: only /api/v1/eth2/sign is. Leave the option out",
+            ),
+        ),
+        opt("Xenclave-signer-enabled", Switch, Refused(ENCLAVE)),
+        opt("Xenclave-signer-address", One, Ignored(ENCLAVE)),
+        opt("Xenclave-signer-connections", One, Ignored(ENCLAVE)),
+        opt("Xenclave-signer-max-batch", One, Ignored(ENCLAVE)),
+        opt("Xenclave-signer-request-timeout-ms", One, Ignored(ENCLAVE)),
+    ]
+});
 
 /// Web3Signer's commands that start no signer for validators, each with what to do here.
 pub(super) const COMMANDS: [(&str, &str); 4] = [
@@ -401,7 +435,7 @@ impl Opt {
 }
 
 pub(super) fn all() -> impl Iterator<Item = &'static Opt> {
-    GLOBAL.iter().chain(ETH2)
+    GLOBAL.iter().chain(ETH2.iter())
 }
 
 /// The option of this name, without dashes.
@@ -414,7 +448,7 @@ pub(super) fn find(name: &str) -> Option<&'static Opt> {
 pub fn help() -> String {
     let line = |option: &Opt| {
         let what = match option.meaning {
-            Key(key, _) => key,
+            Key(key, _) => key.path,
             DataPath => "node.data-dir, only if it holds a node's state",
             Refused(_) if GLOBAL.contains(option) => "refused",
             Refused(_) | Ignored(_) | Off(_) | Replaced(_) | Credential(_) | File | Database => {

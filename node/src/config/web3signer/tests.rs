@@ -74,12 +74,12 @@ fn every_option_has_names_of_its_own_and_every_key_exists() {
             "{option:?}"
         );
 
-        if let Meaning::Key(path, _) = option.meaning {
-            let key = keys::find(path).unwrap_or_else(|| panic!("no key {path}"));
+        if let Meaning::Key(key, _) = option.meaning {
+            assert_eq!(keys::find(key.path), Some(key));
             assert_eq!(
                 key.form.is_list(),
                 matches!(option.shape, Shape::List(_)),
-                "{path}"
+                "{key}"
             );
         }
     }

@@ -4,7 +4,7 @@
 use super::given::{self, OptionValue};
 use super::options::{Login, Meaning, Part, Shape};
 use crate::config::error::{Origin, Problem};
-use crate::config::keys::{self, Form, Key};
+use crate::config::keys::{self, Form, Key, TABLE};
 use crate::config::settings::Settings;
 use consigner_keys::remote::SecretText;
 use std::path::Path;
@@ -72,10 +72,10 @@ impl<'s> Translation<'s> {
         }
 
         match given.option.meaning {
-            Meaning::Key(path, part) => {
+            Meaning::Key(key, part) => {
                 let text =
                     switch.map_or_else(|| given.text.trim().to_owned(), |is_on| is_on.to_string());
-                self.set(given, path, part, text);
+                self.set(given, key, part, text);
             }
             Meaning::Ignored(_) | Meaning::Refused(_) if switch == Some(false) => {}
             Meaning::Off(_) if switch == Some(true) => {}
@@ -88,10 +88,8 @@ impl<'s> Translation<'s> {
         }
     }
 
-    fn set(&mut self, given: &OptionValue, path: &str, part: Part, text: String) {
-        let Some(key) = keys::find(path) else {
-            return self.complain(given, "is not known to this build");
-        };
+    fn set(&mut self, given: &OptionValue, key: &Key, part: Part, text: String) {
+        let path = key.path;
 
         // Reject such URLs here, without quoting them. They may hold a password, and the usual
         // error for an invalid value would print it.
@@ -183,11 +181,10 @@ impl<'s> Translation<'s> {
     }
 
     fn data_path(&mut self, given: &OptionValue) {
-        const KEY: &str = "node.data-dir";
         const WHY: &str = "Web3Signer keeps temporary files there, but a node's data directory holds the slashing \
                            protection and must last";
 
-        let Some(key) = keys::find(KEY) else { return };
+        let key: &Key = &TABLE.node.data_dir;
         let text = given.text.trim().to_owned();
         let dir = self.settings.base().join(self.located(key, text.clone()));
 
@@ -196,19 +193,19 @@ impl<'s> Translation<'s> {
         let has_state = dir.join("initialized").try_exists().unwrap_or(true);
         if self.purpose == Purpose::Conversion || !has_state {
             let what = format!(
-                "{WHY}. Leave this out, and name a directory on a lasting disk in {KEY} (--node-data-dir)"
+                "{WHY}. Leave this out, and name a directory on a lasting disk in {key} (--node-data-dir)"
             );
             return self.refuse(given, &what);
         }
 
-        self.set(given, KEY, Part::Whole, text);
-        if self.settings.origin(KEY) == given.origin {
+        self.set(given, key, Part::Whole, text);
+        if self.settings.origin(key.path) == given.origin {
             let dir = dir.display();
             self.warn(
                 given,
                 &format!(
                     "{WHY}: make sure that nothing deletes files from {dir}, and name that \
-                     directory in {KEY} (--node-data-dir)"
+                     directory in {key} (--node-data-dir)"
                 ),
             );
         }
@@ -295,44 +292,44 @@ impl<'s> Translation<'s> {
 
     /// If metrics are enabled without a port, the scrape job expects Web3Signer's default.
     fn keep_metrics_port(&mut self) {
-        const KEY: &str = "metrics.listen";
+        let key: &Key = &TABLE.metrics.listen;
         let sets = |meaning| {
             self.given
                 .iter()
                 .find(|given| given.option.meaning == meaning)
         };
 
-        let enabled = sets(Meaning::Key("metrics.enabled", Part::Whole));
+        let enabled = sets(Meaning::Key(&TABLE.metrics.enabled, Part::Whole));
         let Some(enabled) = enabled.filter(|enabled| given::switch(&enabled.text) == Some(true))
         else {
             return;
         };
-        if sets(Meaning::Key(KEY, Part::Port)).is_some() || self.own.is_set(KEY) {
+        if sets(Meaning::Key(key, Part::Port)).is_some() || self.own.is_set(key.path) {
             return;
         }
 
-        let uses_port = |key: &&str| {
+        let uses_port = |listen: &&Key| {
             self.settings
-                .text(key)
+                .text(listen.path)
                 .is_some_and(|text| text.ends_with(&format!(":{METRICS_PORT}")))
         };
-        let listeners = [
-            "api.listen",
-            "peer.listen",
-            "admin.listen",
-            "keymanager.listen",
-            "token-door.listen",
+        let listeners: [&Key; 5] = [
+            &TABLE.api.listen,
+            &TABLE.peer.listen,
+            &TABLE.admin.listen,
+            &TABLE.keymanager.listen,
+            &TABLE.token_door.listen,
         ];
 
         match listeners.into_iter().find(uses_port) {
             Some(other) => {
-                let ours = self.settings.text(KEY).unwrap_or_default();
+                let ours = self.settings.text(key.path).unwrap_or_default();
                 self.note(
                     enabled,
                     &format!("metrics are at {ours}, because {other} has port {METRICS_PORT}"),
                 );
             }
-            None => self.set(enabled, KEY, Part::Port, METRICS_PORT.to_owned()),
+            None => self.set(enabled, key, Part::Port, METRICS_PORT.to_owned()),
         }
     }
 
