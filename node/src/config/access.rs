@@ -33,7 +33,7 @@ pub struct ApiConfig {
     pub clients: Vec<String>,
     /// Common names that may administer and sign, until there is a policy.
     pub admins: Vec<String>,
-    /// Most open connections.
+    /// The maximum number of open connections.
     pub connections_max: usize,
     /// Time after which an idle connection is closed.
     pub idle_timeout: Duration,

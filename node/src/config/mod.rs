@@ -49,7 +49,7 @@ use tree::Tree;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Loaded {
     pub config: Config,
-    /// Not wrong, but worth a warning.
+    /// Input that was ignored, such as a variable that names no setting.
     pub remarks: Vec<String>,
 }
 

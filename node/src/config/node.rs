@@ -46,7 +46,7 @@ const SNAPSHOT_BYTES_MIN: u64 = 16 << 20;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     pub node: NodeConfig,
-    /// The cluster that it belongs to.
+    /// The cluster that the node belongs to.
     pub cluster_id: ClusterId,
     /// The chain.
     pub network: NetworkConfig,
@@ -143,11 +143,11 @@ pub struct KeysConfig {
 pub struct ImportConfig {
     /// The number of interop keys.
     pub interop_count: u64,
-    /// Whether the configuration names that number, 0 included.
+    /// Whether `interop-count` is set explicitly, even to 0.
     pub is_interop_set: bool,
     /// Hexadecimal secrets, one per line.
     pub raw_keys_file: Option<PathBuf>,
-    /// How to treat that file if other users can read it.
+    /// How to treat `raw_keys_file` if other users can read it.
     pub loose: LoosePermissions,
 }
 

@@ -9,7 +9,7 @@ use consigner_rules::nearest::nearest;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// One value as somebody wrote it.
+/// One value as it was written, not yet parsed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawValue {
     /// The text; for lists, one per item.
@@ -74,7 +74,7 @@ impl Settings {
         })
     }
 
-    /// Whether somebody set a key, whatever its default.
+    /// Whether a key was set explicitly, even if only to its default.
     #[must_use]
     pub fn is_set(&self, path: &str) -> bool {
         self.by_path.contains_key(path)

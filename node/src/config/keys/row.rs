@@ -16,9 +16,9 @@ pub struct Key {
     pub path: &'static str,
     /// The form of its value.
     pub form: Form,
-    /// Used when nobody sets it.
+    /// The text that is used if the key is not set.
     pub default: Option<&'static str>,
-    /// Whether the start fails without it.
+    /// Whether the node refuses to start if the key is not set.
     pub required: bool,
     /// For `--help` and the reference.
     pub help: &'static str,
