@@ -2,7 +2,6 @@
 
 use super::words::clock;
 use crate::wire::{ClusterStatus, Counts, Elected, MemberStatus, Minute, Overview, Refusal};
-use consigner_raft::NodeStatus;
 use consigner_raft::activity::{Activity, MINUTE_MS, MINUTES};
 use std::cmp::Reverse;
 
@@ -42,13 +41,8 @@ pub(super) fn align(activity: &mut Activity, now_ms: u64) {
         .collect();
 }
 
-/// The members that answered.
-pub(super) fn answered(status: &ClusterStatus) -> impl Iterator<Item = &NodeStatus> {
-    status.nodes.iter().filter_map(|node| node.status.as_ref())
-}
-
 fn activities(status: &ClusterStatus) -> impl Iterator<Item = &Activity> {
-    answered(status).filter_map(|node| node.activity.as_deref())
+    status.reports().filter_map(|node| node.activity.as_deref())
 }
 
 /// The time from which a member's counts are complete; `None` if it sent no counts. For a member on

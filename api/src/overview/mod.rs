@@ -11,6 +11,7 @@ mod verdict;
 pub(crate) mod words;
 
 use crate::admission::Admin;
+use crate::cluster_health::ClusterHealth;
 use crate::error::ApiError;
 use crate::idle;
 use crate::offload::compute;
@@ -83,10 +84,11 @@ fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
         .map(|refusal| visibility.redacted(refusal))
         .collect();
 
+    let health = ClusterHealth::of(status);
     let mut overview = Overview {
         time_ms: now_ms,
         network: app.identity.network.clone(),
-        members: sections::members(status, &app.cluster.known_members()),
+        members: sections::members(&health, &app.cluster.known_members()),
         minutes: merge::minutes(status, now_ms),
         keys: sections::keys(status, validators.total),
         validators,
@@ -104,7 +106,7 @@ fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
     };
 
     overview.missing = merge::missing(status, &overview);
-    (overview.verdict, overview.findings) = verdict::judge(status, &overview);
+    (overview.verdict, overview.findings) = verdict::judge(&health, &overview);
     overview
 }
 

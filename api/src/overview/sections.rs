@@ -1,67 +1,47 @@
 //! The members, keys, archive and certificates of an overview.
 
-use super::merge::answered;
 use super::words::{agreeing, count, number, span};
 use crate::app::App;
-use crate::wire::{CertificateRow, ClusterStatus, Level, MemberRow, MemberStatus, Section};
+use crate::cluster_health::{
+    ARCHIVE_LAG_MAX_S, CERTIFICATE_RENEW_DAYS, CERTIFICATE_URGENT_DAYS, ClusterHealth,
+    failed_sealers,
+};
+use crate::wire::{CertificateRow, ClusterStatus, Level, MemberRow, Section};
 use consigner_raft::{Member, NodeStatus, OutboxLevel};
 use std::collections::{BTreeMap, BTreeSet};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// The same thresholds as `consigner doctor` uses.
-const CERTIFICATE_NOTICE_MS: u64 = 30 * DAY_MS;
-const CERTIFICATE_WARNING_MS: u64 = 7 * DAY_MS;
-const ARCHIVE_LAG_MAX_MS: u64 = 5 * 60_000;
-
 /// Room for seven nodes and a few clients.
 const CERTIFICATES_MAX: usize = 10;
 
 /// One row per member. `known` supplies the names of members that did not respond.
-pub(super) fn members(status: &ClusterStatus, known: &BTreeMap<u64, Member>) -> Vec<MemberRow> {
-    let newest = answered(status).filter_map(|node| node.commit_index).max();
-    let voters = answered(status)
-        .find(|node| node.id == status.node)
-        .map(|node| node.voters.as_slice());
+pub(super) fn members(health: &ClusterHealth<'_>, known: &BTreeMap<u64, Member>) -> Vec<MemberRow> {
+    let mut rows = Vec::new();
+    for member in &health.members {
+        let id = member.id;
+        let advertised = member.report.map(|node| &node.member).or(known.get(&id));
+        let activity = member.report.and_then(|node| node.activity.as_deref());
 
-    let row = |MemberStatus { id, status, error }: &MemberStatus| {
-        let member = status
-            .as_ref()
-            .map(|node| &node.member)
-            .or_else(|| known.get(id));
-        let activity = status.as_ref().and_then(|node| node.activity.as_deref());
-        MemberRow {
-            id: *id,
-            name: member.map_or_else(|| format!("node {id}"), |member| member.name.clone()),
-            votes: voters.unwrap_or_default().contains(id),
-            role: status.as_ref().map(|node| node.role),
-            trouble: status.as_ref().map_or_else(|| error.clone(), not_signing),
-            lag: status
-                .as_ref()
-                .and_then(|node| Some(newest?.saturating_sub(node.applied_index.unwrap_or(0)))),
+        rows.push(MemberRow {
+            id,
+            name: advertised.map_or_else(|| format!("node {id}"), |member| member.name.clone()),
+            votes: member.is_voter,
+            role: member.report.map(|node| node.role),
+            trouble: member.readiness.reason().map(str::to_owned),
+            lag: member.lag,
             started_ms: activity.map(|activity| activity.since_ms),
             hour: activity.map(|activity| activity.minutes.values().copied().sum()),
-        }
-    };
+        });
+    }
 
-    status.nodes.iter().map(row).collect()
-}
-
-/// Why a node does not sign, by the same rules as `/ready`.
-fn not_signing(node: &NodeStatus) -> Option<String> {
-    let none_open = (node.keys > 0 && node.description.keys_open == 0)
-        .then(|| "none of its keys is open".to_owned());
-    node.not_ready
-        .clone()
-        .or_else(|| node.description.not_ready.clone())
-        .or(none_open)
+    rows
 }
 
 /// The errors of a node's sealers.
-pub(super) fn sealer_errors(node: &NodeStatus) -> Option<String> {
-    let sealers = node.description.sealers.iter();
-    let errors: Vec<String> = sealers
-        .filter_map(|sealer| Some(format!("{}: {}", sealer.kind, sealer.error.as_ref()?)))
+fn sealer_errors(node: &NodeStatus) -> Option<String> {
+    let errors: Vec<String> = failed_sealers(node)
+        .map(|(kind, error)| format!("{kind}: {error}"))
         .collect();
     (!errors.is_empty()).then(|| errors.join("; "))
 }
@@ -80,11 +60,11 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
         Some(format!("{}: {state}", node.member.name))
     };
 
-    let details: Vec<String> = answered(status).filter_map(trouble).collect();
-    let most_waiting = answered(status).map(waiting).max().unwrap_or(0);
+    let details: Vec<String> = status.reports().filter_map(trouble).collect();
+    let most_waiting = status.reports().map(waiting).max().unwrap_or(0);
 
     if most_waiting > 0 {
-        let is_everywhere = answered(status).all(|node| waiting(node) > 0);
+        let is_everywhere = status.reports().all(|node| waiting(node) > 0);
         let summary = format!(
             "{} {} for a sealer",
             count(most_waiting, "key"),
@@ -117,7 +97,8 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
         };
     }
 
-    let kinds: BTreeSet<&str> = answered(status)
+    let kinds: BTreeSet<&str> = status
+        .reports()
         .flat_map(|node| &node.description.sealers)
         .map(|s| &*s.kind)
         .collect();
@@ -144,7 +125,8 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
             node.activity.as_ref()?.export_trouble.as_ref()?
         ))
     };
-    let mut troubles: Vec<String> = answered(status)
+    let mut troubles: Vec<String> = status
+        .reports()
         .filter_map(trouble)
         .chain(outbox.faults)
         .collect();
@@ -162,7 +144,7 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
     let lag_ms = outbox
         .oldest_ms
         .map_or(0, |oldest| now_ms.saturating_sub(oldest));
-    let is_behind = app.archive.is_some() && lag_ms > ARCHIVE_LAG_MAX_MS;
+    let is_behind = app.archive.is_some() && lag_ms > ARCHIVE_LAG_MAX_S * 1_000;
     let is_full = matches!(outbox.level, OutboxLevel::High | OutboxLevel::Full);
     if is_full {
         troubles.push("Its rows take over 80 % of their share of this node's disk.".to_owned());
@@ -203,17 +185,20 @@ pub(super) fn certificates(
     clients: impl Iterator<Item = (String, String, i64)>,
     now_ms: u64,
 ) -> Vec<CertificateRow> {
-    let nodes = answered(status).filter_map(|node| {
+    let nodes = status.reports().filter_map(|node| {
         let end = node.description.certificate.as_ref()?;
         Some((node.member.name.clone(), end.what.clone(), end.not_after))
     });
 
     let row = |(owner, what, not_after): (String, String, i64)| {
         let not_after_ms = u64::try_from(not_after).unwrap_or(0).saturating_mul(1_000);
-        let level = match not_after_ms.saturating_sub(now_ms) {
-            0..CERTIFICATE_WARNING_MS => Level::Warning,
-            CERTIFICATE_WARNING_MS..CERTIFICATE_NOTICE_MS => Level::Notice,
-            _ => Level::Ok,
+        let days_left = not_after_ms.saturating_sub(now_ms) / DAY_MS;
+        let level = if days_left < u64::from(CERTIFICATE_URGENT_DAYS) {
+            Level::Warning
+        } else if days_left < u64::from(CERTIFICATE_RENEW_DAYS) {
+            Level::Notice
+        } else {
+            Level::Ok
         };
         CertificateRow {
             not_after_ms,

@@ -34,7 +34,7 @@ fn signed(now_ms: u64, signed: u64) -> Activity {
 fn healthy(status: &ClusterStatus) -> Overview {
     Overview {
         time_ms: NOW_MS,
-        members: sections::members(status, &[].into()),
+        members: sections::members(&ClusterHealth::of(status), &[].into()),
         minutes: merge::minutes(status, NOW_MS),
         validators: Validators {
             total: 10,
@@ -43,6 +43,11 @@ fn healthy(status: &ClusterStatus) -> Overview {
         },
         ..Overview::default()
     }
+}
+
+fn headline(status: &ClusterStatus, overview: &Overview) -> String {
+    let (verdict, _) = verdict::judge(&ClusterHealth::of(status), overview);
+    format!("{}: {}", verdict.level.name(), verdict.headline)
 }
 
 #[test]
@@ -106,8 +111,7 @@ fn the_headline_names_the_worst_finding() {
     let judged = |change: fn(&mut Overview)| {
         let mut overview = healthy(&status);
         change(&mut overview);
-        let (verdict, _) = verdict::judge(&status, &overview);
-        format!("{}: {}", verdict.level.name(), verdict.headline)
+        headline(&status, &overview)
     };
 
     assert_eq!(judged(|_| {}), "ok: Everything is signing");
@@ -135,10 +139,17 @@ fn the_headline_names_the_worst_finding() {
         judged(|facts| facts.minutes[50].counts.failed = 50),
         "ok: Everything is signing"
     );
+
+    let mut lagging = status.clone();
+    for (member, applied) in lagging.nodes.iter_mut().zip([5_000, 0, 5_000]) {
+        let report = member.status.as_mut().unwrap();
+        (report.commit_index, report.applied_index) = (Some(applied), Some(applied));
+    }
     assert_eq!(
-        judged(|facts| facts.members[1].lag = Some(5_000)),
+        headline(&lagging, &healthy(&lagging)),
         "warning: Signing, but node2 lags behind"
     );
+
     assert_eq!(
         judged(|facts| facts.validators = Validators {
             total: 10,
@@ -209,4 +220,36 @@ fn the_headline_names_the_worst_finding() {
         facts.certificates = sections::certificates(&nobody, client.into_iter(), NOW_MS);
     });
     assert_eq!(ending, "warning: Signing, but a certificate ends in 3 days");
+}
+
+#[test]
+fn an_outage_is_blamed_on_the_quorum_only_if_voters_do_not_answer() {
+    let mut alone = member(1, None);
+    alone.status.as_mut().unwrap().ready = false;
+    let mut status = ClusterStatus {
+        node: 1,
+        nodes: vec![alone],
+    };
+    assert_eq!(
+        headline(&status, &healthy(&status)),
+        "critical: Not signing: no node is ready"
+    );
+
+    status.nodes.extend([2, 3].map(|id| MemberStatus {
+        id,
+        status: None,
+        error: Some("refused".to_owned()),
+    }));
+    let (_, findings) = verdict::judge(&ClusterHealth::of(&status), &healthy(&status));
+    assert_eq!(findings[0].what, "no quorum");
+    assert_eq!(
+        findings[0].why,
+        "node1 reaches 1 of 3 voters and needs 2. No answer from node 2, node 3"
+    );
+
+    status.nodes[0].status.as_mut().unwrap().voters.clear();
+    assert_eq!(
+        headline(&status, &healthy(&status)),
+        "critical: Not signing: this node is in no cluster"
+    );
 }

@@ -1,11 +1,11 @@
 //! Answers "is everything signing?", and if not, why and what to do.
 
-use super::merge::answered;
-use super::sections::sealer_errors;
 use super::words::{agreeing, count, number, relative};
-use crate::wire::{ClusterStatus, Finding, Level, MemberRow, Minute, Overview, Verdict};
-use consigner_raft::{NodeStatus, Sealing};
+use crate::cluster_health::{ClusterHealth, MemberHealth, Readiness, failed_sealers};
+use crate::wire::{Finding, Level, Minute, Overview, Verdict};
+use consigner_raft::NodeStatus;
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// How many minutes without a signature indicate a problem. One validator attests once per epoch,
 /// so its attestations may be nearly two epochs apart. The attestations of many validators spread
@@ -19,9 +19,6 @@ const RECENT_MINUTES: usize = 5;
 
 /// Fewer refusals or failures than this are a warning only if nothing is signed.
 const UNSIGNED_WARNING_MIN: u64 = 10;
-
-/// Entries that a member may lag; under load the members' answers are a few entries apart.
-const LAG_MAX: u64 = 1_000;
 
 const CHECK_CLIENTS: &str =
     "Check the validator clients and their balancer. `consigner keys list --idle` names the keys.";
@@ -38,8 +35,8 @@ fn finding(level: Level, what: impl Into<String>, cause: impl Into<String>, cure
 }
 
 /// The verdict, and the findings behind it.
-pub(super) fn judge(status: &ClusterStatus, overview: &Overview) -> (Verdict, Vec<Finding>) {
-    let facts = Facts { status, overview };
+pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict, Vec<Finding>) {
+    let facts = Facts { health, overview };
     let outage = facts.outage();
     let is_outage = outage.is_some();
 
@@ -98,50 +95,11 @@ pub(super) fn judge(status: &ClusterStatus, overview: &Overview) -> (Verdict, Ve
 }
 
 struct Facts<'a> {
-    status: &'a ClusterStatus,
+    health: &'a ClusterHealth<'a>,
     overview: &'a Overview,
 }
 
 impl Facts<'_> {
-    fn serving(&self) -> u64 {
-        self.overview
-            .members
-            .iter()
-            .filter(|member| member.trouble.is_none())
-            .count() as u64
-    }
-
-    fn voters(&self) -> u64 {
-        self.overview
-            .members
-            .iter()
-            .filter(|member| member.votes)
-            .count() as u64
-    }
-
-    fn quorum(&self) -> u64 {
-        self.voters() / 2 + 1
-    }
-
-    fn voters_reached(&self) -> u64 {
-        self.overview
-            .members
-            .iter()
-            .filter(|member| member.votes && member.role.is_some())
-            .count() as u64
-    }
-
-    /// How many more voters may fail.
-    fn spare(&self) -> u64 {
-        let agrees =
-            |node: &&NodeStatus| node.voters.contains(&node.id) && node.agrees_to_nothing.is_none();
-        (answered(self.status).filter(agrees).count() as u64).saturating_sub(self.quorum())
-    }
-
-    fn has_quorum(&self) -> bool {
-        answered(self.status).any(|node| node.ready)
-    }
-
     /// How many minutes have passed without a signature although validators attested recently;
     /// `None` if that is still normal. Only minutes with complete counts are considered.
     fn quiet_minutes(&self) -> Option<usize> {
@@ -166,24 +124,26 @@ impl Facts<'_> {
     }
 
     fn summary(&self) -> String {
-        let members = self.overview.members.len() as u64;
+        let members = self.health.members.len() as u64;
+        let ready = self.health.ready_count() as u64;
         if members == 1 {
             return format!(
                 "The only node {}.",
-                agreeing(self.serving(), "serves", "does not serve")
+                agreeing(ready, "serves", "does not serve")
             );
         }
 
-        let verb = agreeing(self.serving(), "serves", "serve");
-        let serving = format!("{} of {} {verb}", self.serving(), count(members, "node"));
-        let Some(leader) = self.status.leader().filter(|_| self.has_quorum()) else {
+        let verb = agreeing(ready, "serves", "serve");
+        let serving = format!("{ready} of {} {verb}", count(members, "node"));
+        let Some(leader) = self.health.leader else {
             return format!("{serving}.");
         };
 
-        let margin = match self.spare() {
-            0 if self.voters() == 1 => "It is the only voter".to_owned(),
+        let quorum = self.health.quorum;
+        let margin = match quorum.spare() {
+            0 if quorum.voters == 1 => "It is the only voter".to_owned(),
             0 => "One more failure stops all signing".to_owned(),
-            spare => format!("The cluster can lose {}", count(spare, "node")),
+            spare => format!("The cluster can lose {}", count(spare as u64, "node")),
         };
         format!(
             "{serving}, and {} leads. {margin}.",
@@ -193,128 +153,110 @@ impl Facts<'_> {
 
     /// Why no member signs, if none does.
     fn outage(&self) -> Option<Finding> {
-        if self.serving() > 0 {
+        if self.health.ready_count() > 0 {
             return None;
         }
 
-        let critical =
-            |what, cause: String, cure| Some(finding(Level::Critical, what, cause, cure));
-        let own_name = self.overview.name_of(self.status.node);
-        if self.voters() == 0 {
+        let quorum = self.health.quorum;
+        let own_name = self.overview.name_of(self.health.node);
+        if quorum.voters == 0 {
+            let cause = format!("{own_name} is new, or has lost its data");
             let cure = "If your cluster exists, bring this node in with `consigner cluster add` or `replace`. Only if \
                         there is none, form one with `consigner cluster init`, once and through one node.";
-            return critical(
+            return Some(finding(
+                Level::Critical,
                 "this node is in no cluster",
-                format!("{own_name} is new, or has lost its data"),
+                cause,
                 cure,
-            );
+            ));
         }
 
-        if !self.has_quorum() && self.voters_reached() < self.quorum() {
-            let silent = self
-                .overview
-                .members
-                .iter()
-                .filter(|member| member.role.is_none());
-            let silent: Vec<&str> = silent.map(|member| member.name.as_str()).collect();
+        let mut unreachable = Vec::new();
+        let mut reasons = BTreeSet::new();
+        for member in &self.health.members {
+            match member.readiness {
+                Readiness::Ready => {}
+                Readiness::NotReady(reason) => {
+                    reasons.insert(reason);
+                }
+                Readiness::Unreachable(_) => unreachable.push(self.overview.name_of(member.id)),
+            }
+        }
+
+        // A node that has not applied its membership yet asks nobody, and cannot judge the quorum.
+        if !quorum.is_confirmed && quorum.reachable < quorum.needed() && !unreachable.is_empty() {
             let cause = format!(
                 "{own_name} reaches {} of {} and needs {}. No answer from {}",
-                self.voters_reached(),
-                count(self.voters(), "voter"),
-                self.quorum(),
-                silent.join(", ")
+                quorum.reachable,
+                count(quorum.voters as u64, "voter"),
+                quorum.needed(),
+                unreachable.join(", ")
             );
             let cure = "Start the missing nodes, or repair the network to their peer ports. If only this node is cut \
                         off, the others still sign: ask one of them. Never start a node from a copy of its disk.";
-            return critical("no quorum", cause, cure);
+            return Some(finding(Level::Critical, "no quorum", cause, cure));
         }
 
-        let reached = self
-            .overview
-            .members
-            .iter()
-            .filter(|member| member.role.is_some());
-        let mut reasons: Vec<&str> = reached
-            .filter_map(|member| member.trouble.as_deref())
-            .collect();
-        reasons.sort_unstable();
-        reasons.dedup();
-
-        let has_keyholder_error = |node: &NodeStatus| {
-            node.description
-                .sealing
-                .as_ref()
-                .is_some_and(|sealing| sealing.keyholder_error.is_some())
-        };
-        if self.has_quorum() && answered(self.status).all(has_keyholder_error) {
-            return critical(
+        let (what, cure) = if quorum.is_confirmed && self.health.reports().all(has_keyholder_error)
+        {
+            (
                 "no keyholder works",
-                reasons.join("; "),
                 "Check each keyholder's process, memory and disk.",
-            );
-        }
+            )
+        } else if quorum.is_confirmed && self.overview.keys.level >= Level::Warning {
+            ("keys are waiting for a sealer", CHECK_SEALER)
+        } else {
+            let cure = "An election or a restart takes only seconds. If this lasts, read the nodes' logs \
+                        and run `consigner doctor`.";
+            ("no node is ready", cure)
+        };
+        let cause = Vec::from_iter(reasons).join("; ");
+        Some(finding(Level::Critical, what, cause, cure))
+    }
 
-        if self.has_quorum() && self.overview.keys.level >= Level::Warning {
-            return critical(
-                "keys are waiting for a sealer",
-                reasons.join("; "),
-                CHECK_SEALER,
-            );
-        }
+    fn member(&self, member: &MemberHealth<'_>) -> Option<Finding> {
+        let id = member.id;
+        let name = self.overview.name_of(id);
 
-        let cure = "An election or a restart takes only seconds. If this lasts, read the nodes' logs \
-             and run `consigner doctor`.";
-        critical("no node is ready", reasons.join("; "), cure)
+        Some(match member.readiness {
+            Readiness::Unreachable(error) => {
+                let cure = format!(
+                    "Start it, or repair the network to it. If its disk is lost, start an empty node and run \
+                     `consigner cluster replace --id {id} --with NEW_ID`."
+                );
+                finding(
+                    Level::Warning,
+                    format!("{name} does not answer"),
+                    error,
+                    &cure,
+                )
+            }
+            Readiness::NotReady(reason) => {
+                let cure = "The other nodes sign meanwhile. If this lasts, read its log and run `consigner doctor`.";
+                finding(Level::Warning, format!("{name} is not ready"), reason, cure)
+            }
+            Readiness::Ready => {
+                let cause = format!(
+                    "It has {} entries to apply",
+                    number(member.excessive_lag()?)
+                );
+                let cure = "If the lag does not shrink, check its disk and its link to the leader.";
+                finding(Level::Warning, format!("{name} lags behind"), cause, cure)
+            }
+        })
     }
 
     fn members(&self) -> Vec<Finding> {
-        let member_finding = |member: &MemberRow| {
-            let MemberRow {
-                id,
-                name,
-                role,
-                trouble,
-                lag,
-                ..
-            } = member;
-            let (what, cause, cure) = match (role, trouble, lag) {
-                (None, Some(cause), _) => (
-                    format!("{name} does not answer"),
-                    cause.clone(),
-                    format!(
-                        "Start it, or repair the network to it. If its disk is lost, start an empty node and run \
-                         `consigner cluster replace --id {id} --with NEW_ID`."
-                    ),
-                ),
-                (Some(_), Some(cause), _) => (
-                    format!("{name} is not ready"),
-                    cause.clone(),
-                    "The other nodes sign meanwhile. If this lasts, read its log and run `consigner doctor`."
-                        .to_owned(),
-                ),
-                (_, None, Some(lag)) if *lag > LAG_MAX => (
-                    format!("{name} lags behind"),
-                    format!("It has {} entries to apply", number(*lag)),
-                    "If the lag does not shrink, check its disk and its link to the leader.".to_owned(),
-                ),
-                (_, None, _) => return None,
-            };
-            Some(finding(Level::Warning, what, cause, &cure))
-        };
+        let members = self.health.members.iter();
+        let mut findings: Vec<Finding> = members.filter_map(|member| self.member(member)).collect();
 
-        let mut findings: Vec<Finding> = self
-            .overview
-            .members
-            .iter()
-            .filter_map(member_finding)
-            .collect();
-
+        // A node whose closed keys make it not ready has a finding already.
         let keys = &self.overview.keys;
         let is_unreported = |node: &NodeStatus| {
             node.description.not_ready.is_none()
-                && (node.description.keys_waiting > 0 || sealer_errors(node).is_some())
+                && (node.description.keys_waiting > 0 || failed_sealers(node).next().is_some())
         };
-        if answered(self.status).any(is_unreported) {
+        if self.health.reports().any(is_unreported) {
             findings.push(finding(
                 keys.level,
                 keys.summary.to_lowercase(),
@@ -347,7 +289,7 @@ impl Facts<'_> {
             ));
         }
 
-        if let Some(alert) = answered(self.status).find_map(|node| node.description.floor_alert()) {
+        if let Some(alert) = self.health.floor_alert {
             let cure = "Check the beacon nodes and the clocks, then correct the floor with `consigner cluster resume`.";
             findings.push(finding(
                 Level::Critical,
@@ -502,8 +444,12 @@ impl Facts<'_> {
             ));
         }
 
-        let all_answer = self.status.nodes.iter().all(|node| node.status.is_some());
-        for node in answered(self.status) {
+        let all_answer = self
+            .health
+            .members
+            .iter()
+            .all(|member| member.report.is_some());
+        for node in self.health.reports() {
             let name = &node.member.name;
             if node
                 .activity
@@ -536,9 +482,7 @@ impl Facts<'_> {
             }
         }
 
-        let sealings = answered(self.status)
-            .filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
-        if let Some(cause) = Sealing::disagreement(sealings) {
+        if let Some(cause) = &self.health.master_key_mismatch {
             findings.push(finding(
                 Level::Notice,
                 "the master keys differ",
@@ -549,4 +493,9 @@ impl Facts<'_> {
 
         findings
     }
+}
+
+fn has_keyholder_error(node: &NodeStatus) -> bool {
+    let sealing = node.description.sealing.as_ref();
+    sealing.is_some_and(|sealing| sealing.keyholder_error.is_some())
 }

@@ -70,12 +70,15 @@ impl ClusterStatus {
         }
     }
 
+    /// The reports of the members that answered.
+    pub fn reports(&self) -> impl Iterator<Item = &NodeStatus> {
+        self.nodes.iter().filter_map(|node| node.status.as_ref())
+    }
+
     /// The member that claims to lead in the greatest term.
     pub fn leader(&self) -> Option<u64> {
-        let known = self.nodes.iter().filter_map(|node| node.status.as_ref());
-        let leaders =
-            known.filter(|status| status.role == Role::Leader && status.leader == Some(status.id));
-        leaders
+        self.reports()
+            .filter(|status| status.role == Role::Leader && status.leader == Some(status.id))
             .max_by_key(|status| status.term)
             .map(|status| status.id)
     }

@@ -101,11 +101,7 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
 }
 
 fn holds_keys(status: &ClusterStatus) -> bool {
-    status
-        .nodes
-        .iter()
-        .filter_map(|node| node.status.as_ref())
-        .any(|node| node.keys > 0)
+    status.reports().any(|node| node.keys > 0)
 }
 
 /// Forms the cluster without retrying.
@@ -216,11 +212,7 @@ async fn cluster_at(node: &ClusterClient) -> Result<Option<ClusterStatus>, CallE
     let status: ClusterStatus = response.json()?;
     // Nodes of the first release do not mark their responses as coming from an empty node, so check
     // for voters too.
-    let has_voters = status
-        .nodes
-        .iter()
-        .filter_map(|node| node.status.as_ref())
-        .any(|node| !node.voters.is_empty());
+    let has_voters = status.reports().any(|node| !node.voters.is_empty());
     Ok((has_voters && !response.is_from_empty_node()).then_some(status))
 }
 

@@ -7,12 +7,13 @@ use crate::{durations, overview};
 use clap::Args;
 use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::client::{CallError, ClusterClient};
-use consigner_api::wire::{ClusterStatus, MemberStatus, Overview};
+use consigner_api::cluster_health::{ClusterHealth, MemberHealth, Readiness, failed_sealers};
+use consigner_api::wire::{ClusterStatus, Overview};
 use consigner_base::error::one_line;
 use consigner_base::time;
-use consigner_raft::{Description, NodeStatus, Sealing};
+use consigner_raft::{Description, NodeStatus};
 use http::StatusCode;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
@@ -89,17 +90,10 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
 }
 
 fn is_healthy(status: &Status) -> bool {
-    let is_ready = |status: &NodeStatus| {
-        status.ready
-            && status.description.not_ready.is_none()
-            && status.description.floor_alert().is_none()
-    };
-    let all_ready = status
-        .cluster
-        .nodes
-        .iter()
-        .all(|node| node.status.as_ref().is_some_and(is_ready));
-    all_ready && admin::are_one_cluster(&status.endpoints)
+    let health = ClusterHealth::of(&status.cluster);
+    health.ready_count() == health.members.len()
+        && health.floor_alert.is_none()
+        && admin::are_one_cluster(&status.endpoints)
 }
 
 /// Polls until the status is healthy, the deadline passes, or a permanent error occurs.
@@ -245,53 +239,27 @@ fn render_tables(status: &Status, now: i64) -> String {
     ];
     let timing = ["NODE", "LEASE", "WRITE", "ROUND TRIPS", "TIMEOUTS"];
 
-    let responding: Vec<&NodeStatus> = status
-        .cluster
-        .nodes
-        .iter()
-        .filter_map(|node| node.status.as_ref())
-        .collect();
-    let highest_commit_index = responding.iter().filter_map(|node| node.commit_index).max();
+    let health = ClusterHealth::of(&status.cluster);
+    let members = &health.members;
+    let raft_rows = Vec::from_iter(members.iter().map(raft_row));
+    let process_rows = Vec::from_iter(members.iter().map(|member| process_row(member, now)));
+    let timing_rows = Vec::from_iter(health.reports().map(timing_row));
 
     let mut parts = vec![
-        output::table(
-            &raft,
-            &status
-                .cluster
-                .nodes
-                .iter()
-                .map(|node| raft_row(node, highest_commit_index))
-                .collect::<Vec<_>>(),
-        ),
+        output::table(&raft, &raft_rows),
         String::new(),
-        output::table(
-            &process,
-            &status
-                .cluster
-                .nodes
-                .iter()
-                .map(|node| process_row(node, now))
-                .collect::<Vec<_>>(),
-        ),
+        output::table(&process, &process_rows),
         String::new(),
-        output::table(
-            &timing,
-            &responding
-                .iter()
-                .map(|node| timing_row(node))
-                .collect::<Vec<_>>(),
-        ),
+        output::table(&timing, &timing_rows),
     ];
 
-    parts.extend(responding.iter().flat_map(|node| reasons(node)));
-    parts.extend(warnings(&responding));
-    parts.extend(
-        status
-            .cluster
-            .nodes
-            .iter()
-            .filter_map(|node| Some(format!("node {}: {}", node.id, node.error.as_ref()?))),
-    );
+    parts.extend(members.iter().flat_map(reasons));
+    parts.extend(warnings(&health));
+    for member in members {
+        if let Readiness::Unreachable(error) = member.readiness {
+            parts.push(format!("node {}: {error}", member.id));
+        }
+    }
     parts.extend(clusters(&status.endpoints));
 
     parts.join("\n")
@@ -318,13 +286,12 @@ fn clusters(endpoints: &[Endpoint]) -> Vec<String> {
     std::iter::once(warning).chain(lines).collect()
 }
 
-fn raft_row(node: &MemberStatus, highest_commit_index: Option<u64>) -> Vec<String> {
-    let Some(status) = &node.status else {
-        return vec![node.id.to_string(), "no answer".to_owned()];
+fn raft_row(member: &MemberHealth<'_>) -> Vec<String> {
+    let Some(status) = member.report else {
+        return vec![member.id.to_string(), "no answer".to_owned()];
     };
 
-    let lag =
-        highest_commit_index.map(|index| index.saturating_sub(status.applied_index.unwrap_or(0)));
+    let is_ready = member.readiness == Readiness::Ready;
     vec![
         status.id.to_string(),
         status.member.name.clone(),
@@ -333,45 +300,32 @@ fn raft_row(node: &MemberStatus, highest_commit_index: Option<u64>) -> Vec<Strin
         cell(status.last_log_index),
         cell(status.commit_index),
         cell(status.applied_index),
-        cell(lag),
+        cell(member.lag),
         cell(status.snapshot_index),
         status.keys.to_string(),
         status.digest.chars().take(14).collect(),
-        if not_ready(status).is_some() {
-            "no"
-        } else {
-            "yes"
-        }
-        .to_owned(),
+        if is_ready { "yes" } else { "no" }.to_owned(),
     ]
 }
 
-fn not_ready(status: &NodeStatus) -> Option<&String> {
-    status
-        .not_ready
-        .as_ref()
-        .or(status.description.not_ready.as_ref())
+/// Why a member is not ready or its sealers fail; these texts are too long for a table cell.
+fn reasons(member: &MemberHealth<'_>) -> Vec<String> {
+    let id = member.id;
+    let mut lines = Vec::new();
+
+    if let Readiness::NotReady(reason) = member.readiness {
+        lines.push(format!("node {id} is not ready: {reason}"));
+    }
+    for (kind, error) in member.report.into_iter().flat_map(failed_sealers) {
+        lines.push(format!("node {id}: {kind}: {error}"));
+    }
+
+    lines
 }
 
-/// Why a node is not ready or its sealers fail; these texts are too long for a table cell.
-fn reasons(node: &NodeStatus) -> Vec<String> {
-    let not_ready =
-        not_ready(node).map(|reason| format!("node {} is not ready: {reason}", node.id));
-    let sealers = node.description.sealers.iter();
-    let failed = sealers.filter_map(|sealer| {
-        Some(format!(
-            "node {}: {}: {}",
-            node.id,
-            sealer.kind,
-            sealer.error.as_ref()?
-        ))
-    });
-    not_ready.into_iter().chain(failed).collect()
-}
-
-fn process_row(node: &MemberStatus, now: i64) -> Vec<String> {
-    let Some(status) = &node.status else {
-        return vec![node.id.to_string(), "no answer".to_owned()];
+fn process_row(member: &MemberHealth<'_>, now: i64) -> Vec<String> {
+    let Some(status) = member.report else {
+        return vec![member.id.to_string(), "no answer".to_owned()];
     };
     let Description {
         certificate,
@@ -394,7 +348,7 @@ fn process_row(node: &MemberStatus, now: i64) -> Vec<String> {
         status.version.clone(),
         format!("{} of {}", status.rules, status.rules_max),
         status.boot_counter.to_string(),
-        sealers(&status.description),
+        sealers(status),
         status.outbox_rows.to_string(),
         cell(certificate),
         cell(disk),
@@ -429,70 +383,56 @@ fn timing_row(status: &NodeStatus) -> Vec<String> {
     cells.map(cell).into()
 }
 
-fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
-    let floor_alert = nodes.iter().find_map(|node| node.description.floor_alert());
-    let mut lines = Vec::from_iter(floor_alert.map(|alert| format!("critical: {alert}")));
+fn warnings(health: &ClusterHealth<'_>) -> Vec<String> {
+    let mut lines = Vec::from_iter(health.floor_alert.map(|alert| format!("critical: {alert}")));
 
-    for node in nodes {
-        lines.extend(
-            node.description
-                .warnings
-                .iter()
-                .map(|warning| format!("warning: node {}: {warning}", node.id)),
-        );
+    for node in health.reports() {
+        for warning in &node.description.warnings {
+            lines.push(format!("warning: node {}: {warning}", node.id));
+        }
     }
 
-    for node in nodes
-        .iter()
-        .filter(|node| node.description.keys_waiting > 0)
-    {
-        let id = node.id;
-        let closed = node.description.keys_waiting;
-        let all = node.keys;
+    for node in health.reports() {
+        let (id, closed, all) = (node.id, node.description.keys_waiting, node.keys);
+        if closed > 0 {
+            lines.push(format!(
+                "warning: node {id}: {closed} of {all} keys are not decrypted; requests for them \
+                 get a 503"
+            ));
+        }
+    }
+
+    if let Some(mismatch) = &health.master_key_mismatch {
         lines.push(format!(
-            "warning: node {id}: {closed} of {all} keys are not decrypted; requests for them get \
-             a 503"
+            "warning: {mismatch}; configure the same keys.sealer on all nodes"
         ));
     }
 
-    let sealings = nodes
-        .iter()
-        .filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
-    lines.extend(
-        Sealing::disagreement(sealings)
-            .map(|what| format!("warning: {what}; configure the same keys.sealer on all nodes")),
-    );
-
-    let versions: BTreeSet<&str> = nodes.iter().map(|node| node.version.as_str()).collect();
-    if versions.len() > 1 {
+    if health.versions.len() > 1 {
+        let versions = Vec::from_iter(health.versions.iter().copied()).join(", ");
         lines.push(format!(
-            "warning: the versions differ ({}): finish the upgrade",
-            Vec::from_iter(versions).join(", ")
+            "warning: the versions differ ({versions}): finish the upgrade"
         ));
     }
 
-    let leases: BTreeSet<u64> = nodes
-        .iter()
-        .filter_map(|node| node.description.lease_us)
-        .collect();
-    if leases.len() > 1 {
+    if health.leases_differ {
         lines.push("warning: the leases differ: give all nodes the same raft.lease".to_owned());
     }
 
     lines
 }
 
-fn sealers(description: &Description) -> String {
-    let failed = description
-        .sealers
-        .iter()
-        .filter(|sealer| sealer.error.is_some())
-        .map(|sealer| format!("{} fails", sealer.kind));
-    let failed: Vec<String> = failed.collect();
-    match (failed.is_empty(), description.sealers.is_empty()) {
-        (false, _) => failed.join("; "),
-        (true, true) => "-".to_owned(),
-        (true, false) => "ok".to_owned(),
+fn sealers(node: &NodeStatus) -> String {
+    let failed: Vec<String> = failed_sealers(node)
+        .map(|(kind, _)| format!("{kind} fails"))
+        .collect();
+
+    if node.description.sealers.is_empty() {
+        "-".to_owned()
+    } else if failed.is_empty() {
+        "ok".to_owned()
+    } else {
+        failed.join("; ")
     }
 }
 

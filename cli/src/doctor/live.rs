@@ -10,6 +10,7 @@ use super::report::{CheckResult, Finding};
 use crate::enclave::Trust;
 use consigner_api::client::keyholder::{Visit, show, visit_all};
 use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT, admin};
+use consigner_api::cluster_health::ClusterHealth;
 use consigner_api::wire::{
     ClusterStatus, CurrentPolicy, Data, DataKeys, SealerEntry, TokenEntry, path,
 };
@@ -59,7 +60,7 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
         }
     };
 
-    findings.extend(members(&status));
+    findings.extend(members(&ClusterHealth::of(&status)));
     findings.push(cluster::one(&admin::endpoints(client).await).on(&catalog::ONE_CLUSTER, CLUSTER));
 
     let policy = policy(client).await;
@@ -123,43 +124,25 @@ fn unreachable_result(error: &str, trust: &Trust) -> CheckResult {
     }
 }
 
-fn members(status: &ClusterStatus) -> Vec<Finding> {
-    let answering: Vec<_> = status
-        .nodes
-        .iter()
-        .filter_map(|node| node.status.as_ref())
-        .collect();
-
-    let voters = answering
-        .iter()
-        .find(|node| node.id == status.node)
-        .map_or(0, |node| node.voters.len());
-    let versions = answering
-        .iter()
-        .map(|node| (node.member.name.clone(), node.version.clone()))
-        .collect();
+fn members(health: &ClusterHealth<'_>) -> Vec<Finding> {
     let reached = format!(
         "{} of {} nodes report their status",
-        answering.len(),
-        status.nodes.len()
+        health.reports().count(),
+        health.members.len()
     );
-    let fix = "run the same version on all nodes: old and new rules in one cluster could decide \
-         differently";
+    let time_statuses = health
+        .reports()
+        .filter_map(|node| node.description.time.clone());
 
     vec![
         CheckResult::pass(reached).on(&catalog::REACHED, CLUSTER),
-        cluster::size(voters, answering.len()).on(&catalog::SIZE, CLUSTER),
-        cluster::ready(&status.nodes).on(&catalog::READY, CLUSTER),
-        keys::opening(&answering).on(&catalog::OPENING, CLUSTER),
-        keys::master_key(&answering).on(&catalog::MASTER_KEY, CLUSTER),
-        cluster::equal("version", &versions, fix).on(&catalog::VERSIONS, CLUSTER),
-        cluster::clock_protection(
-            answering
-                .iter()
-                .filter_map(|node| node.description.time.clone()),
-        )
-        .on(&catalog::CLOCK_PROTECTION, CLUSTER),
-        cluster::state(&status.nodes).on(&catalog::STATE, CLUSTER),
+        cluster::size(health.quorum).on(&catalog::SIZE, CLUSTER),
+        cluster::ready(health).on(&catalog::READY, CLUSTER),
+        keys::opening(health).on(&catalog::OPENING, CLUSTER),
+        keys::master_key(health).on(&catalog::MASTER_KEY, CLUSTER),
+        cluster::versions(health).on(&catalog::VERSIONS, CLUSTER),
+        cluster::clock_protection(time_statuses).on(&catalog::CLOCK_PROTECTION, CLUSTER),
+        cluster::state(health).on(&catalog::STATE, CLUSTER),
     ]
 }
 
@@ -293,8 +276,8 @@ async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> CheckResult {
 /// The name and advertised API URL of each member. If no member advertises a URL, returns the given
 /// endpoints instead.
 fn api_urls(client: &ClusterClient, status: &ClusterStatus) -> Vec<(String, String)> {
-    let advertised = status.nodes.iter().filter_map(|node| node.status.as_ref());
-    let urls: Vec<_> = advertised
+    let urls: Vec<_> = status
+        .reports()
         .filter(|node| !node.member.api_url.is_empty())
         .map(|node| (node.member.name.clone(), node.member.api_url.clone()))
         .collect();
@@ -329,15 +312,11 @@ fn targets(client: &ClusterClient, status: &ClusterStatus) -> Vec<Target> {
             })
         });
 
-    let peers = status
-        .nodes
-        .iter()
-        .filter_map(|node| node.status.as_ref())
-        .map(|node| Target {
-            node: node.member.name.clone(),
-            listener: "peer",
-            address: node.member.peer_addr.clone(),
-        });
+    let peers = status.reports().map(|node| Target {
+        node: node.member.name.clone(),
+        listener: "peer",
+        address: node.member.peer_addr.clone(),
+    });
     api.chain(peers).collect()
 }
 

@@ -1,6 +1,6 @@
 use super::*;
-use consigner_api::wire::{Counts, Minute, Refusal};
-use consigner_raft::{CertificateEnd, DiskUse, Member, Role, SealerHealth};
+use consigner_api::wire::{Counts, MemberStatus, Minute, Refusal};
+use consigner_raft::{CertificateEnd, DiskUse, Member, Role, SealerHealth, TimeStatus};
 
 fn status(id: u64, applied: u64, description: Description) -> MemberStatus {
     let status = NodeStatus {
@@ -41,6 +41,7 @@ fn status(id: u64, applied: u64, description: Description) -> MemberStatus {
 #[test]
 fn every_member_has_its_lines_and_warnings_follow() {
     let healthy = Description {
+        keys_open: 4,
         sealers: vec![SealerHealth {
             kind: "local".to_owned(),
             error: None,
@@ -128,6 +129,38 @@ fn every_member_has_its_lines_and_warnings_follow() {
     assert_eq!(lines[15], "warning: node 2: node 3 is far");
     assert!(lines[16].contains("the leases differ"), "{text}");
     assert_eq!(lines[17], "node 3: refused");
+}
+
+#[test]
+fn the_exit_code_needs_every_member_ready_and_no_floor_alert() {
+    let is_healthy_with = |description| {
+        is_healthy(&Status {
+            cluster: ClusterStatus {
+                node: 1,
+                nodes: vec![status(1, 1, description)],
+            },
+            endpoints: vec![],
+            overview: None,
+        })
+    };
+    let open = Description {
+        keys_open: 4,
+        ..Description::default()
+    };
+    let alert = TimeStatus {
+        floor_alert: Some("blocked".to_owned()),
+        ..TimeStatus::default()
+    };
+
+    assert!(is_healthy_with(open.clone()));
+    assert!(!is_healthy_with(Description {
+        keys_open: 0,
+        ..open.clone()
+    }));
+    assert!(!is_healthy_with(Description {
+        time: Some(alert),
+        ..open
+    }));
 }
 
 #[test]

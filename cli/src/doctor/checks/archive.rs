@@ -1,13 +1,11 @@
 //! Checks of the archive: the database connection, retention, and export lag.
 
 use crate::doctor::report::CheckResult;
+use consigner_api::cluster_health::ARCHIVE_LAG_MAX_S;
 use consigner_api::wire::{ArchiveView, ExporterState};
 use consigner_node::config::{ArchiveConfig, PostgresConfig};
 use consigner_raft::OutboxLevel;
 use consigner_storage::database::{ChannelBinding, PasswordSource, ServerProof};
-
-/// A larger lag means that the database is down, or too slow for the signing rate.
-const LAG_WARN_S: u64 = 300;
 
 /// Checks TLS, client certificate and channel binding of the database connection.
 pub fn connection(postgres: Option<&PostgresConfig>) -> CheckResult {
@@ -105,7 +103,7 @@ fn check_exporter(node: &str, view: &ArchiveView) -> CheckResult {
             CheckResult::warn(format!("{node}: the export is paused: {reason}"), fix)
         }
         (None, ExporterState::Following | ExporterState::Exporting | ExporterState::Waiting) => {
-            if exporter.lag_seconds > LAG_WARN_S {
+            if exporter.lag_seconds > ARCHIVE_LAG_MAX_S {
                 let seconds = exporter.lag_seconds;
                 return CheckResult::warn(
                     format!("{node}: the database is {seconds} seconds behind"),

@@ -1,6 +1,7 @@
 //! Certificates, CAs and revocation lists.
 
 use crate::doctor::report::CheckResult;
+use consigner_api::cluster_health::{CERTIFICATE_RENEW_DAYS, CERTIFICATE_URGENT_DAYS};
 use consigner_base::error::one_line;
 use consigner_base::{pem, time};
 use consigner_net::ReloadableTls;
@@ -10,12 +11,6 @@ use consigner_node::serve::preflight::{host_of, usage_flaws};
 use std::path::PathBuf;
 
 const DAY: i64 = 86_400;
-
-/// Warn when fewer days than this are left: the last third of a 90-day certificate.
-const RENEW_DAYS: i64 = 30;
-
-/// Less than a week leaves no time for an orderly renewal.
-const CRITICAL_DAYS: i64 = 7;
 
 /// Revocation lists are valid for only a day or a week, so one counts as overdue only when it has
 /// fewer seconds left than this.
@@ -65,10 +60,10 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> CheckResult {
             format!("{name} expired {} day(s) ago, {date}", -days_left),
             fix,
         ),
-        days_left if days_left < CRITICAL_DAYS => {
+        days_left if days_left < i64::from(CERTIFICATE_URGENT_DAYS) => {
             CheckResult::fail(format!("{name} expires in {days_left} day(s), {date}"), fix)
         }
-        days_left if days_left < RENEW_DAYS => {
+        days_left if days_left < i64::from(CERTIFICATE_RENEW_DAYS) => {
             CheckResult::warn(format!("{name} expires in {days_left} day(s), {date}"), fix)
         }
         days_left => CheckResult::pass(format!("{name} expires in {days_left} day(s), {date}")),

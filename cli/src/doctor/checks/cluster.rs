@@ -2,7 +2,7 @@
 
 use crate::doctor::report::CheckResult;
 use consigner_api::client::admin::{self, Endpoint};
-use consigner_api::wire::MemberStatus;
+use consigner_api::cluster_health::{ClusterHealth, Quorum, Readiness, StateComparison};
 use consigner_node::config::Config;
 use consigner_node::serve::network;
 use consigner_raft::TimeStatus;
@@ -35,10 +35,10 @@ pub fn one(endpoints: &[Endpoint]) -> CheckResult {
     }
 }
 
-/// Checks the number of voters, and whether enough of them answer for a quorum.
-pub fn size(voters: usize, answering: usize) -> CheckResult {
-    let quorum = voters / 2 + 1;
-    let spare = answering.saturating_sub(quorum);
+/// Checks the number of voters, and whether enough of them are available for a quorum.
+pub fn size(quorum: Quorum) -> CheckResult {
+    let (voters, available) = (quorum.voters, quorum.available);
+    let (needed, spare) = (quorum.needed(), quorum.spare());
 
     match voters {
         0 => CheckResult::fail("there is no cluster yet", "`consigner cluster init`"),
@@ -48,15 +48,15 @@ pub fn size(voters: usize, answering: usize) -> CheckResult {
             "run three nodes on three machines; until then, never start this node from a \
              restored disk, but use `consigner cluster restore`",
         ),
-        _ if answering < quorum => CheckResult::fail(
+        _ if available < needed => CheckResult::fail(
             format!(
-                "{answering} of {voters} nodes answer; {quorum} are needed to sign blocks and \
-                 attestations"
+                "{available} of {voters} voters are available; {needed} are needed to sign blocks \
+                 and attestations"
             ),
             "bring the others back",
         ),
-        _ if answering < voters => CheckResult::warn(
-            format!("{answering} of {voters} nodes answer; {spare} more may fail"),
+        _ if available < voters => CheckResult::warn(
+            format!("{available} of {voters} voters are available; {spare} more may fail"),
             "bring the others back",
         ),
         even if even % 2 == 0 => CheckResult::warn(
@@ -66,40 +66,52 @@ pub fn size(voters: usize, answering: usize) -> CheckResult {
             ),
             "an odd number of nodes",
         ),
-        odd => CheckResult::pass(format!("{odd} nodes, quorum {quorum}; {spare} may fail")),
+        odd => CheckResult::pass(format!("{odd} nodes, quorum {needed}; {spare} may fail")),
     }
 }
 
 /// Checks that every node is ready.
-pub fn ready(nodes: &[MemberStatus]) -> CheckResult {
-    let check_node = |node: &MemberStatus| match &node.status {
-        Some(status) if status.ready && status.description.not_ready.is_none() => {
-            CheckResult::pass("")
-        }
-        Some(status) => {
-            let reason = status
-                .not_ready
-                .as_deref()
-                .or(status.description.not_ready.as_deref());
-            let reason = reason.unwrap_or("no reason given");
-            CheckResult::fail(
-                format!("node {} is not ready: {reason}", node.id),
-                "see its log",
-            )
-        }
-        None => {
-            let reason = node.error.as_deref().unwrap_or("no answer");
-            CheckResult::fail(
-                format!("node {} does not answer the others: {reason}", node.id),
-                "see its log",
-            )
-        }
-    };
+pub fn ready(health: &ClusterHealth<'_>) -> CheckResult {
+    let mut failures = Vec::new();
+    for member in &health.members {
+        let id = member.id;
+        let reason = match member.readiness {
+            Readiness::Ready => continue,
+            Readiness::NotReady(reason) => format!("node {id} is not ready: {reason}"),
+            Readiness::Unreachable(error) => {
+                format!("node {id} does not answer the others: {error}")
+            }
+        };
+        failures.push(CheckResult::fail(reason, "see its log"));
+    }
 
-    CheckResult::worst(nodes.iter().map(check_node), "all are ready")
+    CheckResult::worst(failures, "all are ready")
 }
 
-/// Checks that all nodes report the same value for `what`, such as the version or the lease.
+/// Checks that all nodes run the same version.
+pub fn versions(health: &ClusterHealth<'_>) -> CheckResult {
+    match Vec::from_iter(&health.versions)[..] {
+        [] => CheckResult::skip("no node reports its version"),
+        [version] if health.reports().count() == 1 => {
+            CheckResult::pass(format!("version {version}"))
+        }
+        [version] => CheckResult::pass(format!("version {version} on all")),
+        _ => {
+            let mut each: Vec<String> = health
+                .reports()
+                .map(|node| format!("{} {}", node.member.name, node.version))
+                .collect();
+            each.sort();
+            CheckResult::fail(
+                format!("version differs: {}", each.join(", ")),
+                "run the same version on all nodes: old and new rules in one cluster could decide \
+                 differently",
+            )
+        }
+    }
+}
+
+/// Checks that all nodes report the same value for `what`, such as the lease.
 pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> CheckResult {
     let values: BTreeSet<&String> = by_node.values().collect();
     match (values.len(), values.first()) {
@@ -118,42 +130,23 @@ pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> Check
     }
 }
 
-/// Whether nodes at the same index have the same state.
-pub fn state(nodes: &[MemberStatus]) -> CheckResult {
-    let mut digests: BTreeMap<u64, BTreeMap<u64, &str>> = BTreeMap::new();
-    for status in nodes.iter().filter_map(|node| node.status.as_ref()) {
-        if let Some(index) = status.applied_index {
-            digests
-                .entry(index)
-                .or_default()
-                .insert(status.id, &status.digest);
+/// Checks that nodes at the same log index have the same state.
+pub fn state(health: &ClusterHealth<'_>) -> CheckResult {
+    match &health.state {
+        StateComparison::Unknown => CheckResult::skip("no two nodes were at the same log index"),
+        StateComparison::Equal { index, members } => {
+            CheckResult::pass(format!("{members} nodes agree at log index {index}"))
         }
-    }
-
-    let compared: Vec<_> = digests
-        .iter()
-        .filter(|(_, nodes)| nodes.len() > 1)
-        .collect();
-    let mismatch = compared
-        .iter()
-        .find(|(_, nodes)| nodes.values().collect::<BTreeSet<_>>().len() > 1);
-    if let Some((index, nodes)) = mismatch {
-        let each: Vec<String> = nodes
-            .iter()
-            .map(|(node, digest)| format!("node {node} {digest:.10}"))
-            .collect();
-        let reason = format!("nodes differ at log index {index}: {}", each.join(", "));
-        return CheckResult::fail(
-            reason,
-            "stop the node that differs from the majority, and report it",
-        );
-    }
-
-    match compared.last() {
-        Some((index, nodes)) => {
-            CheckResult::pass(format!("{} nodes agree at log index {index}", nodes.len()))
+        StateComparison::Diverged { index, digests } => {
+            let each: Vec<String> = digests
+                .iter()
+                .map(|(node, digest)| format!("node {node} {digest:.10}"))
+                .collect();
+            CheckResult::fail(
+                format!("nodes differ at log index {index}: {}", each.join(", ")),
+                "stop the node that differs from the majority, and report it",
+            )
         }
-        None => CheckResult::skip("no two nodes were at the same log index"),
     }
 }
 
@@ -283,6 +276,7 @@ pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> CheckResult {
 mod tests {
     use super::*;
     use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
+    use consigner_api::wire::{ClusterStatus, MemberStatus};
     use consigner_raft::{Member, NodeStatus, Role};
 
     fn node(id: u64, applied: Option<u64>, digest: &str, not_ready: Option<&str>) -> MemberStatus {
@@ -322,6 +316,48 @@ mod tests {
         }
     }
 
+    fn judged(check: fn(&ClusterHealth<'_>) -> CheckResult, nodes: &[MemberStatus]) -> CheckResult {
+        let status = ClusterStatus {
+            node: 1,
+            nodes: nodes.to_vec(),
+        };
+        check(&ClusterHealth::of(&status))
+    }
+
+    #[test]
+    fn a_learner_does_not_replace_a_missing_voter() {
+        let missing = MemberStatus {
+            id: 2,
+            status: None,
+            error: Some("refused".into()),
+        };
+        let nodes = [node(1, None, "", None), missing, node(3, None, "", None)];
+
+        let result = judged(|health| size(health.quorum), &nodes);
+
+        assert_eq!(result.status, Fail);
+        assert!(result.reason.starts_with("1 of 2 voters"), "{result:?}");
+    }
+
+    #[test]
+    fn different_versions_are_listed_by_node() {
+        let mut nodes = [node(1, None, "", None), node(2, None, "", None)];
+        assert_eq!(judged(versions, &[]).status, Skip);
+        assert_eq!(
+            judged(versions, &nodes[..1]),
+            CheckResult::pass("version 1")
+        );
+        assert_eq!(
+            judged(versions, &nodes),
+            CheckResult::pass("version 1 on all")
+        );
+
+        nodes[1].status.as_mut().unwrap().version = "2".into();
+        let result = judged(versions, &nodes);
+        assert_eq!(result.status, Fail);
+        assert_eq!(result.reason, "version differs: node1 1, node2 2");
+    }
+
     #[test]
     fn sizes() {
         for (voters, answering, status) in [
@@ -335,11 +371,13 @@ mod tests {
             (5, 5, Pass),
             (7, 3, Fail),
         ] {
-            assert_eq!(
-                size(voters, answering).status,
-                status,
-                "{answering} of {voters}"
-            );
+            let quorum = Quorum {
+                voters,
+                reachable: answering,
+                available: answering,
+                is_confirmed: true,
+            };
+            assert_eq!(size(quorum).status, status, "{answering} of {voters}");
         }
     }
 
@@ -444,7 +482,7 @@ mod tests {
                 "node 3 does not answer the others: refused",
             ),
         ] {
-            let verdict = ready(&nodes);
+            let verdict = judged(ready, &nodes);
             assert_eq!(verdict.status, status);
             assert!(verdict.reason.contains(expected), "{}", verdict.reason);
         }
@@ -491,7 +529,7 @@ mod tests {
                 Fail,
             ),
         ] {
-            assert_eq!(state(&nodes).status, status, "{nodes:?}");
+            assert_eq!(judged(state, &nodes).status, status, "{nodes:?}");
         }
     }
 

@@ -2,10 +2,10 @@
 
 use crate::doctor::report::CheckResult;
 use crate::doctor::setup::NodeSetup;
+use consigner_api::cluster_health::{ClusterHealth, failed_sealers};
 use consigner_api::wire::DataKeyEntry;
 use consigner_node::config::Config;
 use consigner_node::config::sealer::{LocalSecret, SealerKind};
-use consigner_raft::{NodeStatus, Sealing};
 
 /// An older master key should be rotated. Cryptoperiods of key-wrapping keys are one to two years
 /// (NIST SP 800-57 part 1, 5.3.6).
@@ -194,25 +194,15 @@ pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
 
 /// Checks that each node has unsealed all keys, and that its sealers worked when it last tried
 /// them.
-pub fn opening(nodes: &[&NodeStatus]) -> CheckResult {
+pub fn opening(health: &ClusterHealth<'_>) -> CheckResult {
     let mut results = Vec::new();
-    for NodeStatus {
-        id,
-        keys,
-        description,
-        ..
-    } in nodes
-    {
-        for sealer in &description.sealers {
-            let reason = sealer
-                .error
-                .as_ref()
-                .map(|error| format!("node {id}, sealer {}: {error}", sealer.kind));
-            results.extend(
-                reason.map(|reason| {
-                    CheckResult::fail(reason, "fix the sealer before a node restarts")
-                }),
-            );
+    for node in health.reports() {
+        let (id, keys, description) = (node.id, node.keys, &node.description);
+        for (kind, error) in failed_sealers(node) {
+            results.push(CheckResult::fail(
+                format!("node {id}, sealer {kind}: {error}"),
+                "fix the sealer before a node restarts",
+            ));
         }
         if description.keys_waiting > 0 {
             let reason = format!(
@@ -235,24 +225,21 @@ pub fn opening(nodes: &[&NodeStatus]) -> CheckResult {
 }
 
 /// Whether all nodes wrap under the same master key.
-pub fn master_key(nodes: &[&NodeStatus]) -> CheckResult {
-    let sealings: Vec<_> = nodes
-        .iter()
-        .filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)))
-        .collect();
-    if let Some(what) = Sealing::disagreement(sealings.iter().copied()) {
+pub fn master_key(health: &ClusterHealth<'_>) -> CheckResult {
+    if let Some(mismatch) = &health.master_key_mismatch {
         return CheckResult::fail(
-            what,
+            mismatch,
             "configure the same keys.sealer on all nodes and restart the nodes that you changed; \
              then `consigner keys rewrap`",
         );
     }
 
-    let master_keys = sealings.iter().filter_map(|(_, sealing)| {
+    let master_keys = health.reports().filter_map(|node| {
+        let sealing = node.description.sealing.as_ref()?;
         Some(format!("{} {}", sealing.in_use, sealing.master.as_ref()?))
     });
     match master_keys.collect::<Vec<_>>().as_slice() {
-        all @ [master, ..] if all.len() == nodes.len() => {
+        all @ [master, ..] if all.len() == health.reports().count() => {
             CheckResult::pass(format!("{master} on all"))
         }
         _ => CheckResult::skip("not every node reports its master key"),

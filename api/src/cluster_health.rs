@@ -1,0 +1,409 @@
+//! Judges the cluster's health from the members' reports.
+//!
+//! The status page, `consigner cluster status` and `consigner doctor` present these findings, each
+//! with its own wording and severities. The only input is a [`ClusterStatus`], which every release
+//! serves, so the commands can also judge a cluster of older nodes.
+
+use crate::wire::{ClusterStatus, MemberStatus};
+use consigner_raft::{NodeStatus, Sealing};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A certificate with fewer days left should be renewed: the last third of a 90-day certificate.
+pub const CERTIFICATE_RENEW_DAYS: u32 = 30;
+
+/// With fewer days left, there is no time for an orderly renewal.
+pub const CERTIFICATE_URGENT_DAYS: u32 = 7;
+
+/// A larger lag means that the archive's database is down, or too slow for the signing rate.
+pub const ARCHIVE_LAG_MAX_S: u64 = 300;
+
+/// How many entries a member may lag. Under load, the members' reports are a few entries apart.
+const MEMBER_LAG_MAX: u64 = 1_000;
+
+/// The findings about a cluster, as one node sees it.
+#[derive(Debug)]
+pub struct ClusterHealth<'a> {
+    /// The node that was asked.
+    pub node: u64,
+    /// In the order of [`ClusterStatus::nodes`].
+    pub members: Vec<MemberHealth<'a>>,
+    pub quorum: Quorum,
+    /// The leader, while the quorum is confirmed. A leader that is cut off still claims its role.
+    pub leader: Option<u64>,
+    /// Why a floor needs the operator.
+    pub floor_alert: Option<&'a str>,
+    /// Lists each member's master key, if they differ.
+    pub master_key_mismatch: Option<String>,
+    /// The distinct versions of the members that answer.
+    pub versions: BTreeSet<&'a str>,
+    /// Whether `raft.lease` differs among the members that report it.
+    pub leases_differ: bool,
+    pub state: StateComparison<'a>,
+}
+
+impl<'a> ClusterHealth<'a> {
+    #[must_use]
+    pub fn of(status: &'a ClusterStatus) -> Self {
+        let reports: Vec<&NodeStatus> = status.reports().collect();
+        let own_report = reports.iter().find(|node| node.id == status.node);
+        let voters = own_report.map_or(&[][..], |node| &node.voters);
+        let commit_index = reports.iter().filter_map(|node| node.commit_index).max();
+
+        let members = status
+            .nodes
+            .iter()
+            .map(|member| MemberHealth::of(member, voters, commit_index))
+            .collect();
+        let quorum = Quorum::of(voters, &reports);
+
+        let sealings = reports
+            .iter()
+            .filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
+        let leases: BTreeSet<u64> = reports
+            .iter()
+            .filter_map(|node| node.description.lease_us)
+            .collect();
+
+        Self {
+            node: status.node,
+            members,
+            quorum,
+            leader: status.leader().filter(|_| quorum.is_confirmed),
+            floor_alert: reports
+                .iter()
+                .find_map(|node| node.description.floor_alert()),
+            master_key_mismatch: Sealing::disagreement(sealings),
+            versions: reports.iter().map(|node| node.version.as_str()).collect(),
+            leases_differ: leases.len() > 1,
+            state: StateComparison::of(&reports),
+        }
+    }
+
+    /// The reports of the members that answer.
+    pub fn reports(&self) -> impl Iterator<Item = &'a NodeStatus> {
+        self.members.iter().filter_map(|member| member.report)
+    }
+
+    /// How many members are ready to sign.
+    #[must_use]
+    pub fn ready_count(&self) -> usize {
+        self.members
+            .iter()
+            .filter(|member| member.readiness == Readiness::Ready)
+            .count()
+    }
+}
+
+/// The findings about one member.
+#[derive(Debug)]
+pub struct MemberHealth<'a> {
+    pub id: u64,
+    /// `None` if the member does not answer.
+    pub report: Option<&'a NodeStatus>,
+    /// Whether the node that was asked knows this member as a voter.
+    pub is_voter: bool,
+    pub readiness: Readiness<'a>,
+    /// How many committed entries the member has not applied.
+    pub lag: Option<u64>,
+}
+
+impl<'a> MemberHealth<'a> {
+    fn of(member: &'a MemberStatus, voters: &[u64], commit_index: Option<u64>) -> Self {
+        let report = member.status.as_ref();
+        let lag = report
+            .zip(commit_index)
+            .map(|(node, committed)| committed.saturating_sub(node.applied_index.unwrap_or(0)));
+
+        Self {
+            id: member.id,
+            report,
+            is_voter: voters.contains(&member.id),
+            readiness: Readiness::of(member),
+            lag,
+        }
+    }
+
+    /// The lag, if it is more than load explains.
+    #[must_use]
+    pub fn excessive_lag(&self) -> Option<u64> {
+        self.lag.filter(|lag| *lag > MEMBER_LAG_MAX)
+    }
+}
+
+/// Whether a member signs, by the same rules as its `/ready`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Readiness<'a> {
+    Ready,
+    /// The member answers, but does not sign for this reason.
+    NotReady(&'a str),
+    /// Asking the member failed with this error.
+    Unreachable(&'a str),
+}
+
+impl<'a> Readiness<'a> {
+    fn of(member: &'a MemberStatus) -> Self {
+        let Some(node) = &member.status else {
+            return Self::Unreachable(member.error.as_deref().unwrap_or("no answer"));
+        };
+
+        let description = &node.description;
+        match node.not_ready.as_ref().or(description.not_ready.as_ref()) {
+            Some(reason) => Self::NotReady(reason),
+            None if !node.ready => Self::NotReady("no reason given"),
+            // The key loader gives no reason until it has seen the keys.
+            None if node.keys > 0 && description.keys_open == 0 => {
+                Self::NotReady("none of its keys is open")
+            }
+            None => Self::Ready,
+        }
+    }
+
+    /// Why the member does not sign; `None` while it does.
+    #[must_use]
+    pub const fn reason(self) -> Option<&'a str> {
+        match self {
+            Self::Ready => None,
+            Self::NotReady(reason) | Self::Unreachable(reason) => Some(reason),
+        }
+    }
+}
+
+/// How many voters there are, and how many of them take part. Learners never count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Quorum {
+    /// The voters that the asked node knows of; 0 if that node is in no cluster.
+    pub voters: usize,
+    /// The voters that answer.
+    pub reachable: usize,
+    /// The reachable voters that can acknowledge entries. A voter cannot if it has lost its data,
+    /// waits to rejoin, or has a full disk.
+    pub available: usize,
+    /// Whether some member serves, which proves that a leader had a quorum within the lease. That
+    /// can be so although the asked node reaches too few voters.
+    pub is_confirmed: bool,
+}
+
+impl Quorum {
+    fn of(voters: &[u64], reports: &[&NodeStatus]) -> Self {
+        let reachable = reports.iter().filter(|node| voters.contains(&node.id));
+        let available = reachable
+            .clone()
+            .filter(|node| node.voters.contains(&node.id) && node.agrees_to_nothing.is_none());
+
+        Self {
+            voters: voters.len(),
+            reachable: reachable.count(),
+            available: available.count(),
+            is_confirmed: reports.iter().any(|node| node.ready),
+        }
+    }
+
+    /// The size of a majority.
+    #[must_use]
+    pub const fn needed(self) -> usize {
+        self.voters / 2 + 1
+    }
+
+    /// How many more voters may fail.
+    #[must_use]
+    pub const fn spare(self) -> usize {
+        self.available.saturating_sub(self.needed())
+    }
+}
+
+/// Whether members that have applied the same log index have the same state digest.
+#[derive(Debug, PartialEq, Eq)]
+pub enum StateComparison<'a> {
+    /// No two members were at the same index.
+    Unknown,
+    /// All digests that could be compared are equal, the newest at `index`.
+    Equal { index: u64, members: usize },
+    /// The digests at `index` differ; they are listed by node id.
+    Diverged {
+        index: u64,
+        digests: BTreeMap<u64, &'a str>,
+    },
+}
+
+impl<'a> StateComparison<'a> {
+    fn of(reports: &[&'a NodeStatus]) -> Self {
+        let mut by_index: BTreeMap<u64, BTreeMap<u64, &str>> = BTreeMap::new();
+        for node in reports {
+            if let Some(index) = node.applied_index {
+                let digests = by_index.entry(index).or_default();
+                digests.insert(node.id, &node.digest);
+            }
+        }
+
+        let mut comparison = Self::Unknown;
+        for (index, digests) in by_index {
+            if BTreeSet::from_iter(digests.values()).len() > 1 {
+                return Self::Diverged { index, digests };
+            }
+
+            let members = digests.len();
+            if members > 1 {
+                comparison = Self::Equal { index, members };
+            }
+        }
+
+        comparison
+    }
+}
+
+/// The kind and the error of each sealer that fails on `node`.
+pub fn failed_sealers(node: &NodeStatus) -> impl Iterator<Item = (&str, &str)> {
+    let sealers = node.description.sealers.iter();
+    sealers.filter_map(|sealer| Some((sealer.kind.as_str(), sealer.error.as_deref()?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// Ready members, of which 1 to 3 vote. They send only the fields that the first release knows.
+    fn cluster(members: u64) -> ClusterStatus {
+        let answers = (1..=members).map(|id| {
+            let report = json!({
+                "id": id, "member": {"name": format!("node{id}"), "peer_addr": "", "api_url": ""},
+                "role": if id == 1 { "leader" } else { "follower" }, "term": 2, "leader": 1,
+                "commit_index": 2_000, "applied_index": 2_000, "digest": "a", "keys": 4, "ready": true,
+                "version": "0.1.0", "voters": [1, 2, 3], "description": {"keys_open": 4},
+            });
+            (id, Ok(serde_json::from_value(report).unwrap()))
+        });
+        ClusterStatus::new(1, answers.collect())
+    }
+
+    fn report(status: &mut ClusterStatus, id: usize) -> &mut NodeStatus {
+        status.nodes[id - 1].status.as_mut().unwrap()
+    }
+
+    fn cut_off(status: &mut ClusterStatus, id: usize) {
+        status.nodes[id - 1].status = None;
+        status.nodes[id - 1].error = Some("refused".to_owned());
+    }
+
+    /// The reachable, available and spare voters.
+    fn margin(status: &ClusterStatus) -> (usize, usize, usize) {
+        let quorum = ClusterHealth::of(status).quorum;
+        assert_eq!((quorum.voters, quorum.needed()), (3, 2));
+        (quorum.reachable, quorum.available, quorum.spare())
+    }
+
+    #[test]
+    fn a_cluster_of_the_first_release_is_healthy() {
+        let status = cluster(3);
+
+        let health = ClusterHealth::of(&status);
+
+        assert_eq!((health.ready_count(), health.leader), (3, Some(1)));
+        assert_eq!(margin(&status), (3, 3, 1));
+        assert_eq!(health.floor_alert, None);
+        assert_eq!(health.master_key_mismatch, None);
+        assert_eq!(health.versions, BTreeSet::from(["0.1.0"]));
+        assert!(!health.leases_differ);
+    }
+
+    #[test]
+    fn learners_do_not_count_towards_the_quorum() {
+        let mut status = cluster(5);
+        assert_eq!(margin(&status), (3, 3, 1));
+
+        cut_off(&mut status, 2);
+        cut_off(&mut status, 3);
+        assert_eq!(margin(&status), (1, 1, 0));
+    }
+
+    #[test]
+    fn a_voter_that_cannot_acknowledge_is_reachable_but_not_available() {
+        let mut status = cluster(3);
+
+        report(&mut status, 2).agrees_to_nothing = Some("its disk is full".to_owned());
+        assert_eq!(margin(&status), (3, 2, 0));
+
+        // A node that has lost its data knows no voters.
+        report(&mut status, 3).voters.clear();
+        assert_eq!(margin(&status), (3, 1, 0));
+    }
+
+    #[test]
+    fn a_leader_counts_only_while_some_member_serves() {
+        let mut status = cluster(3);
+        cut_off(&mut status, 2);
+        cut_off(&mut status, 3);
+        report(&mut status, 1).ready = false;
+
+        assert_eq!(status.leader(), Some(1));
+        assert_eq!(ClusterHealth::of(&status).leader, None);
+    }
+
+    #[test]
+    fn each_member_that_does_not_sign_has_a_reason() {
+        let mut status = cluster(6);
+        cut_off(&mut status, 2);
+        report(&mut status, 3).not_ready = Some("no leader".to_owned());
+        report(&mut status, 3).description.not_ready = Some("stopping".to_owned());
+        report(&mut status, 4).description.not_ready = Some("stopping".to_owned());
+        report(&mut status, 5).description.keys_open = 0;
+        report(&mut status, 6).ready = false;
+
+        let health = ClusterHealth::of(&status);
+
+        assert_eq!(
+            Vec::from_iter(health.members.iter().map(|member| member.readiness)),
+            [
+                Readiness::Ready,
+                Readiness::Unreachable("refused"),
+                Readiness::NotReady("no leader"),
+                Readiness::NotReady("stopping"),
+                Readiness::NotReady("none of its keys is open"),
+                Readiness::NotReady("no reason given"),
+            ]
+        );
+    }
+
+    #[test]
+    fn lag_is_measured_from_the_highest_commit_index() {
+        let mut status = cluster(4);
+        report(&mut status, 2).applied_index = Some(1_000);
+        report(&mut status, 3).applied_index = Some(999);
+        report(&mut status, 3).commit_index = Some(999);
+        cut_off(&mut status, 4);
+
+        let members = ClusterHealth::of(&status).members;
+
+        assert_eq!(
+            Vec::from_iter(members.iter().map(|member| member.lag)),
+            [Some(0), Some(1_000), Some(1_001), None]
+        );
+        assert_eq!(
+            Vec::from_iter(members.iter().map(MemberHealth::excessive_lag)),
+            [None, None, Some(1_001), None]
+        );
+    }
+
+    #[test]
+    fn agreement_at_a_later_index_does_not_hide_a_divergence() {
+        let mut status = cluster(4);
+        report(&mut status, 1).applied_index = Some(5);
+        report(&mut status, 2).applied_index = Some(5);
+        assert_eq!(
+            ClusterHealth::of(&status).state,
+            StateComparison::Equal {
+                index: 2_000,
+                members: 2
+            }
+        );
+
+        report(&mut status, 2).digest = "b".to_owned();
+        assert_eq!(
+            ClusterHealth::of(&status).state,
+            StateComparison::Diverged {
+                index: 5,
+                digests: [(1, "a"), (2, "b")].into()
+            }
+        );
+    }
+}
