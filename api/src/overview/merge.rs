@@ -26,14 +26,12 @@ pub(super) fn align(activity: &mut Activity, now_ms: u64) {
     };
 
     activity.since_ms = shift(activity.since_ms);
-    activity
-        .refusals
-        .iter_mut()
-        .for_each(|refusal| refusal.time_ms = shift(refusal.time_ms));
-    activity
-        .elections
-        .iter_mut()
-        .for_each(|elected| elected.time_ms = shift(elected.time_ms));
+    for refusal in &mut activity.refusals {
+        refusal.time_ms = shift(refusal.time_ms);
+    }
+    for election in &mut activity.elections {
+        election.time_ms = shift(election.time_ms);
+    }
 
     let counted = std::mem::take(&mut activity.minutes).into_iter();
     activity.minutes = counted
@@ -57,7 +55,7 @@ fn counted_since(member: &MemberStatus) -> Option<u64> {
     })
 }
 
-/// The last hour.
+/// The counts of all members for each minute of the last hour, oldest first.
 pub(super) fn minutes(status: &ClusterStatus, now_ms: u64) -> Vec<Minute> {
     let current_minute = now_ms / MINUTE_MS;
     let merged = |minute: u64| {
@@ -82,25 +80,26 @@ pub(super) fn minutes(status: &ClusterStatus, now_ms: u64) -> Vec<Minute> {
 /// A sentence for each member whose counts are not all in the overview's minutes.
 pub(super) fn missing(status: &ClusterStatus, overview: &Overview) -> Vec<String> {
     let begin_ms = overview.minutes.first().map_or(0, |minute| minute.time_ms);
-    let sentence = |member: &MemberStatus| {
+
+    let mut sentences = Vec::new();
+    for member in &status.nodes {
         let name = overview.name_of(member.id);
-        match counted_since(member) {
+        sentences.push(match counted_since(member) {
             None if member.status.is_none() => {
-                Some(format!("{name} does not answer: its counts are missing."))
+                format!("{name} does not answer: its counts are missing.")
             }
-            None => Some(format!(
-                "{name} runs an older version, which keeps no counts."
-            )),
-            Some(since) => (since > begin_ms).then(|| {
+            None => format!("{name} runs an older version, which keeps no counts."),
+            Some(since_ms) if since_ms > begin_ms => {
                 format!(
                     "{name} restarted at {} UTC: its earlier counts are lost.",
-                    clock(since)
+                    clock(since_ms)
                 )
-            }),
-        }
-    };
+            }
+            Some(_) => continue,
+        });
+    }
 
-    status.nodes.iter().filter_map(sentence).collect()
+    sentences
 }
 
 /// Each election at the time when the first member learned of it.

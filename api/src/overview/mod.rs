@@ -1,13 +1,13 @@
 //! Gathers the facts for the status page. Nothing here needs a quorum, and a member that does not
-//! answer delays it by one second.
+//! answer delays the page by one second.
 
 mod merge;
 pub(crate) mod record;
 mod sections;
-mod sight;
 #[cfg(test)]
 mod tests;
 mod verdict;
+mod visibility;
 pub(crate) mod words;
 
 use crate::admission::Admin;
@@ -17,11 +17,13 @@ use crate::idle;
 use crate::offload::compute;
 use crate::wire::{ClusterStatus, Overview, Refusal};
 use consigner_base::time::now_ms;
+use consigner_raft::NodeStatus;
 use serde::Serialize;
-use sight::Visibility;
 use tokio::sync::Semaphore;
+use visibility::Visibility;
 
-/// An overview looks at every validator; many at once would take the CPU from signatures.
+/// Allows one overview at a time. Each scans every validator, so many at once would take CPU time
+/// from signing.
 static GATHERING: Semaphore = Semaphore::const_new(1);
 
 /// The one document behind the page and `cluster status --watch`.
@@ -46,25 +48,29 @@ pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
     compute(move || {
         let _permit = permit;
         let now_ms = now_ms();
-        let nodes = status
-            .nodes
-            .iter_mut()
-            .filter_map(|node| node.status.as_mut());
-        nodes
-            .filter_map(|node| node.activity.as_deref_mut())
-            .for_each(|activity| merge::align(activity, now_ms));
+        for report in reports_mut(&mut status) {
+            if let Some(activity) = &mut report.activity {
+                merge::align(activity, now_ms);
+            }
+        }
 
         let overview = overview(&admin, &status, now_ms);
 
         // The raw activity names every key and client, so it must not reach the caller.
-        status
-            .nodes
-            .iter_mut()
-            .filter_map(|node| node.status.as_mut())
-            .for_each(|node| node.activity = None);
+        for report in reports_mut(&mut status) {
+            report.activity = None;
+        }
+
         Document { status, overview }
     })
     .await
+}
+
+fn reports_mut(status: &mut ClusterStatus) -> impl Iterator<Item = &mut NodeStatus> {
+    status
+        .nodes
+        .iter_mut()
+        .filter_map(|node| node.status.as_mut())
 }
 
 fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {

@@ -16,7 +16,7 @@ pub(crate) struct RequestSummary<'a> {
     pub(crate) epoch: Option<Epoch>,
 }
 
-/// A request was answered.
+/// Records a request that got a signature, or else `error`.
 pub(crate) fn answered(
     cluster: &Cluster,
     request: Option<RequestSummary<'_>>,
@@ -24,7 +24,7 @@ pub(crate) fn answered(
 ) {
     match error {
         None => cluster.activity().signed(now_ms()),
-        // The leader counts it.
+        // The request is redirected, so the leader counts it.
         Some(ApiError::NotLeader { .. }) => {}
         Some(error) => cluster.activity().not_signed(Refusal {
             cause: cause(error).to_owned(),
@@ -39,7 +39,7 @@ pub(crate) fn answered(
     }
 }
 
-/// The client went away, or the deadline passed.
+/// Records a request whose client disconnected, or whose deadline passed.
 pub(crate) fn abandoned(cluster: &Cluster, request: RequestSummary<'_>) {
     let cause = "No answer in time".to_owned();
     cluster.activity().not_signed(Refusal {

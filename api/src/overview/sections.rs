@@ -46,25 +46,28 @@ fn sealer_errors(node: &NodeStatus) -> Option<String> {
     (!errors.is_empty()).then(|| errors.join("; "))
 }
 
-pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
-    let waiting = |node: &NodeStatus| node.description.keys_waiting;
-    let trouble = |node: &NodeStatus| {
-        let state = match (waiting(node), sealer_errors(node)) {
-            (0, None) => return None,
-            (0, Some(errors)) => {
-                format!("all open, but they would stay closed after a restart ({errors})")
-            }
-            (closed, None) => format!("{} closed", count(closed, "key")),
-            (closed, Some(errors)) => format!("{} closed ({errors})", count(closed, "key")),
-        };
-        Some(format!("{}: {state}", node.member.name))
+/// Describes a node's closed keys and failing sealers, if it has any.
+fn key_problem(node: &NodeStatus) -> Option<String> {
+    let state = match (node.description.keys_waiting, sealer_errors(node)) {
+        (0, None) => return None,
+        (0, Some(errors)) => {
+            format!("all open, but they would stay closed after a restart ({errors})")
+        }
+        (closed, None) => format!("{} closed", count(closed, "key")),
+        (closed, Some(errors)) => format!("{} closed ({errors})", count(closed, "key")),
     };
 
-    let details: Vec<String> = status.reports().filter_map(trouble).collect();
-    let most_waiting = status.reports().map(waiting).max().unwrap_or(0);
+    Some(format!("{}: {state}", node.member.name))
+}
+
+/// The keys section, for a cluster that holds `total` keys.
+pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
+    let details: Vec<String> = status.reports().filter_map(key_problem).collect();
+    let waiting = Vec::from_iter(status.reports().map(|node| node.description.keys_waiting));
+    let most_waiting = waiting.iter().copied().max().unwrap_or(0);
 
     if most_waiting > 0 {
-        let is_everywhere = status.reports().all(|node| waiting(node) > 0);
+        let is_everywhere = !waiting.contains(&0);
         let summary = format!(
             "{} {} for a sealer",
             count(most_waiting, "key"),
@@ -100,7 +103,7 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
     let kinds: BTreeSet<&str> = status
         .reports()
         .flat_map(|node| &node.description.sealers)
-        .map(|s| &*s.kind)
+        .map(|sealer| sealer.kind.as_str())
         .collect();
     let details = vec![format!(
         "{} open on every node that answers. Sealer: {}.",
@@ -118,20 +121,17 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
 /// errors come from the members' reports, because only the leader knows why it cannot export.
 pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section {
     let outbox = app.cluster.outbox_status();
-    let trouble = |node: &NodeStatus| {
-        Some(format!(
-            "{}: {}",
-            node.member.name,
-            node.activity.as_ref()?.export_trouble.as_ref()?
-        ))
-    };
-    let mut troubles: Vec<String> = status
-        .reports()
-        .filter_map(trouble)
-        .chain(outbox.faults)
-        .collect();
+
+    let mut details = Vec::new();
+    for node in status.reports() {
+        let activity = node.activity.as_deref();
+        if let Some(error) = activity.and_then(|activity| activity.export_trouble.as_ref()) {
+            details.push(format!("{}: {error}", node.member.name));
+        }
+    }
+    details.extend(outbox.faults);
     if outbox.healing.is_some() {
-        troubles
+        details
             .push("Rows are missing on this node; it asks the other members for them.".to_owned());
     }
 
@@ -147,10 +147,10 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
     let is_behind = app.archive.is_some() && lag_ms > ARCHIVE_LAG_MAX_S * 1_000;
     let is_full = matches!(outbox.level, OutboxLevel::High | OutboxLevel::Full);
     if is_full {
-        troubles.push("Its rows take over 80 % of their share of this node's disk.".to_owned());
+        details.push("Its rows take over 80 % of their share of this node's disk.".to_owned());
     }
 
-    let level = if is_behind || !troubles.is_empty() {
+    let level = if is_behind || !details.is_empty() {
         Level::Warning
     } else {
         Level::Ok
@@ -162,19 +162,19 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
         None => "Kept on each node".to_owned(),
     };
 
-    let place = match &app.archive {
+    let backlog = match &app.archive {
         Some(archive) => format!(
             "{entries} waiting for Postgres at {}.",
             archive.status().database
         ),
         None => format!("{entries} on this node; no database is set."),
     };
-    troubles.push(place);
+    details.push(backlog);
 
     Section {
         level,
         summary,
-        details: troubles,
+        details,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::words::{agreeing, count, number, relative};
 use crate::cluster_health::{ClusterHealth, MemberHealth, Readiness, failed_sealers};
-use crate::wire::{Finding, Level, Minute, Overview, Verdict};
+use crate::wire::{Finding, Level, Minute, Overview, Refusal, Verdict};
 use consigner_raft::NodeStatus;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -44,7 +44,7 @@ pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict
         Some(outage) => vec![outage],
         None => [facts.members(), facts.validators(), facts.requests()].concat(),
     };
-    findings.extend(facts.upkeep());
+    findings.extend(facts.maintenance());
     findings.sort_by_key(|finding| Reverse(finding.level));
 
     let validators = &overview.validators;
@@ -106,21 +106,21 @@ impl Facts<'_> {
         self.minutes_without_signature(|minute| minute.complete)
     }
 
-    fn minutes_without_signature(&self, counts: fn(&Minute) -> bool) -> Option<usize> {
+    fn minutes_without_signature(&self, is_usable: fn(&Minute) -> bool) -> Option<usize> {
         let attesting = self.overview.validators.attesting;
         let minutes = self.overview.minutes.iter().rev();
         let quiet = minutes
-            .take_while(|minute| counts(minute) && minute.counts.signed == 0)
+            .take_while(|minute| is_usable(minute) && minute.counts.signed == 0)
             .count();
 
         // Leave out the current minute, which may have only just begun.
-        let whole = quiet.saturating_sub(1);
+        let whole_minutes = quiet.saturating_sub(1);
         let limit = if attesting >= MANY_VALIDATORS {
             QUIET_MINUTES_OF_MANY
         } else {
             QUIET_MINUTES
         };
-        (attesting > 0 && whole >= limit).then_some(whole)
+        (attesting > 0 && whole_minutes >= limit).then_some(whole_minutes)
     }
 
     fn summary(&self) -> String {
@@ -354,56 +354,56 @@ impl Facts<'_> {
 
     fn requests(&self) -> Vec<Finding> {
         let recent = self.overview.total(RECENT_MINUTES);
-        let request_finding = |unsigned: u64, failed: bool, verb: &str, cure: &str| {
-            let is_significant = recent.signed == 0
-                || (unsigned >= UNSIGNED_WARNING_MIN
-                    && unsigned.saturating_mul(100) > recent.signed);
-            let last = self
-                .overview
-                .refusals
-                .iter()
-                .find(|refusal| refusal.failed == failed);
-            let cause = last
-                .map(|last| format!(". The last: {}", last.cause.to_lowercase()))
-                .unwrap_or_default();
+        let mut findings = Vec::new();
 
-            let detail = format!(
-                "In the last {RECENT_MINUTES} minutes, compared with {}{cause}",
-                count(recent.signed, "signature")
-            );
-            let what = format!("{} {verb}", count(unsigned, "request"));
-            (unsigned > 0).then(|| {
-                finding(
-                    if is_significant {
-                        Level::Warning
-                    } else {
-                        Level::Notice
-                    },
-                    what,
-                    detail,
-                    cure,
-                )
-            })
-        };
+        if recent.failed > 0 {
+            let what = format!("{} failed", count(recent.failed, "request"));
+            let cause = self.unsigned_cause(recent.signed, |refusal| refusal.failed);
+            let cure = "Clients may ask again. If it goes on, look for `a duty is not answered` in the nodes' logs.";
+            findings.push(finding(
+                unsigned_level(recent.failed, recent.signed),
+                what,
+                cause,
+                cure,
+            ));
+        }
 
-        let refused = request_finding(
-            recent.refused,
-            false,
-            agreeing(recent.refused, "was refused", "were refused"),
-            "See the last refusals. If they are slashable, make sure that only one client uses each key.",
+        if recent.refused > 0 {
+            let verb = agreeing(recent.refused, "was refused", "were refused");
+            let what = format!("{} {verb}", count(recent.refused, "request"));
+            let cause = self.unsigned_cause(recent.signed, |refusal| !refusal.failed);
+            let cure = "See the last refusals. If they are slashable, make sure that only one client uses each key.";
+            findings.push(finding(
+                unsigned_level(recent.refused, recent.signed),
+                what,
+                cause,
+                cure,
+            ));
+        }
+
+        findings
+    }
+
+    /// Gives the number of signatures for comparison, and the cause of the newest matching refusal.
+    fn unsigned_cause(&self, signed: u64, matches: fn(&Refusal) -> bool) -> String {
+        let comparison = format!(
+            "In the last {RECENT_MINUTES} minutes, compared with {}",
+            count(signed, "signature")
         );
-        let cure = "Clients may ask again. If it goes on, look for `a duty is not answered` in the nodes' logs.";
-        [
-            request_finding(recent.failed, true, "failed", cure),
-            refused,
-        ]
-        .into_iter()
-        .flatten()
-        .collect()
+
+        match self
+            .overview
+            .refusals
+            .iter()
+            .find(|refusal| matches(refusal))
+        {
+            Some(last) => format!("{comparison}. The last: {}", last.cause.to_lowercase()),
+            None => comparison,
+        }
     }
 
     /// Findings that do not stop signing yet.
-    fn upkeep(&self) -> Vec<Finding> {
+    fn maintenance(&self) -> Vec<Finding> {
         let Overview {
             certificates,
             archive,
@@ -492,6 +492,16 @@ impl Facts<'_> {
         }
 
         findings
+    }
+}
+
+/// Requests without a signature are a warning if nothing was signed, or if they are more than a
+/// few and exceed 1 % of the signatures.
+fn unsigned_level(unsigned: u64, signed: u64) -> Level {
+    if signed == 0 || (unsigned >= UNSIGNED_WARNING_MIN && unsigned.saturating_mul(100) > signed) {
+        Level::Warning
+    } else {
+        Level::Notice
     }
 }
 

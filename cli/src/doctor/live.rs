@@ -74,7 +74,7 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
     findings.extend(archives(client, &status).await);
 
     for listener in targets(client, &status) {
-        findings.extend(look(&listener).await);
+        findings.extend(probe_listener(&listener).await);
     }
 
     ClusterFindings {
@@ -264,7 +264,11 @@ async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> CheckResult {
             if let Some(date) = date {
                 offsets.insert(
                     node.clone(),
-                    ClockOffset::seen(seconds(date), sent_at, seconds(SystemTime::now())),
+                    ClockOffset::from_date_header(
+                        seconds(date),
+                        sent_at,
+                        seconds(SystemTime::now()),
+                    ),
                 );
             }
         }
@@ -320,7 +324,8 @@ fn targets(client: &ClusterClient, status: &ClusterStatus) -> Vec<Target> {
     api.chain(peers).collect()
 }
 
-async fn look(target: &Target) -> Vec<Finding> {
+/// Probes one listener without credentials.
+async fn probe_listener(target: &Target) -> Vec<Finding> {
     let Target {
         node,
         listener,

@@ -222,7 +222,7 @@ pub struct ClockOffset {
 impl ClockOffset {
     /// Computes the bounds from a `Date` header, which has whole seconds, and the times before the
     /// request and after the response (all in seconds since 1970).
-    pub fn seen(date: f64, sent_at: f64, received_at: f64) -> Self {
+    pub fn from_date_header(date: f64, sent_at: f64, received_at: f64) -> Self {
         Self {
             low: date - received_at,
             high: date + 1.0 - sent_at,
@@ -546,7 +546,7 @@ mod tests {
         ] {
             let offsets = BTreeMap::from([(
                 "node1".to_owned(),
-                ClockOffset::seen(date, sent_at, received_at),
+                ClockOffset::from_date_header(date, sent_at, received_at),
             )]);
             assert_eq!(
                 clocks(&offsets).status,
@@ -558,9 +558,12 @@ mod tests {
         let apart = BTreeMap::from([
             (
                 "node1".to_owned(),
-                ClockOffset::seen(1002.5, 1000.0, 1000.1),
+                ClockOffset::from_date_header(1002.5, 1000.0, 1000.1),
             ),
-            ("node2".to_owned(), ClockOffset::seen(997.0, 1000.0, 1000.1)),
+            (
+                "node2".to_owned(),
+                ClockOffset::from_date_header(997.0, 1000.0, 1000.1),
+            ),
         ]);
         assert!(
             clocks(&apart).reason.starts_with("node1 is at least 4."),

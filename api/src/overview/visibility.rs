@@ -60,11 +60,11 @@ impl<'a> Visibility<'a> {
     /// Removes from a refusal what the caller may not see. The reason may quote the key, the client
     /// and the slashing record; the reason for a malformed batch may quote any key.
     pub(super) fn redacted(&self, refusal: &Refusal) -> Refusal {
-        let reaches = |verb| self.may(verb, refusal.pubkey.as_ref());
-        let sees_key = reaches(AdminVerb::KeysList);
+        let is_allowed = |verb| self.may(verb, refusal.pubkey.as_ref());
+        let sees_key = is_allowed(AdminVerb::KeysList);
         let sees_client = sees_key && self.sees_clients();
         let sees_reason = sees_client
-            && reaches(AdminVerb::HistoryExport)
+            && is_allowed(AdminVerb::HistoryExport)
             && (refusal.pubkey.is_some() || self.sees_every_key());
 
         Refusal {
