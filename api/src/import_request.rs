@@ -255,7 +255,7 @@ impl Protection {
         let is_up_to_date = |validator: &Validator| match self.histories.get(key) {
             Some(history) => {
                 validator.history.is_covered_by(history)
-                    && floor.too_old(history, now_ms()).is_none()
+                    && floor.outdated_age(history, now_ms()).is_none()
             }
             // A key that never signed does not appear in the file that was exported when it was
             // deleted.

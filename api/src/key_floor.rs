@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long an import waits for the archive before it continues without it.
+/// How long an import waits for the archive before continuing without the archived records.
 const ARCHIVE_DEADLINE: Duration = Duration::from_secs(5);
 
 /// How many recent log entries are searched for the newest timestamp. One is not enough, because
@@ -47,9 +47,7 @@ pub struct KeyFloor {
 
 /// A validator key that is about to be imported.
 pub struct ImportCandidate {
-    /// The public key of `secret`.
     pub public_key: PublicKey,
-    /// The validator's key.
     pub secret: ImportSecret,
     /// What the key has signed elsewhere.
     pub history: Option<HistoryImport>,
@@ -82,20 +80,20 @@ pub(crate) struct KeyStart {
 }
 
 impl KeyFloor {
-    /// Finds a floor for each key that comes without a recent history, and adds what the archive
-    /// knows to that history.
+    /// Finds a floor for each key in `batch` that comes without a recent history, and adds the
+    /// archive's records to that key's history.
     ///
     /// A key that the cluster already has gets no floor; otherwise each repeated import would stop
-    /// it from signing for an epoch.
-    pub(crate) async fn begin(
+    /// that key from signing for an epoch.
+    pub(crate) async fn prepare_import(
         &self,
         cluster: &Cluster,
-        held: &BTreeSet<PublicKey>,
+        existing: &BTreeSet<PublicKey>,
         batch: &mut [ImportCandidate],
     ) -> BTreeMap<PublicKey, KeyStart> {
         let keys: Vec<PublicKey> = batch.iter().map(|candidate| candidate.public_key).collect();
-        // Another node may have imported some of the keys since the call began.
-        let held_now = held_keys(cluster, &keys);
+        // Another node may have imported some of the keys since `existing` was read.
+        let existing_now = held_keys(cluster, &keys);
         let now_ms = now_ms().max(newest_committed_ms(cluster).await);
         let cluster_floor = cluster
             .read(|state| state.timeline().floor())
@@ -103,14 +101,13 @@ impl KeyFloor {
 
         // Why each key's history may be incomplete.
         let mut reasons = BTreeMap::new();
-        for ImportCandidate {
-            public_key,
-            history,
-            ..
-        } in batch.iter()
-        {
-            let reason = match history {
-                _ if held.contains(public_key) || held_now.contains(public_key) => continue,
+        for candidate in batch.iter() {
+            let public_key = &candidate.public_key;
+            if existing.contains(public_key) || existing_now.contains(public_key) {
+                continue;
+            }
+
+            let reason = match &candidate.history {
                 // The cluster has an earlier history of this key, but the key may have signed
                 // elsewhere since.
                 None if cluster.read(|state| state.validator(public_key).is_some()) => {
@@ -122,7 +119,7 @@ impl KeyFloor {
                 Some(history) if cluster_floor.is_some_and(|floor| ends_at(history, floor)) => {
                     "its history is only this cluster's floor".to_owned()
                 }
-                Some(history) => match self.too_old(history, now_ms) {
+                Some(history) => match self.outdated_age(history, now_ms) {
                     Some(age) => format!("its history ended {age} epochs ago"),
                     None => continue,
                 },
@@ -135,9 +132,9 @@ impl KeyFloor {
         }
 
         let archived = self
-            .archived(&Vec::from_iter(reasons.keys().copied()))
+            .archived_histories(&Vec::from_iter(reasons.keys().copied()))
             .await;
-        let clock_floor = self.by_clock(now_ms);
+        let clock_floor = self.clock_floor(now_ms);
         let stores_floors_separately =
             matches!(clock_floor, Ok(Some(_))) && cluster.supports_rules(RULES_WITH_TIMELINE).await;
         let highest_vote = cluster.read(|state| self.highest_vote(state));
@@ -164,28 +161,25 @@ impl KeyFloor {
                 None => self.needs_justified(highest_vote, history.as_ref()),
             };
 
-            let known = combined(
-                archived
-                    .iter()
-                    .filter(|archived_history| archived_history.public_key == *public_key)
-                    .chain(&*history),
-            );
-            let covered = combined(
-                known
-                    .iter()
-                    .chain(&floor.map(|floor| floor.as_import(*public_key))),
-            );
-            let first_duty = match &covered {
-                Some(covered) => first_duty(covered),
+            let from_archive = archived
+                .iter()
+                .filter(|archived| archived.public_key == *public_key);
+            let recorded = merge_histories(from_archive.chain(&*history));
+            let floor_as_history = floor.map(|floor| floor.as_import(*public_key));
+            let with_floor = merge_histories(recorded.iter().chain(&floor_as_history));
+
+            let first_duty = match &with_floor {
+                Some(with_floor) => describe_first_duty(with_floor),
                 None if clock_floor.is_err() => NO_GENESIS_TIME.to_owned(),
                 None => continue,
             };
             let hint = if needs_justified { NOT_JUSTIFYING } else { "" };
 
+            // Older rules have no floor for a single key, so there it becomes part of the history.
             *history = if stores_floors_separately {
-                known
+                recorded
             } else {
-                covered
+                with_floor
             };
             let note = format!("{reason}: {first_duty}{hint}");
             starts.insert(
@@ -210,7 +204,7 @@ impl KeyFloor {
 
     /// The source and target epochs of the highest recorded attestation that is not in the future.
     pub(crate) fn highest_vote(&self, state: &State) -> Option<(Epoch, Epoch)> {
-        state.highest_vote(self.by_clock(now_ms()).ok()??.target)
+        state.highest_vote(self.clock_floor(now_ms()).ok()??.target)
     }
 
     /// Whether the operator should supply the justified epoch: a new key with this history would
@@ -221,7 +215,7 @@ impl KeyFloor {
         history: Option<&HistoryImport>,
     ) -> bool {
         let now_ms = now_ms();
-        let Ok(Some(floor)) = self.by_clock(now_ms) else {
+        let Ok(Some(floor)) = self.clock_floor(now_ms) else {
             return false;
         };
 
@@ -233,7 +227,7 @@ impl KeyFloor {
             .chain(highest_vote)
             .filter(|(source, _)| floor.target.saturating_sub(*source) < STALL_EPOCHS_MAX);
 
-        history.is_none_or(|history| self.too_old(history, now_ms).is_some())
+        history.is_none_or(|history| self.outdated_age(history, now_ms).is_some())
             && stalled_at(recent_votes).is_some()
     }
 
@@ -244,31 +238,30 @@ impl KeyFloor {
             .as_deref()
             .and_then(|clock| clock.epoch_at_time(now_ms()));
 
-        let Some((justified, current)) = justified
-            .zip(current)
-            .filter(|(justified, current)| justified > current)
-        else {
-            return Ok(());
-        };
+        if let (Some(justified), Some(current)) = (justified, current)
+            && justified > current
+        {
+            return Err(ApiError::BadRequest(format!(
+                "epoch {justified} cannot be justified yet: the clock shows epoch {current}. A beacon node reports it as \
+                 current_justified in /eth/v1/beacon/states/head/finality_checkpoints"
+            )));
+        }
 
-        Err(ApiError::BadRequest(format!(
-            "epoch {justified} cannot be justified yet: the clock shows epoch {current}. A beacon node reports it as \
-             current_justified in /eth/v1/beacon/states/head/finality_checkpoints"
-        )))
+        Ok(())
     }
 
-    /// How many epochs ago a history ended, if that is long enough for it to be incomplete.
-    pub(crate) fn too_old(&self, history: &HistoryImport, now_ms: u64) -> Option<u64> {
+    /// How many epochs ago a history ended, if that is so long ago that records may be missing.
+    pub(crate) fn outdated_age(&self, history: &HistoryImport, now_ms: u64) -> Option<u64> {
         let clock = self.clock.as_deref().filter(|_| !self.is_development)?;
         let age = clock
             .epoch_at_time(now_ms)?
             .saturating_sub(newest_epoch(clock, history)?);
-        Some(age).filter(|age| *age > HISTORY_AGE_EPOCHS_MAX)
+        (age > HISTORY_AGE_EPOCHS_MAX).then_some(age)
     }
 
     /// The floor that covers everything signed up to `now_ms`. There is none before genesis, when
     /// nothing can have been signed.
-    fn by_clock(&self, now_ms: u64) -> Result<Option<Floor>, NoGenesisTime> {
+    fn clock_floor(&self, now_ms: u64) -> Result<Option<Floor>, NoGenesisTime> {
         if self.is_development {
             return Ok(None);
         }
@@ -286,16 +279,16 @@ impl KeyFloor {
         Ok((now_ms / 1000 >= genesis_s).then_some(floor))
     }
 
-    /// The archived histories of these keys. Signing must not depend on the database, so if it does
-    /// not respond, the result is empty and only the floor from the clock applies.
-    async fn archived(&self, keys: &[PublicKey]) -> Vec<HistoryImport> {
+    /// The archived histories of these keys. Signing must not depend on the database, so if the
+    /// archive does not respond, the result is empty and only the floor from the clock applies.
+    async fn archived_histories(&self, keys: &[PublicKey]) -> Vec<HistoryImport> {
         let Some(archive) = &self.archive else {
             return Vec::new();
         };
 
         let reason =
             match tokio::time::timeout(ARCHIVE_DEADLINE, archive.signed_at_most(keys)).await {
-                Ok(Ok(known)) => return known,
+                Ok(Ok(histories)) => return histories,
                 Ok(Err(error)) => one_line(&error),
                 Err(_) => format!("no answer within {ARCHIVE_DEADLINE:?}"),
             };
@@ -319,9 +312,11 @@ const NO_GENESIS_TIME: &str = "signs at once, because the genesis time of the ne
 const NOT_JUSTIFYING: &str = ", but attests only once the chain justifies again, or after `consigner cluster resume \
                               --justified-epoch EPOCH`";
 
-/// The maxima of one validator's histories.
-fn combined<'h>(histories: impl Iterator<Item = &'h HistoryImport>) -> Option<HistoryImport> {
-    // The chain does not matter here: only maxima are read from it.
+/// Merges histories of one validator into one with the highest slot and epochs.
+fn merge_histories<'h>(
+    histories: impl Iterator<Item = &'h HistoryImport>,
+) -> Option<HistoryImport> {
+    // Any genesis validators root will do, since only the maxima are read back.
     let mut file = Interchange::new(Root([0; 32]));
     for history in histories {
         add_history(&mut file, history);
@@ -329,6 +324,7 @@ fn combined<'h>(histories: impl Iterator<Item = &'h HistoryImport>) -> Option<Hi
     file.reduce().pop()
 }
 
+/// Whether the history's last block and last attestation are exactly at `floor`.
 fn ends_at(history: &HistoryImport, floor: Floor) -> bool {
     history.block.is_some_and(|block| block.slot == floor.slot)
         && history
@@ -336,7 +332,8 @@ fn ends_at(history: &HistoryImport, floor: Floor) -> bool {
             .is_some_and(|vote| vote.max_target_epoch == floor.target)
 }
 
-fn first_duty(history: &HistoryImport) -> String {
+/// Tells the operator from which epoch or slot a key with this history signs.
+fn describe_first_duty(history: &HistoryImport) -> String {
     match (&history.attestation, &history.block) {
         (Some(last), _) => format!(
             "signs from epoch {} on",
@@ -347,8 +344,8 @@ fn first_duty(history: &HistoryImport) -> String {
     }
 }
 
-/// The newest timestamp in the last log entries, or 0. It is used because this node's clock may be
-/// behind those of the other nodes.
+/// The newest timestamp in the last log entries, or 0. A floor must cover that time too, because
+/// this node's clock may be behind those of the other nodes.
 async fn newest_committed_ms(cluster: &Cluster) -> u64 {
     // Prefer the timeline: unlike the log entries, it drops a wrong timestamp once the operator
     // corrects it.
@@ -359,18 +356,16 @@ async fn newest_committed_ms(cluster: &Cluster) -> u64 {
     }
 
     let cluster = cluster.clone();
-    let entries = move || {
-        cluster.recorded_after(
-            cluster.applied_index().saturating_sub(LAST_ENTRIES),
-            usize::MAX,
-        )
+    let read = tokio::task::spawn_blocking(move || {
+        let after = cluster.applied_index().saturating_sub(LAST_ENTRIES);
+        cluster.recorded_after(after, usize::MAX)
+    });
+    let Ok(Ok(entries)) = read.await else {
+        return 0;
     };
 
-    let entries = tokio::task::spawn_blocking(entries).await;
     entries
         .into_iter()
-        .flatten()
-        .flatten()
         .map(|entry| entry.proposed_at_ms)
         .max()
         .unwrap_or(0)

@@ -156,7 +156,7 @@ pub async fn import_keys(
                 .await?;
         }
 
-        let starts = floor.begin(cluster, &existing, &mut batch).await;
+        let starts = floor.prepare_import(cluster, &existing, &mut batch).await;
         let batch = Arc::new(batch);
         let mut attempts = attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
         if is_removed(&attempts) {
