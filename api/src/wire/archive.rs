@@ -1,4 +1,4 @@
-//! Requests and answers about the archive.
+//! Messages below `/admin/v1/archive`.
 
 use consigner_raft::OutboxStatus;
 use consigner_rules::archive::ArchiveCursor;
@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 /// The state of the archive, as one node sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveView {
-    /// The node that answers.
+    /// The responding node.
     pub node: u64,
-    /// Its cluster; `None` from a node of an older version.
+    /// That node's cluster id; `None` from a node of an older version.
     #[serde(default)]
     pub cluster_id: Option<String>,
-    /// Whether it leads.
+    /// Whether that node is the leader.
     pub leader: bool,
-    /// `postgres`, or `embedded`: the segments of each node are the archive.
+    /// `postgres`, or `embedded` if the segments of each node are the archive.
     pub mode: String,
     /// The archive's cursor, as the cluster has committed it.
     pub mark: Option<CursorView>,
@@ -34,12 +34,12 @@ pub enum ExporterState {
     /// Another node leads, and exports.
     #[default]
     Following,
-    /// It exports, or has nothing to export.
+    /// This node exports, or has nothing to export.
     Exporting,
-    /// It cannot export yet, which is no error: no cluster, older rules, or the database is not yet
-    /// checked.
+    /// This node cannot export yet, which is not an error: the cluster is not initialised or runs
+    /// older rules, or the database has not been checked yet.
     Waiting,
-    /// An error occurred; it retries by itself.
+    /// An error occurred; the exporter retries by itself.
     Paused,
 }
 
@@ -47,7 +47,7 @@ pub enum ExporterState {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExporterStatus {
     pub state: ExporterState,
-    /// Why it does not export; `None` while it does.
+    /// Why the node does not export; `None` while it does.
     pub reason: Option<String>,
     /// The database, as `HOST:PORT/NAME`.
     pub database: String,
@@ -56,13 +56,13 @@ pub struct ExporterStatus {
     pub insecure: bool,
     /// The database's head when this node last checked; only the leader checks.
     pub head: Option<CursorView>,
-    /// Entries of the log that wait for the archive.
+    /// How many log entries wait for the archive.
     pub lag_entries: u64,
     /// How long the oldest of them has waited, by the clock of its proposer.
     pub lag_seconds: u64,
     /// The current error.
     pub trouble: Option<ExportFailure>,
-    /// The last error that has ended.
+    /// The most recent error from which the exporter has recovered.
     pub last_trouble: Option<ExportFailure>,
     /// Log ranges whose rows the database records as lost, each as `(after, upto]`; only the leader
     /// checks.
@@ -88,23 +88,23 @@ pub struct ExportFailure {
     pub times: u64,
 }
 
-/// The archive's cursor, as people and other programs see it.
+/// The archive's cursor, in the form that the API shows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CursorView {
     /// All entries up to and including this log index are archived.
     pub index: u64,
-    /// Rows so far.
+    /// The number of rows up to `index`.
     pub rows: u64,
-    /// The hash chain over them, hexadecimal.
+    /// The hash chain over those rows, hexadecimal.
     pub chain: String,
 }
 
 impl From<&ArchiveCursor> for CursorView {
-    fn from(mark: &ArchiveCursor) -> Self {
+    fn from(cursor: &ArchiveCursor) -> Self {
         Self {
-            index: mark.index,
-            rows: mark.rows,
-            chain: mark.chain.to_string(),
+            index: cursor.index,
+            rows: cursor.rows,
+            chain: cursor.chain.to_string(),
         }
     }
 }
@@ -121,21 +121,22 @@ pub struct BackfillRequest {
 /// The result of a backfill.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackfillReport {
-    /// The database's head before; `None` if it was empty.
+    /// The database's head before the backfill; `None` if it was empty.
     pub before: Option<CursorView>,
-    /// Its head now, from which the export continues.
+    /// The head after the backfill, from which the export continues.
     pub after: Option<CursorView>,
-    /// Rows that were written again.
+    /// How many rows were written again.
     pub rows: u64,
     /// Log ranges whose rows no node has any more, each as `(after, upto]`.
     pub gaps: Vec<(u64, u64)>,
-    /// Validators whose highest signed slots and epochs were written in place of the rows of a gap.
+    /// For how many validators the highest signed slots and epochs were written in place of the
+    /// rows of a gap.
     pub baseline: u64,
     /// Rows below the cursor that nodes still had; they are included in `rows`.
     #[serde(default)]
     pub given: Vec<RecoveredRange>,
-    /// Nodes that supplied no usable rows below the cursor, by id, with the reason. They may still
-    /// have some.
+    /// Nodes that supplied no usable rows below the cursor, by id, with the reason. These nodes may
+    /// still have such rows.
     #[serde(default)]
     pub unheard: BTreeMap<u64, String>,
 }

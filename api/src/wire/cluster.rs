@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Makes a cluster out of configured nodes.
+/// Forms a cluster from configured nodes.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InitCluster {
-    /// The node that is asked must be among them.
+    /// Must include the node that receives the request.
     pub members: Vec<InitMember>,
 }
 
@@ -26,12 +26,12 @@ pub struct InitMember {
     pub name: String,
     /// `host:port` of its peer listener.
     pub peer_addr: String,
-    /// `https://host:port`, or empty if no client should be redirected to it.
+    /// `https://host:port`, or empty if no client should be redirected to this member.
     #[serde(default)]
     pub api_url: String,
 }
 
-/// The answer to [`InitCluster`].
+/// The response to [`InitCluster`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ClusterInitialised {
     /// From the configuration of the node that was asked.
@@ -49,9 +49,9 @@ pub struct ClusterStatus {
 }
 
 impl ClusterStatus {
-    /// What the members answered `node`.
-    pub(crate) fn new(node: u64, answers: BTreeMap<u64, Result<NodeStatus, String>>) -> Self {
-        let member = |(id, answer)| match answer {
+    /// Builds the status from the responses that `node` collected, by member id.
+    pub(crate) fn new(node: u64, responses: BTreeMap<u64, Result<NodeStatus, String>>) -> Self {
+        let member = |(id, response)| match response {
             Ok(status) => MemberStatus {
                 id,
                 status: Some(status),
@@ -66,7 +66,7 @@ impl ClusterStatus {
 
         Self {
             node,
-            nodes: answers.into_iter().map(member).collect(),
+            nodes: responses.into_iter().map(member).collect(),
         }
     }
 
@@ -88,10 +88,9 @@ impl ClusterStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
     pub id: u64,
-    /// Its report.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<NodeStatus>,
-    /// Why there is none.
+    /// Why `status` is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
@@ -105,13 +104,13 @@ pub struct NewMember {
     /// node's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer_addr: Option<String>,
-    /// `https://host:port`, or empty for what the node advertises.
+    /// `https://host:port`, or empty to use the URL that the node advertises.
     #[serde(default)]
     pub api_url: String,
-    /// Whether it becomes a voter once it has caught up.
+    /// Whether the node becomes a voter once it has caught up.
     #[serde(default = "default_promote")]
     pub promote: bool,
-    /// Seconds that it may take to catch up.
+    /// How many seconds the node may take to catch up.
     #[serde(default = "default_catch_up_s")]
     pub catch_up_s: u64,
 }
@@ -124,13 +123,13 @@ const fn default_catch_up_s() -> u64 {
     120
 }
 
-/// Makes learners voters.
+/// Promotes learners to voters.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PromoteMembers {
     /// The learners.
     pub id: MemberIds,
-    /// Seconds that they may take to catch up.
+    /// How many seconds the learners may take to catch up.
     #[serde(default = "default_catch_up_s")]
     pub catch_up_s: u64,
 }
@@ -175,19 +174,20 @@ pub struct MoveMember {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TransferLeader {
-    /// The new leader; by default the most advanced voter.
+    /// The new leader; by default the voter with the most complete log.
     pub to: Option<u64>,
 }
 
-/// A node takes part although not enough peers vouched for its disk.
+/// The response to `accept-restart`: the node rejoins although too few peers have confirmed that
+/// its disk was not rolled back.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RestartAccepted {
     pub id: u64,
     /// Always true: a refusal is an error.
     pub accepted: bool,
-    /// The members that did not vouch for it.
+    /// The members whose confirmation is missing.
     pub missing: BTreeSet<u64>,
-    /// The peer whose newer membership it adopts.
+    /// The peer whose newer membership the node adopts.
     pub follows: Option<FollowedPeer>,
 }
 
@@ -197,7 +197,7 @@ pub struct FollowedPeer {
     /// The name in its certificate.
     pub certificate: String,
     pub id: u64,
-    /// The names of the members, according to it.
+    /// The names of the members, according to this peer.
     pub members: Vec<String>,
 }
 
@@ -205,9 +205,9 @@ pub struct FollowedPeer {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CreateJoinToken {
-    /// The node that may join with it.
+    /// The node that may join with the token.
     pub node: u64,
-    /// Its lifetime in seconds.
+    /// The token's lifetime in seconds.
     #[serde(default = "default_join_token_lifetime_s")]
     pub expires_in_s: u64,
 }
@@ -216,12 +216,12 @@ const fn default_join_token_lifetime_s() -> u64 {
     3_600
 }
 
-/// The answer to [`CreateJoinToken`].
+/// The response to [`CreateJoinToken`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct NewJoinToken {
-    /// Its public part.
+    /// The public part of the token.
     pub id: String,
-    /// The node that may join with it.
+    /// The node that may join with the token.
     pub node: u64,
     /// The token itself, which is never shown again.
     pub token: TokenText,
@@ -248,15 +248,15 @@ impl fmt::Debug for TokenText {
 /// A join token of the cluster, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinTokenEntry {
-    /// Its public part.
+    /// The public part of the token.
     pub id: String,
-    /// The node that may join with it.
+    /// The node that may join with the token.
     pub node: u64,
     /// Unix time in milliseconds.
     pub created_ms: u64,
     /// Unix time in milliseconds.
     pub expires_ms: u64,
-    /// By the clock of the node that answers.
+    /// Judged by the clock of the responding node.
     pub expired: bool,
 }
 
@@ -264,10 +264,11 @@ pub struct JoinTokenEntry {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Resume {
-    /// The first epoch to sign for, or `now`. Without it, only the source of the floors changes.
+    /// The first epoch to sign for, or `now`. If absent, only the source epoch of the floors
+    /// changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Number>,
-    /// The clock is right, although most validators have records ahead of it.
+    /// Confirms that the clock is right, although most validators have records in its future.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_future: bool,
     /// The highest epoch that any beacon node in use has justified.
@@ -275,16 +276,16 @@ pub struct Resume {
     pub justified_epoch: Option<u64>,
 }
 
-/// The answer to [`Resume`].
+/// The response to [`Resume`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Resumed {
-    /// The first epoch that is signed for.
+    /// The first epoch for which the cluster signs.
     pub epoch: u64,
     /// What counts as signed by every validator.
     pub floor: ResumeFloor,
-    /// Validators whose history is below their floor.
+    /// How many validators have a history below their floor.
     pub raised: u64,
-    /// The time until that epoch.
+    /// The time until `epoch` begins.
     pub wait: Option<Wait>,
     /// Validators whose records lie above the floor.
     #[serde(default)]
@@ -302,7 +303,7 @@ pub struct ResumeFloor {
     pub target_epoch: u64,
 }
 
-/// The newest line of a node's audit log that the cluster remembers.
+/// The newest line of a node's audit log whose hash the cluster has recorded.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct AnchorEntry {
     /// The node that writes the log.

@@ -1,4 +1,4 @@
-//! The answer of `GET /admin/v1/history/explain`. Times are Unix milliseconds.
+//! The response to `GET /admin/v1/history/explain`. Times are Unix milliseconds.
 
 use consigner_base::time::format_ms;
 use consigner_rules::{Epoch, PublicKey, Slot};
@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DutyReport {
     pub pubkey: PublicKey,
-    /// The epoch, or that of the slot.
+    /// The requested epoch, or the epoch of the requested slot.
     pub epoch: Epoch,
-    /// The slot, if one was asked for.
+    /// The slot, if one was requested.
     pub slot: Option<Slot>,
     /// When that slot or epoch begins; `None` if the genesis time is unknown.
     pub due_ms: Option<u64>,
@@ -44,15 +44,14 @@ pub struct DutyVerdict {
     pub duty: String,
     /// The slot of a block.
     pub slot: Option<Slot>,
-    /// The answer in one word.
     pub outcome: DutyOutcome,
-    /// When the request arrived that decides the outcome, if there was one.
+    /// The arrival time of the request that decides the outcome, if there was one.
     pub time_ms: Option<u64>,
     /// The client that sent that request.
     pub client: Option<String>,
-    /// The node that received it.
+    /// The node that received that request.
     pub node: Option<u64>,
-    /// The answer in sentences.
+    /// The explanation, in full sentences.
     pub summary: String,
 }
 
@@ -83,20 +82,20 @@ impl DutyVerdict {
 pub enum DutyOutcome {
     /// The cluster signed it.
     Signed,
-    /// Slashing protection, the policy or a rate limit forbade it.
+    /// Slashing protection, the policy or a rate limit forbade the signature.
     Refused,
     /// The cluster could not sign: an election, no quorum, a floor, a closed or missing key.
     Failed,
-    /// No request reached the cluster, although it was ready.
+    /// No request reached the cluster, although the cluster was ready.
     NotAsked,
-    /// The records allow more than one answer; the summary says which.
+    /// The records allow more than one outcome; the summary names them.
     Unknown,
 }
 
 /// Something that happened to the validator or to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DutyEvent {
-    /// When it happened, or began.
+    /// When the event happened, or began.
     pub time_ms: u64,
     /// What happened.
     pub text: String,

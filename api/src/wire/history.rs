@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// An interchange file as it is written.
+/// An EIP-3076 interchange file, with its values as text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct File {
-    /// Format version and chain, carried as they are.
+    /// The format version and the chain, passed through unchanged.
     pub metadata: Value,
-    /// By public key.
+    /// Sorted by public key.
     pub data: Vec<Validator>,
 }
 
@@ -48,7 +48,7 @@ pub struct Attestation {
 /// One part of a complete export.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Page {
-    /// The node whose outbox it comes from.
+    /// The node whose outbox supplied the page.
     pub node: u64,
     /// The log index from which that node has every record, decimal.
     pub complete_from_log_index: String,
@@ -65,13 +65,13 @@ pub struct ImportedHistory {
     pub pubkey: String,
     /// `merged`, `unchanged` or `error`.
     pub status: String,
-    /// The greatest block slot that the file has, decimal.
+    /// The greatest block slot in the file, decimal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slot: Option<String>,
-    /// The greatest source epoch, likewise.
+    /// The greatest source epoch in the file, decimal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source_epoch: Option<String>,
-    /// The greatest target epoch, likewise.
+    /// The greatest target epoch in the file, decimal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_epoch: Option<String>,
     pub message: String,
@@ -91,7 +91,7 @@ pub struct Marks {
     pub target_epoch: Option<String>,
 }
 
-/// The limit for all validators.
+/// The high watermark, which limits what any validator may sign.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HighMark {
     /// Decimal.
@@ -106,10 +106,10 @@ pub struct ValidatorWatermarks {
     pub pubkey: String,
     /// Whether the cluster holds its key.
     pub held: bool,
-    /// What it has signed, or its floor where that is higher.
+    /// What the validator has signed, or its floor where that is higher.
     #[serde(flatten)]
     pub marks: Marks,
-    /// Present while a floor is above what it has signed.
+    /// Present while a floor is above what the validator has signed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub floor: Option<ValidatorFloor>,
 }
@@ -117,24 +117,24 @@ pub struct ValidatorWatermarks {
 /// A floor that is part of a validator's watermarks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ValidatorFloor {
-    /// Why it was set, for people.
+    /// Why the floor was set, as text for the operator.
     pub cause: String,
-    /// The date at which it was set.
+    /// The date at which the floor was set.
     pub set_at: String,
-    /// The watermarks without it.
+    /// The watermarks without the floor.
     pub recorded: Marks,
 }
 
 /// All watermarks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watermarks {
-    /// The limit, if there is one.
+    /// `None` unless an operator has set one.
     pub high_watermark: Option<HighMark>,
-    /// By public key.
+    /// Sorted by public key.
     pub data: Vec<ValidatorWatermarks>,
 }
 
-/// The result of a raise for one validator.
+/// The result of [`RaiseWatermarks`] for one validator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaisedValidator {
     pub pubkey: String,
@@ -146,19 +146,19 @@ pub struct RaisedValidator {
     pub message: String,
 }
 
-/// The answer to a raise.
+/// The response to [`RaiseWatermarks`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Raised {
-    /// Whether nothing was changed.
+    /// Whether this was a dry run, which changes nothing.
     pub dry_run: bool,
-    /// By public key.
+    /// Sorted by public key.
     pub data: Vec<RaisedValidator>,
 }
 
-/// The answer to a change of the high watermark.
+/// The response to a change of the high watermark.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HighWatermarkChanged {
-    /// Whether nothing was changed.
+    /// Whether this was a dry run, which changes nothing.
     pub dry_run: bool,
     pub before: Option<HighMark>,
     pub after: Option<HighMark>,
@@ -170,9 +170,9 @@ pub struct HighWatermarkChanged {
 pub struct RaiseWatermarks {
     /// Block slot.
     pub slot: Option<Number>,
-    /// Comes with `target_epoch`.
+    /// Requires `target_epoch`.
     pub source_epoch: Option<Number>,
-    /// Comes with `source_epoch`.
+    /// Requires `source_epoch`.
     pub target_epoch: Option<Number>,
     /// The validators, unless `all` is set.
     pub pubkeys: Option<BTreeSet<PublicKey>>,

@@ -6,21 +6,22 @@ use consigner_keys::keyholder::{Identity, Parcel, Recipient};
 use consigner_rules::Root;
 use serde::{Deserialize, Serialize};
 
-/// A parcel has 92 bytes. The keyholder would end its connection over a huge one.
+/// A parcel has 92 bytes. Huge parcels are refused here, because the keyholder would close its
+/// connection on receiving one.
 const PARCEL_BYTES_MAX: usize = 256;
 
 /// A node's keyholder, according to that node. Only an attestation document proves anything.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyholderReport {
-    /// The node that answers.
+    /// The responding node.
     pub node: u64,
-    /// Whether it is configured to have a keyholder.
+    /// Whether the node is configured to have a keyholder.
     pub configured: bool,
     /// Why the keyholder does not answer.
     pub error: Option<String>,
-    /// Its identity, if it answers.
+    /// `None` if the keyholder does not answer.
     pub identity: Option<KeyholderIdentity>,
-    /// Its status, if it answers.
+    /// `None` if the keyholder does not answer.
     pub status: Option<KeyholderStatus>,
 }
 
@@ -29,7 +30,7 @@ pub struct KeyholderReport {
 pub struct KeyholderIdentity {
     /// SHA-256 of its TLS key.
     pub tls_key: Root,
-    /// What secrets are encrypted to.
+    /// The public key to which secrets for this keyholder are encrypted.
     pub recipient: Recipient,
     /// SHA-256 of the TLS key of its node.
     pub node_key: Root,
@@ -84,24 +85,24 @@ impl From<&KeyholderIdentity> for Identity {
     }
 }
 
-/// How a keyholder is doing. Master keys are named by their fingerprints, in hexadecimal.
+/// The state of a keyholder. Master keys are named by their fingerprints, in hexadecimal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyholderStatus {
-    /// Keys that it holds.
+    /// How many keys the keyholder holds.
     pub keys: u64,
-    /// Keys of the cluster that it does not hold.
+    /// How many of the cluster's keys the keyholder does not hold.
     pub closed_keys: u64,
-    /// Why those are closed.
+    /// Why it does not hold them.
     pub why_closed: Option<String>,
     /// Whether its keys are all in locked memory.
     pub memory_locked: bool,
     /// Whether the kernel enforces Landlock; seccomp is always on.
     pub landlock: bool,
-    /// The master keys that it has.
+    /// The master keys that the keyholder has.
     pub master_keys: Vec<String>,
-    /// The one among them that it was started or built with.
+    /// The master key that the keyholder was started or built with.
     pub own_master_key: Option<String>,
-    /// Those that the cluster's data keys are wrapped under.
+    /// The master keys that the cluster's data keys are wrapped under.
     pub needed_master_keys: Vec<String>,
     /// Whether the node's configuration names a key file or a passphrase file.
     pub node_has_master_key: bool,
@@ -133,7 +134,7 @@ impl ParcelText {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Unlock {
-    /// The keyholder that it is encrypted for; a node with another one answers 421.
+    /// The keyholder that the parcel is encrypted for; a node with another keyholder answers 421.
     pub recipient: Recipient,
     /// The master key.
     pub parcel: ParcelText,

@@ -10,32 +10,33 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyEntry {
     pub pubkey: PublicKey,
-    /// Id of the data key that it is sealed under.
+    /// Id of the data key that this key is sealed under.
     pub data_key: String,
     /// Kind of the sealer that wrapped that data key.
     pub sealer: Option<String>,
-    /// Whether the node that answers has unsealed it.
+    /// Whether the responding node has unsealed this key.
     pub open: bool,
 }
 
-/// Imports secret keys. `S` holds the text of one, so that each side can erase it in its own way.
+/// Imports secret keys. `S` holds the text of one secret, so that client and server can each erase
+/// it in their own way.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ImportKeys<S> {
-    /// Answered in this order.
+    /// The response lists its results in this order.
     pub keys: Vec<PlainKey<S>>,
     /// In place of `keys`: secrets that only the node's keyholder can read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encrypted: Option<EncryptedKeys>,
-    /// What they have signed: an EIP-3076 interchange, as text.
+    /// What the keys have signed: an EIP-3076 interchange, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slashing_protection: Option<String>,
     /// Keys to import although they were deleted here or ran on two signers, and no newer history
     /// comes with them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub accept: BTreeSet<PublicKey>,
-    /// The highest epoch that any beacon node of these keys has justified: the source of their
-    /// floor, if they get one.
+    /// The highest epoch that any beacon node of these keys has justified: the source epoch of
+    /// their floor, if they get one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub justified_epoch: Option<u64>,
     /// Import nothing; report which of these keys would be refused.
@@ -55,9 +56,9 @@ pub struct PlainKey<S> {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EncryptedKeys {
-    /// The keyholder; a node with another one, or none, answers 421 and changes nothing.
+    /// The keyholder; a node with another keyholder, or none, answers 421 and changes nothing.
     pub recipient: Recipient,
-    /// Answered in this order.
+    /// The response lists its results in this order.
     pub keys: Vec<EncryptedKey>,
 }
 
@@ -66,7 +67,7 @@ pub struct EncryptedKeys {
 #[serde(deny_unknown_fields)]
 pub struct EncryptedKey {
     pub pubkey: PublicKey,
-    /// Its secret.
+    /// The encrypted secret key.
     pub parcel: ParcelText,
 }
 
@@ -82,28 +83,28 @@ pub struct KeyStatus {
     pub message: Option<String>,
 }
 
-/// Deletes keys. The key manager API takes it too, so unknown fields are ignored.
+/// Deletes keys. The key manager API takes this request too, so unknown fields are ignored.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct DeleteKeys {
-    /// Answered in this order.
+    /// The response lists its results in this order.
     pub pubkeys: Vec<String>,
 }
 
-/// The answer to [`DeleteKeys`].
+/// The response to [`DeleteKeys`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deletion {
     /// What happened to each key.
     pub data: Vec<KeyStatus>,
-    /// What they have signed: an EIP-3076 interchange, as text.
+    /// What the keys have signed: an EIP-3076 interchange, as text.
     pub slashing_protection: String,
 }
 
 /// Sealers and data keys, as one node sees them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataKeys {
-    /// Kind of the sealer that wraps new data keys there.
+    /// Kind of the sealer that wraps new data keys on that node.
     pub in_use: String,
-    /// The sealers configured there.
+    /// The sealers configured on that node.
     pub sealers: Vec<SealerEntry>,
     /// The data keys of the cluster.
     pub data: Vec<DataKeyEntry>,
@@ -115,7 +116,7 @@ pub struct SealerEntry {
     pub kind: String,
     /// The name of its master key.
     pub master: String,
-    /// Why it could not be asked which master key is current.
+    /// Why the sealer could not be asked which master key is current.
     pub error: Option<String>,
 }
 
@@ -124,15 +125,15 @@ pub struct SealerEntry {
 pub struct DataKeyEntry {
     /// Hexadecimal.
     pub id: String,
-    /// Kind of the sealer that wrapped it.
+    /// Kind of the sealer that wrapped the data key.
     pub sealer: String,
     /// Whether it is wrapped under that sealer's current master key.
     pub current: bool,
     /// Whether the node has unwrapped it.
     pub open: bool,
-    /// Validator keys sealed under it.
+    /// How many validator keys are sealed under it.
     pub keys: u64,
-    /// Those of them that the node cannot unseal yet.
+    /// How many of those keys the node cannot unseal yet.
     pub waiting_keys: u64,
     /// Why the node could not unwrap it.
     pub error: Option<String>,
@@ -142,11 +143,11 @@ pub struct DataKeyEntry {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CreateDataKey {
-    /// Kind of the sealer that wraps it; by default the one in use.
+    /// Kind of the sealer that wraps the new data key; by default the one in use.
     pub sealer: Option<String>,
 }
 
-/// The answer to [`CreateDataKey`].
+/// The response to [`CreateDataKey`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct NewDataKey {
     /// Hexadecimal.
@@ -168,7 +169,7 @@ pub struct RemovedDataKey {
     pub id: String,
     /// `removed`, `in_use`, `not_found` or `error`.
     pub status: String,
-    /// Why it was kept.
+    /// Why the data key was kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
@@ -177,13 +178,13 @@ pub struct RemovedDataKey {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rewrap {
-    /// Its id.
+    /// The id of the data key to seal them under.
     pub data_key: String,
     /// The most keys that this call moves.
     pub max: Option<usize>,
 }
 
-/// The answer to [`Rewrap`].
+/// The response to [`Rewrap`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rewrapped {
     /// Keys that this call moved.
@@ -201,7 +202,7 @@ pub struct Rewrapped {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IdleReason {
-    /// Its last attestation was signed here, too long ago.
+    /// This cluster signed its last attestation, but too long ago.
     Stopped,
     /// It has no attestation on record.
     Never,
@@ -215,7 +216,6 @@ pub enum IdleReason {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdleValidator {
     pub pubkey: PublicKey,
-    /// Why it is listed.
     pub reason: IdleReason,
     /// The greatest target epoch of its record.
     pub last_epoch: Option<Epoch>,
@@ -223,21 +223,21 @@ pub struct IdleValidator {
     pub last_time: Option<String>,
 }
 
-/// The answer of `GET /admin/v1/keys/idle`.
+/// The response to `GET /admin/v1/keys/idle`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdleReport {
-    /// The present epoch: by the clock, or without one the newest for which this cluster signed an
-    /// attestation.
+    /// The present epoch: by the clock or, if the genesis time is unknown, the newest for which
+    /// this cluster signed an attestation.
     pub epoch: Epoch,
     /// Whether the chain's genesis time is known.
     pub has_clock: bool,
-    /// Whole epochs without an attestation that count as idle.
+    /// After this many whole epochs without an attestation, a validator counts as idle.
     pub idle_epochs: u64,
-    /// Keys that were looked at.
+    /// How many keys were examined.
     pub keys: usize,
-    /// The idle ones, by public key.
+    /// The idle validators, sorted by public key.
     pub data: Vec<IdleValidator>,
-    /// Those whose record was imported or raised too recently to tell, and that have not attested
-    /// here since.
+    /// Validators that have not attested here since their record was imported or raised, which
+    /// was too recent for them to count as idle.
     pub waiting: Vec<IdleValidator>,
 }

@@ -1,8 +1,8 @@
-//! The admin API's paths, requests and answers, shared by the handlers and the client.
+//! The admin API's paths, requests and responses, shared by the handlers and the client.
 //!
 //! Requests refuse unknown fields, so a field that an older node does not know is left out unless
-//! it is set. Answers ignore unknown fields, have a default for each field that an older node does
-//! not send, and keep statuses as text.
+//! it is set. Responses ignore unknown fields, have a default for each field that an older node
+//! does not send, and keep statuses as text, so that a new status does not break an older client.
 
 mod archive;
 mod cluster;
@@ -25,7 +25,7 @@ pub use policy::*;
 
 use serde::{Deserialize, Serialize};
 
-/// An answer that is a list.
+/// A response that is a list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Data<T> {
     pub data: Vec<T>,

@@ -6,7 +6,7 @@ use super::keys::IdleValidator;
 use consigner_raft::Role;
 use serde::{Deserialize, Serialize};
 
-/// The whole cluster, as far as one node reaches it. The answer also has the fields of
+/// The whole cluster, as far as one node can reach it. The response also has the fields of
 /// [`super::ClusterStatus`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -19,19 +19,19 @@ pub struct Overview {
     pub verdict: Verdict,
     /// What needs attention, the worst first.
     pub findings: Vec<Finding>,
-    /// By id.
+    /// Sorted by id.
     pub members: Vec<MemberRow>,
     /// The last hour, oldest first; the last minute is still running.
     pub minutes: Vec<Minute>,
     /// Whose counts are missing from `minutes`, and why.
     pub missing: Vec<String>,
-    /// Who attests.
+    /// How many validators attest, and which do not.
     pub validators: Validators,
     /// Whether keys wait for a sealer.
     pub keys: Section,
     /// Whether the archive keeps up.
     pub archive: Section,
-    /// Those that end first.
+    /// The certificates that expire first.
     pub certificates: Vec<CertificateRow>,
     /// Newest first.
     pub elections: Vec<Elected>,
@@ -42,7 +42,7 @@ pub struct Overview {
 }
 
 impl Overview {
-    /// The sum of the last `minutes`.
+    /// The summed counts of the last `minutes` minutes.
     #[must_use]
     pub fn total(&self, minutes: usize) -> Counts {
         self.minutes
@@ -61,7 +61,7 @@ impl Overview {
     }
 }
 
-/// How much something matters; greater is worse.
+/// The severity of a finding; greater is worse.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
@@ -92,54 +92,51 @@ impl Level {
 /// The answer to "is everything signing?".
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
-    /// How bad it is.
     pub level: Level,
-    /// The answer.
+    /// The answer in one line, such as "Everything is signing".
     pub headline: String,
-    /// The figures behind it.
+    /// How many nodes serve, which one leads, and how many more may fail.
     pub summary: String,
 }
 
 /// Something that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// How bad it is.
     pub level: Level,
-    /// What it is, as a clause.
+    /// The problem, as a clause that can continue the headline.
     pub what: String,
     /// The cause, as far as it is known.
     pub why: String,
-    /// What to do; commands stand in backticks.
+    /// What to do; commands are enclosed in backticks.
     pub cure: String,
 }
 
-/// One member; one that does not answer has no figures.
+/// One member of the cluster. A member that does not answer has no figures.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRow {
     pub id: u64,
     pub name: String,
-    /// Whether it has a vote.
+    /// Whether the member is a voter.
     pub votes: bool,
-    /// `None` if it does not answer.
+    /// `None` if the member does not answer.
     pub role: Option<Role>,
-    /// Why it does not sign; `None` while it does.
+    /// Why the member does not sign; `None` while it does.
     pub trouble: Option<String>,
-    /// Committed entries that it has not applied.
+    /// How many committed entries the member has not applied.
     pub lag: Option<u64>,
-    /// When its process started; older versions do not say.
+    /// When its process started; older versions do not report this.
     pub started_ms: Option<u64>,
-    /// What it answered in the last hour; older versions do not say.
+    /// Its sign requests of the last hour; older versions do not report this.
     pub hour: Option<Counts>,
 }
 
-/// The sign requests of one minute, on all members that remember it.
+/// The sign requests of one minute, summed over the members that have counts for it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Minute {
-    /// Its start.
+    /// The start of the minute.
     pub time_ms: u64,
-    /// The requests.
     pub counts: Counts,
-    /// Whether every member's counts are in it.
+    /// Whether `counts` includes every member.
     pub complete: bool,
 }
 
@@ -148,26 +145,25 @@ pub struct Minute {
 pub struct Validators {
     /// Keys that the cluster holds.
     pub total: u64,
-    /// Those that attested here within `idle_epochs`.
+    /// Validators that attested through this cluster within `idle_epochs`.
     pub attesting: u64,
-    /// Those that attested here, but earlier.
+    /// Validators whose last attestation through this cluster is older than that.
     pub stopped: u64,
-    /// Those whose record lies in the future.
+    /// Validators whose slashing record lies in the future.
     pub ahead: u64,
-    /// Those that have not attested here yet.
+    /// Validators that have not attested through this cluster yet.
     pub unused: u64,
-    /// Whole epochs without an attestation that count as idle.
+    /// After this many whole epochs without an attestation, a validator counts as idle.
     pub idle_epochs: u64,
-    /// The first few idle ones that the caller may list, those that stopped first.
+    /// The first few idle validators that the caller may list, beginning with the stopped ones.
     pub idle: Vec<IdleValidator>,
 }
 
-/// The state of one part, in words.
+/// One section of the status page, such as keys or archive.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Section {
-    /// How bad it is.
     pub level: Level,
-    /// The state.
+    /// The state in one line.
     pub summary: String,
     pub details: Vec<String>,
 }
@@ -175,12 +171,11 @@ pub struct Section {
 /// A certificate and its expiry.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CertificateRow {
-    /// When it expires.
     pub not_after_ms: u64,
-    /// Whose it is.
+    /// The name of the node or client.
     pub owner: String,
-    /// What it is for.
+    /// What the certificate is used for.
     pub what: String,
-    /// How close it is to expiry.
+    /// Rises as the expiry approaches.
     pub level: Level,
 }

@@ -1,12 +1,12 @@
-//! The paths of the admin API, each with its request and answer.
+//! The paths of the admin API, each with its request and response types.
 
 /// `GET`: `ClusterStatus`.
 pub const CLUSTER_STATUS: &str = "/admin/v1/cluster/status";
 /// `GET`: `ClusterStatus` and `Overview` in one object.
 pub const CLUSTER_OVERVIEW: &str = "/admin/v1/cluster/overview";
-/// `GET`: the same as a page.
+/// `GET`: the same facts as an HTML page.
 pub const STATUS_PAGE: &str = "/admin/status";
-/// These lead a browser to the page.
+/// These redirect a browser to the status page.
 pub const TO_STATUS_PAGE: [&str; 2] = ["/", "/admin"];
 /// `POST` `InitCluster`: `ClusterInitialised`.
 pub const CLUSTER_INIT: &str = "/admin/v1/cluster/init";
@@ -40,7 +40,7 @@ pub const HISTORY_IMPORT: &str = "/admin/v1/history/import";
 pub const HISTORY_RECORDED: &str = "/admin/v1/history/recorded";
 /// `GET` with `?pubkey=` and `slot=` or `epoch=`: `DutyReport`.
 pub const HISTORY_EXPLAIN: &str = "/admin/v1/history/explain";
-/// `GET`: the same as a page.
+/// `GET`: the same facts as an HTML page.
 pub const EXPLAIN_PAGE: &str = "/admin/explain";
 /// `GET`: `Watermarks`.
 pub const WATERMARKS: &str = "/admin/v1/history/watermarks";
@@ -82,7 +82,7 @@ pub const TOKENS: &str = "/admin/v1/policy/tokens";
 pub const TOKENS_REVOKE: &str = "/admin/v1/policy/tokens/revoke";
 /// `GET`: a list of `AnchorEntry`.
 pub const AUDIT_ANCHORS: &str = "/admin/v1/audit/anchors";
-/// `GET`: the state of the archive, as one node sees it.
+/// `GET`: `ArchiveView`.
 pub const ARCHIVE: &str = "/admin/v1/archive";
-/// `POST`: writes rows again that the database lost.
+/// `POST` `BackfillRequest`: `BackfillReport`.
 pub const ARCHIVE_BACKFILL: &str = "/admin/v1/archive/backfill";

@@ -28,14 +28,14 @@ pub struct ApplyPolicy {
     pub replaces: Option<u64>,
 }
 
-/// The answer to [`ApplyPolicy`].
+/// The response to [`ApplyPolicy`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyApplied {
     /// The version afterwards; in a dry run, the one that would be replaced.
     pub version: u64,
     /// Lines that begin with `+`, `-` or `~`.
     pub changes: Vec<String>,
-    /// What is probably not intended.
+    /// Parts of the policy that are probably not intended.
     #[serde(default)]
     pub warnings: Vec<String>,
 }
@@ -48,22 +48,21 @@ pub struct CheckPolicy {
     pub r#as: Vec<String>,
     /// The validator's public key.
     pub key: Option<String>,
-    /// As a policy names it.
+    /// The name of the operation, as written in a policy.
     pub operation: String,
 }
 
-/// The answer to [`CheckPolicy`].
+/// The response to [`CheckPolicy`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyChecked {
-    /// The decision.
     pub allowed: bool,
-    /// The client whose role allows it.
+    /// The client whose role allows the operation.
     pub client: Option<String>,
     /// That role.
     pub role: Option<String>,
     /// That client's rate limit.
     pub rate: Option<ClientRate>,
-    /// Why it is denied, or allowed only in part.
+    /// Why the operation is denied, or allowed only in part.
     pub reason: Option<String>,
 }
 
@@ -72,7 +71,7 @@ pub struct PolicyChecked {
 pub struct ClientRate {
     /// Sustained requests per second.
     pub per_second: u32,
-    /// Requests at once.
+    /// The most requests in one burst.
     pub burst: u32,
 }
 
@@ -80,18 +79,18 @@ pub struct ClientRate {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CreateToken {
-    /// Its name in lists and in the audit log.
+    /// The token's name in lists and in the audit log.
     pub name: String,
     /// Roles of the policy.
     pub roles: BTreeSet<String>,
-    /// Its lifetime in seconds; by default it never expires.
+    /// The token's lifetime in seconds; by default it never expires.
     pub expires_in_s: Option<u64>,
 }
 
-/// The answer to [`CreateToken`].
+/// The response to [`CreateToken`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct NewToken {
-    /// Its public part.
+    /// The public part of the token.
     pub id: String,
     /// The token itself, which is never shown again.
     pub token: TokenText,
@@ -102,9 +101,9 @@ pub struct NewToken {
 /// A bearer token of the cluster, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenEntry {
-    /// Its public part.
+    /// The public part of the token.
     pub id: String,
-    /// Its name in lists and in the audit log.
+    /// The token's name in lists and in the audit log.
     pub name: String,
     /// Roles of the policy.
     pub roles: Vec<String>,
@@ -112,7 +111,7 @@ pub struct TokenEntry {
     pub created_ms: u64,
     /// Unix time in milliseconds.
     pub expires_ms: Option<u64>,
-    /// By the clock of the node that answers.
+    /// Judged by the clock of the responding node.
     #[serde(default)]
     pub expired: bool,
 }
@@ -121,14 +120,14 @@ pub struct TokenEntry {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RevokeToken {
-    /// Its public part.
+    /// The public part of the token.
     pub id: String,
 }
 
-/// The answer to [`RevokeToken`].
+/// The response to [`RevokeToken`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRevoked {
-    /// Its public part.
+    /// The public part of the token.
     pub id: String,
     /// `revoked` or `not_found`.
     pub status: String,
