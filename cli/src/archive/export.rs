@@ -8,27 +8,17 @@
 use super::local::{Tail, read_rows};
 use super::source::{LocalArchive, Source, SourceArgs};
 use crate::exit::{CommandResult, usage};
-use crate::history::maxima::{Marks, Maxima};
-use crate::history::{KeysArgs, Sink, floor_note};
+use crate::history::{Exporter, KeysArgs, Totals, floor_note};
 use crate::records::printed_json;
 use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::records::KeySelection;
-use consigner_api::wire::File;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::format_ms;
 use consigner_raft::restore;
-use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
-use consigner_rules::interchange::{
-    Floors, Interchange, add_change, add_history, for_other_signers,
-};
-use consigner_rules::{Change, PublicKey, Root, State};
+use consigner_rules::{Change, Root, State};
 use serde_json::json;
-use std::collections::BTreeSet;
 use std::path::PathBuf;
-
-/// Records gathered before they are written: some 60 MB in memory.
-const BUFFERED_RECORDS_MAX: usize = 250_000;
 
 #[derive(Debug, Args)]
 pub(super) struct ExportArgs {
@@ -62,21 +52,9 @@ something is missing (it is listed; the file has each validator's highest slot a
 
 const NO_ROOT: &str = "the segments do not identify their chain: give --genesis-validators-root (for a running \
      chain: `curl BEACON-NODE/eth/v1/beacon/genesis`)";
-const UNWRITABLE: &str = "the file cannot be written";
-
-/// The validators to export; `None` for all.
-type Selection = Option<BTreeSet<PublicKey>>;
 
 struct Export {
-    sink: Sink,
-    only: Selection,
-    root: Root,
-    /// Records not yet written; `count` is their number.
-    waiting: Interchange,
-    count: usize,
-    written: u64,
-    known: Maxima,
-    floors: Floors,
+    file: Exporter,
     /// Descriptions of the records that the file lacks.
     missing: Vec<String>,
     /// Notes on how recent the records are.
@@ -85,27 +63,21 @@ struct Export {
 
 pub(super) async fn main(args: &ExportArgs) -> CommandResult {
     let source = args.source.find()?;
-    let only = match args.keys.selection().map_err(usage)? {
-        KeySelection::All => None,
-        KeySelection::These(keys) => Some(keys.into_iter().collect()),
-    };
-
-    let mut export = match source {
-        #[cfg(feature = "postgres")]
-        Source::Database(config) => export_database(args, &config, only).await?,
-        Source::Local(archive) => export_local(args, &archive, only)?,
-    };
-    export.write()?;
+    let selection = args.keys.selection().map_err(usage)?;
 
     let Export {
-        sink,
-        known,
-        written: records,
+        file,
         missing,
         notes,
-        ..
-    } = export;
-    sink.finish().context(UNWRITABLE)?;
+    } = match source {
+        #[cfg(feature = "postgres")]
+        Source::Database(config) => export_database(args, &config, &selection).await?,
+        Source::Local(archive) => export_local(args, &archive, &selection)?,
+    };
+    let Totals {
+        validators,
+        records,
+    } = file.finish()?;
 
     notes
         .iter()
@@ -114,7 +86,6 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
 
     let complete = missing.is_empty();
     if let Some(file) = &args.to {
-        let validators = known.len();
         let report = json!({"file": file, "validators": validators, "records": records, "complete": complete,
             "missing": missing, "notes": notes});
         if !printed_json(args.json, &report) {
@@ -129,151 +100,24 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
 }
 
 impl Export {
-    fn new(args: &ExportArgs, root: Root, only: Selection) -> Result<Self> {
-        let waiting = Interchange::new(root);
-        let empty: File = serde_json::from_str(&waiting.to_json())?;
-        let sink = Sink::new(args.to.as_deref(), &empty.metadata).context(UNWRITABLE)?;
-        let known = Maxima::default();
-
+    fn new(args: &ExportArgs, root: Root, selection: &KeySelection) -> Result<Self> {
         Ok(Self {
-            sink,
-            only,
-            root,
-            waiting,
-            count: 0,
-            written: 0,
-            known,
-            floors: Floors::default(),
+            file: Exporter::new(args.to.as_deref(), root, selection)?,
             missing: Vec::new(),
             notes: Vec::new(),
         })
     }
 
-    fn wants(&self, key: &PublicKey) -> bool {
-        self.only.as_ref().is_none_or(|only| only.contains(key))
-    }
-
-    fn change(&mut self, change: &Change) -> Result<()> {
-        let mut validator = change.signed().map(|signed| signed.public_key);
-        if let Change::HistoryMerged(HistoryImport { public_key, .. })
-        | Change::KeyAdded(public_key) = change
-        {
-            validator = Some(*public_key);
-        }
-
-        if validator.is_some_and(|key| !self.wants(&key)) {
-            return Ok(());
-        }
-
-        self.known.add_change(change);
-        self.floors.add(change);
-        self.count += add_change(&mut self.waiting, change);
-
-        if self.count > BUFFERED_RECORDS_MAX {
-            self.write()
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Adds the highest slot and epochs of `history`, unless the records exported so far already
-    /// reach them.
-    fn cover(&mut self, history: &HistoryImport) -> Result<()> {
-        if !self.wants(&history.public_key) {
-            return Ok(());
-        }
-
-        let [slot, source, target] = self.known.get(&history.public_key);
-        let is_newer = |attestation: &ImportedAttestation| {
-            Some(attestation.max_source_epoch) > source
-                || Some(attestation.max_target_epoch) > target
-        };
-        // Some signers reject a second record for a slot or target.
-        let missing = HistoryImport {
-            public_key: history.public_key,
-            block: history.block.filter(|block| Some(block.slot) > slot),
-            attestation: history.attestation.filter(is_newer),
-        };
-
-        self.known.add_history(&missing);
-        self.count += add_history(&mut self.waiting, &for_other_signers(missing));
-
-        if self.count > BUFFERED_RECORDS_MAX {
-            self.write()
-        } else {
-            Ok(())
-        }
-    }
-
-    fn write(&mut self) -> Result<()> {
-        let part = std::mem::replace(&mut self.waiting, Interchange::new(self.root));
-        let file: File = serde_json::from_str(&part.to_json())?;
-
-        self.written += self.count as u64;
-        self.count = 0;
-
-        file.data
-            .iter()
-            .try_for_each(|validator| self.sink.add(validator))
-            .context(UNWRITABLE)
-    }
-
-    /// Adds the floors currently in force; call it after all records were added. A node's `state`
-    /// is preferred if available, because its floors are newer than the ones in the rows.
+    /// Covers the floors in force, with a note if that raises any validator.
     fn cover_floors(&mut self, state: Option<&State>) -> Result<()> {
-        let floors: Vec<HistoryImport> = match state {
-            Some(state) => state.covered_histories().collect(),
-            None => self
-                .known
-                .iter()
-                .filter_map(|(key, _)| self.floors.of(key))
-                .collect(),
-        };
-
-        let mut raised = 0;
-        for floor in floors {
-            let before = self.known.get(&floor.public_key);
-            self.cover(&floor)?;
-            raised += usize::from(self.known.get(&floor.public_key) != before);
+        let raised = self.file.cover_floors(state)?;
+        if raised > 0 {
+            self.notes.push(floor_note(
+                raised,
+                "after an import, an outage or a restore",
+            ));
         }
-
-        self.notes.extend(
-            (raised > 0).then(|| floor_note(raised, "after an import, an outage or a restore")),
-        );
         Ok(())
-    }
-
-    /// Writes the floor that rules versions 2 to 4 merged into every history without producing
-    /// rows.
-    ///
-    /// Call this before [`Self::cover`]. Otherwise `cover` would treat the unwritten floor as
-    /// already exported and skip the records below it.
-    fn write_merged_floor(&mut self) -> Result<()> {
-        let histories: Vec<HistoryImport> = self
-            .known
-            .iter()
-            .map(|(key, marks)| history(key, marks))
-            .collect();
-
-        self.known = std::mem::take(&mut self.known).without_floor();
-        histories.iter().try_for_each(|history| self.cover(history))
-    }
-}
-
-fn history(public_key: PublicKey, [slot, source, target]: Marks) -> HistoryImport {
-    HistoryImport {
-        public_key,
-        block: slot.map(|slot| ImportedBlock {
-            slot,
-            signing_root: None,
-        }),
-        attestation: source
-            .zip(target)
-            .map(|(max_source_epoch, max_target_epoch)| ImportedAttestation {
-                max_source_epoch,
-                max_target_epoch,
-                at_max_target: None,
-            }),
     }
 }
 
@@ -281,7 +125,7 @@ fn history(public_key: PublicKey, [slot, source, target]: Marks) -> HistoryImpor
 async fn export_database(
     args: &ExportArgs,
     config: &consigner_storage::archive::ArchiveDb,
-    only: Selection,
+    selection: &KeySelection,
 ) -> Result<Export> {
     use super::database::{Database, read_rows};
     let Database {
@@ -292,7 +136,7 @@ async fn export_database(
     let mut export = Export::new(
         args,
         clusters.first().context(NO_ROOT)?.genesis_validators_root,
-        only,
+        selection,
     )?;
 
     let mut origins = super::origin::Origins::default();
@@ -302,7 +146,7 @@ async fn export_database(
         let gaps = read_rows(&mut archive, archived, |row| {
             last_ms = Some(row.proposed_at_ms);
             origins.add(&row.change);
-            export.change(&row.change)
+            export.file.add_change(&row.change)
         })
         .await?;
 
@@ -316,7 +160,7 @@ async fn export_database(
 
         // After a gap, validators may be known only from its baselines.
         if export.missing.is_empty() {
-            let unknown = origins.missing(cluster, |key| export.wants(key));
+            let unknown = origins.missing(cluster, |key| export.file.wants(key));
             export.missing.extend(unknown);
         }
 
@@ -328,17 +172,21 @@ async fn export_database(
         }));
     }
 
-    export.write_merged_floor()?;
+    export.file.end_rows()?;
     let only_cluster = clusters.first().filter(|_| args.source.lineage.is_some());
     for history in archive.maxima(only_cluster).await? {
-        export.cover(&history)?;
+        export.file.cover(&history)?;
     }
 
     export.cover_floors(None)?;
     Ok(export)
 }
 
-fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> Result<Export> {
+fn export_local(
+    args: &ExportArgs,
+    archive: &LocalArchive,
+    selection: &KeySelection,
+) -> Result<Export> {
     let disk = match &archive.data_dir {
         Some(dir) => {
             restore::Source::from_diverged_survivor(dir).map_err(|error| error.to_string())
@@ -358,17 +206,17 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
         None => root_of(archive)?,
     };
 
-    let mut export = Export::new(args, root, only)?;
+    let mut export = Export::new(args, root, selection)?;
 
     // Failing to write is fatal, whereas the node's state can stand in for rows that cannot be
     // read.
     let mut write_result = Ok(());
     let read_result = read_rows(archive, |row| {
-        write_result = export.change(&row.change);
+        write_result = export.file.add_change(&row.change);
         write_result.clone()
     });
     write_result?;
-    export.write_merged_floor()?;
+    export.file.end_rows()?;
 
     match read_result {
         Ok(summary) => {
@@ -387,7 +235,7 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
         Ok(disk) => {
             disk.state
                 .histories()
-                .try_for_each(|history| export.cover(&history))?;
+                .try_for_each(|history| export.file.cover(&history))?;
             export.missing.extend(disk_caveats(disk));
             export.notes.push(format!(
                 "{} was last written at {}, unless copying changed its file times: later \

@@ -4,7 +4,7 @@
 //! watermarks before  <=  maxima of the archive and of the rows after it  <=  watermarks after
 //! ```
 
-use crate::history::maxima::{Maxima, parse};
+use crate::history::maxima::{Maxima, parse, parse_file};
 use consigner_api::client::records::{self, KeySelection};
 use consigner_api::client::{CallError, ClusterClient, archive};
 use consigner_api::wire::File;
@@ -150,7 +150,9 @@ impl Live {
         }
 
         let (since, files) = best.ok_or(failure).context(UNREACHABLE)?;
-        files.iter().try_for_each(|file| archived.add_file(file))?;
+        for file in &files {
+            archived.add_file(&parse_file(file)?);
+        }
         Ok(since)
     }
 }

@@ -1,24 +1,13 @@
 //! `history export --complete`: all pages of one node's outbox, plus the minimal export, so that
 //! the file covers everything ever signed even if the node has dropped records.
-//!
-//! The file is written as the pages arrive, so a validator may be listed more than once. Importers
-//! merge such entries (EIP-3076 has tests for it).
 
-use super::maxima::{Maxima, parse};
-use super::sink::Sink;
+use super::exporter::Exporter;
+use super::maxima::{parse, parse_file, parse_root};
 use consigner_api::client::ClusterClient;
 use consigner_api::client::records::{self, KeySelection};
-use consigner_api::wire::{File, Validator};
 use consigner_base::bail;
-use consigner_base::error::{Context as _, Result};
-use std::collections::BTreeMap;
+use consigner_base::error::Result;
 use std::path::Path;
-
-/// The context for errors of the output file.
-pub(super) const CANNOT_WRITE: &str = "the file cannot be written";
-
-/// Records buffered before they are written: about 60 MB in memory.
-const BUFFERED_RECORDS_MAX: usize = 250_000;
 
 /// What was exported.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -46,15 +35,6 @@ impl ExportSummary {
     }
 }
 
-/// Records buffered for the file.
-#[derive(Default)]
-struct RecordBuffer {
-    waiting: BTreeMap<String, Validator>,
-    count: usize,
-    written: u64,
-    maxima: Maxima,
-}
-
 /// Writes all records that one node has, and the maxima that cover the rest.
 pub(super) async fn export(
     client: &ClusterClient,
@@ -66,8 +46,8 @@ pub(super) async fn export(
         .first_to_answer(async |node| records::recorded(node, "0", None, selection).await)
         .await?;
 
-    let mut sink = Sink::new(to, &first.interchange.metadata).context(CANNOT_WRITE)?;
-    let mut buffer = RecordBuffer::default();
+    let root = parse_root(&first.interchange)?;
+    let mut exporter = Exporter::new(to, root, selection)?;
     let node = first.node;
     let upto = first.upto.clone();
     let mut page = first;
@@ -84,91 +64,40 @@ pub(super) async fn export(
         // Use the highest index of all pages: if the node fills a gap between two requests, the
         // page fetched earlier still lacks those records.
         complete_from = parse::<u64>(&page.complete_from_log_index)?.max(complete_from);
-        buffer.take(page.interchange)?;
-        buffer.write(&mut sink, BUFFERED_RECORDS_MAX)?;
+        exporter.add_file(parse_file(&page.interchange)?)?;
         let Some(next) = page.next else { break };
         page = records::recorded(&client, &next, Some(&upto), selection).await?;
     }
 
     // Fetch the minimal export last, so that it covers what was signed while the pages were read.
     let minimal = records::minimal(&client, selection).await?;
-    buffer.cover(minimal)?;
-    buffer.write(&mut sink, 0)?;
-    sink.finish().context(CANNOT_WRITE)?;
+    exporter.cover_with_minimal(&parse_file(&minimal)?)?;
+    let totals = exporter.finish()?;
 
     Ok(ExportSummary {
-        validators: buffer.maxima.len(),
-        records: buffer.written,
+        validators: totals.validators,
+        records: totals.records,
         complete_from: Some(complete_from.to_string()),
         node,
     })
 }
 
-impl RecordBuffer {
-    fn take(&mut self, file: File) -> Result<()> {
-        self.maxima.add_file(&file)?;
-        for mut validator in file.data {
-            self.count += validator.signed_blocks.len() + validator.signed_attestations.len();
-            let entry = self
-                .waiting
-                .entry(validator.pubkey.clone())
-                .or_insert_with(|| Validator {
-                    pubkey: validator.pubkey.clone(),
-                    ..Validator::default()
-                });
-            entry.signed_blocks.append(&mut validator.signed_blocks);
-            entry
-                .signed_attestations
-                .append(&mut validator.signed_attestations);
-        }
-        Ok(())
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-    /// Adds the records of the minimal export that are above everything exported so far. They
-    /// either fell into a gap or were signed during the export.
-    fn cover(&mut self, minimal: File) -> Result<()> {
-        let mut missing = Vec::new();
-        for mut validator in minimal.data {
-            let [slot, source, target] = self.maxima.get(&parse(&validator.pubkey)?);
-            // An unparsable number counts as above, so that it is kept and `take` reports the
-            // error.
-            let is_above = |text: &str, known| {
-                text.parse::<u64>()
-                    .ok()
-                    .is_none_or(|number| Some(number) > known)
-            };
-            validator
-                .signed_blocks
-                .retain(|block| is_above(&block.slot, slot));
-            validator.signed_attestations.retain(|attestation| {
-                is_above(&attestation.source_epoch, source)
-                    || is_above(&attestation.target_epoch, target)
-            });
-            if !(validator.signed_blocks.is_empty() && validator.signed_attestations.is_empty()) {
-                missing.push(validator);
-            }
-        }
+    #[test]
+    fn a_gap_is_told_and_a_full_log_is_not() {
+        let exported = |from: Option<&str>| ExportSummary {
+            complete_from: from.map(str::to_owned),
+            node: 2,
+            ..ExportSummary::default()
+        };
 
-        self.take(File {
-            metadata: minimal.metadata,
-            data: missing,
-        })
-    }
+        assert_eq!(exported(Some("1")).gap(), None);
+        assert_eq!(exported(None).gap(), None);
 
-    /// Writes the buffered records if there are more than `limit`.
-    fn write(&mut self, sink: &mut Sink, limit: usize) -> Result<()> {
-        if self.count <= limit {
-            return Ok(());
-        }
-
-        self.written += self.count as u64;
-        self.count = 0;
-        std::mem::take(&mut self.waiting)
-            .values()
-            .try_for_each(|validator| sink.add(validator))
-            .context(CANNOT_WRITE)
+        let gap = exported(Some("4711")).gap().unwrap();
+        assert!(gap.contains("node 2") && gap.contains("4711"), "{gap}");
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,8 +1,8 @@
 //! `consigner history export`.
 
 use super::chosen::KeysArgs;
-use super::complete::{self, CANNOT_WRITE, ExportSummary};
-use super::sink::Sink;
+use super::complete::{self, ExportSummary};
+use super::sink::{CANNOT_WRITE, Sink};
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;

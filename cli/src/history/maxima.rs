@@ -4,7 +4,8 @@
 use consigner_api::wire::{File, ValidatorWatermarks};
 use consigner_base::error::{Context as _, Result};
 use consigner_rules::command::{Floor, HistoryImport};
-use consigner_rules::{AgreedDuty, Change, PublicKey};
+use consigner_rules::interchange::{Interchange, SignedAttestation, SignedBlock};
+use consigner_rules::{AgreedDuty, Change, PublicKey, Root};
 use std::collections::BTreeMap;
 
 /// Greatest slot, source epoch, target epoch.
@@ -57,25 +58,10 @@ impl Maxima {
         );
     }
 
-    pub(crate) fn add_file(&mut self, file: &File) -> Result<()> {
-        for validator in &file.data {
-            let key = parse(&validator.pubkey)?;
-            self.raise(key, [None; 3]);
-            for block in &validator.signed_blocks {
-                self.raise(key, [Some(parse(&block.slot)?), None, None]);
-            }
-            for vote in &validator.signed_attestations {
-                self.raise(
-                    key,
-                    [
-                        None,
-                        Some(parse(&vote.source_epoch)?),
-                        Some(parse(&vote.target_epoch)?),
-                    ],
-                );
-            }
+    pub(crate) fn add_file(&mut self, file: &Interchange) {
+        for history in file.reduce() {
+            self.add_history(&history);
         }
-        Ok(())
     }
 
     /// The recorded watermarks of a live cluster. Floors are left out, because they can still be
@@ -171,10 +157,42 @@ pub(crate) fn parse<T: std::str::FromStr>(text: &str) -> Result<T> {
         .with_context(|| format!("cannot parse the cluster's response: {text:?}"))
 }
 
+/// The genesis validators root of an interchange file that a node sent.
+pub(super) fn parse_root(file: &File) -> Result<Root> {
+    parse(
+        file.metadata["genesis_validators_root"]
+            .as_str()
+            .unwrap_or_default(),
+    )
+}
+
+/// Parses an interchange file that a node sent.
+pub(crate) fn parse_file(file: &File) -> Result<Interchange> {
+    let mut interchange = Interchange::new(parse_root(file)?);
+
+    for validator in &file.data {
+        let records = interchange.records_mut(parse(&validator.pubkey)?);
+        for block in &validator.signed_blocks {
+            records.blocks.push(SignedBlock {
+                slot: parse(&block.slot)?,
+                signing_root: block.signing_root.as_deref().map(parse).transpose()?,
+            });
+        }
+        for vote in &validator.signed_attestations {
+            records.attestations.push(SignedAttestation {
+                source_epoch: parse(&vote.source_epoch)?,
+                target_epoch: parse(&vote.target_epoch)?,
+                signing_root: vote.signing_root.as_deref().map(parse).transpose()?,
+            });
+        }
+    }
+
+    Ok(interchange)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_rules::Root;
 
     fn signed(key: u8, duty: AgreedDuty) -> Change {
         let public_key = PublicKey([key; 48]);

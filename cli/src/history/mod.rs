@@ -5,6 +5,7 @@ mod chosen;
 mod complete;
 mod explain;
 mod export;
+mod exporter;
 mod files;
 mod import;
 mod import_report;
@@ -15,8 +16,8 @@ mod watermark;
 mod web3signer;
 
 pub(crate) use chosen::{KeysArgs, read_key_list};
+pub(crate) use exporter::{Exporter, Totals};
 pub(crate) use files::read_histories;
-pub(crate) use sink::Sink;
 pub(crate) use watermark::{floor_note, report_floors};
 #[cfg(feature = "postgres")]
 pub(crate) use web3signer::{DbArgs, database_warnings, validators};

@@ -1,14 +1,17 @@
 //! Streams an interchange file of any size. The file appears under its name only once it is
 //! complete.
 
-use consigner_api::wire::Validator;
+use serde::Serialize;
 use serde_json::Value;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
+/// The context for errors of a [`Sink`].
+pub(super) const CANNOT_WRITE: &str = "the file cannot be written";
+
 /// Writes an interchange file to a path or to stdout.
-pub(crate) struct Sink {
+pub(super) struct Sink {
     out: Box<dyn Write>,
     file: Option<PartialFile>,
     validators: u64,
@@ -32,7 +35,7 @@ impl Drop for PartialFile {
 
 impl Sink {
     /// Starts writing to `path`, or to stdout if it is `None`.
-    pub(crate) fn new(path: Option<&Path>, metadata: &Value) -> io::Result<Self> {
+    pub(super) fn new(path: Option<&Path>, metadata: &Value) -> io::Result<Self> {
         let (mut out, file): (Box<dyn Write>, _) = match path {
             None => (Box::new(BufWriter::new(io::stdout())), None),
             Some(path) => {
@@ -64,7 +67,8 @@ impl Sink {
         })
     }
 
-    pub(crate) fn add(&mut self, validator: &Validator) -> io::Result<()> {
+    /// Appends one element to the file's `data` array.
+    pub(super) fn add(&mut self, validator: &impl Serialize) -> io::Result<()> {
         self.out.write_all(if self.validators == 0 {
             b"\n    "
         } else {
@@ -76,7 +80,7 @@ impl Sink {
 
     /// Completes the file, syncs it and renames it into place. An error never leaves a partial file
     /// under that name.
-    pub(crate) fn finish(mut self) -> io::Result<()> {
+    pub(super) fn finish(mut self) -> io::Result<()> {
         self.out.write_all(b"\n  ]\n}\n")?;
         self.out.flush()?;
 
@@ -94,7 +98,7 @@ impl Sink {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_api::wire;
+    use consigner_api::wire::{self, Validator};
 
     #[test]
     fn a_file_is_whole_or_not_there() {

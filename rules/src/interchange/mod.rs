@@ -17,7 +17,7 @@ mod tests;
 use crate::command::HistoryImport;
 use crate::network::Network;
 use crate::primitives::{Epoch, PublicKey, Root, Slot};
-pub use complete::{Complete, Floors, add_change, add_history};
+pub use complete::{Floors, add_change, add_history};
 pub use report::{ValidatorReport, Warning};
 use std::collections::BTreeMap;
 use std::fmt;

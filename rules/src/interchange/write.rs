@@ -47,16 +47,19 @@ impl Interchange {
                 interchange_format_version: FORMAT_VERSION,
                 genesis_validators_root: self.genesis_validators_root,
             },
-            data: self
-                .validators
-                .iter()
-                .map(|(public_key, records)| Validator::new(public_key, records))
-                .collect(),
+            data: self.entries().collect(),
         };
 
         let mut text = serde_json::to_string_pretty(&file).expect("texts and lists are JSON");
         text.push('\n');
         text
+    }
+
+    /// The elements of the file's `data` array, for a caller that writes a file piece by piece.
+    pub fn entries(&self) -> impl Iterator<Item = impl Serialize> {
+        self.validators
+            .iter()
+            .map(|(public_key, records)| Validator::new(public_key, records))
     }
 }
 
@@ -133,9 +136,9 @@ fn covering_attestation(maxima: &ImportedAttestation) -> SignedAttestation {
 }
 
 #[derive(Serialize)]
-struct File {
+struct File<Entry> {
     metadata: Metadata,
-    data: Vec<Validator>,
+    data: Vec<Entry>,
 }
 
 #[derive(Serialize)]

@@ -4,7 +4,7 @@ use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::command::{
     Floor, HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock,
 };
-use consigner_rules::interchange::Interchange;
+use consigner_rules::interchange::{Interchange, add_change, add_history};
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root, Violation};
 use consigner_storage::archive::{Archive, ArchivedCluster};
 
@@ -182,15 +182,29 @@ pub fn expected<'a>(
     rows: impl IntoIterator<Item = &'a ArchiveRow>,
     more: &[HistoryImport],
 ) -> Vec<HistoryImport> {
-    let mut complete = consigner_rules::interchange::Complete::new(Root([9; 32]));
+    let mut file = Interchange::new(Root([9; 32]));
     for history in more {
-        complete.add_history(history);
-    }
-    for row in rows {
-        complete.add(&row.change);
+        add_history(&mut file, history);
     }
 
-    let file: Interchange = complete.finish(None);
+    let mut keys = Vec::new();
+    let mut merged_floors = Vec::new();
+    for row in rows {
+        add_change(&mut file, &row.change);
+        if let Change::KeyAdded(key) = row.change {
+            keys.push(key);
+        } else if let Change::Resumed(floor) = row.change {
+            merged_floors.push(floor);
+        }
+    }
+
+    keys.extend(file.validators().keys());
+    for floor in merged_floors {
+        for key in &keys {
+            add_history(&mut file, &floor.as_import(*key));
+        }
+    }
+
     file.reduce()
 }
 

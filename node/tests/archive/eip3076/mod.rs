@@ -18,7 +18,7 @@ mod vectors;
 
 use crate::support::{DEADLINE, GENESIS, Lab, import, request, sign};
 use consigner_raft::{AuthorizeError, Cluster};
-use consigner_rules::interchange::{Complete, Interchange};
+use consigner_rules::interchange::{Floors, Interchange, add_change, add_history};
 use consigner_rules::message::SignPath;
 use consigner_rules::slashing::History;
 use consigner_rules::{
@@ -236,12 +236,24 @@ fn stands_in(file: &Interchange, message: &Message) -> bool {
 
 /// The complete export of the file's validators, as another signer reads it.
 fn export(vector: &Vector, rows: &[ArchiveRow]) -> Interchange {
-    let mut complete = Complete::new(GENESIS);
+    let mut all = Interchange::new(GENESIS);
+    let mut floors = Floors::default();
     for row in rows {
-        complete.add(&row.change);
+        add_change(&mut all, &row.change);
+        floors.add(&row.change);
     }
 
-    let text = complete.finish(Some(&vector.keys)).to_json();
+    let mut selected = Interchange::new(GENESIS);
+    for (key, records) in all.validators() {
+        if vector.keys.contains(key) {
+            selected.records_mut(*key).clone_from(records);
+        }
+    }
+    for floor in vector.keys.iter().filter_map(|key| floors.of(*key)) {
+        add_history(&mut selected, &floor);
+    }
+
+    let text = selected.to_json();
     let file = Interchange::parse(&text).unwrap();
     file.check_genesis(&GENESIS).unwrap();
     file

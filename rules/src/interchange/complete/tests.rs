@@ -1,23 +1,17 @@
-//! Tests that a complete file holds every record once, and that a floor applies to every validator.
+//! Tests that a complete file holds every record once.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::*;
 use crate::command::ClusterIdentity;
 use crate::command::{ImportedAttestation, ImportedBlock};
-use crate::primitives::ClusterId;
+use crate::primitives::{ClusterId, Root};
 use crate::slashing::Violation;
 
 const KEY: PublicKey = PublicKey([1; 48]);
 const OTHER: PublicKey = PublicKey([2; 48]);
-const IDLE: PublicKey = PublicKey([3; 48]);
 const GENESIS: Root = Root([9; 32]);
 const A: Root = Root([0xaa; 32]);
-const FLOOR: Floor = Floor {
-    slot: 50,
-    source: 6,
-    target: 7,
-};
 
 fn signed(public_key: PublicKey, duty: AgreedDuty) -> Change {
     Change::Signed {
@@ -66,7 +60,7 @@ fn votes(file: &Interchange, public_key: PublicKey) -> Vec<(u64, u64, Option<Roo
 
 #[test]
 fn every_record_is_there_in_either_form() {
-    let mut complete = Complete::new(GENESIS);
+    let mut file = Interchange::new(GENESIS);
     let changes = [
         signed(KEY, block(5)),
         signed_via(KEY, block(6)),
@@ -77,12 +71,11 @@ fn every_record_is_there_in_either_form() {
     assert_eq!(
         changes
             .iter()
-            .map(|change| complete.add(change))
+            .map(|change| add_change(&mut file, change))
             .sum::<usize>(),
         4
     );
 
-    let file = complete.finish(None);
     assert_eq!(blocks(&file, KEY), [(5, Some(A)), (6, Some(A))]);
     assert_eq!(votes(&file, KEY), [(1, 2, Some(A)), (2, 3, Some(A))]);
     assert_eq!(file.genesis_validators_root(), &GENESIS);
@@ -125,15 +118,15 @@ fn what_is_no_signature_is_no_record() {
         signed_via(KEY, exit),
     ];
 
-    let mut complete = Complete::new(GENESIS);
+    let mut file = Interchange::new(GENESIS);
     assert_eq!(
         changes
             .iter()
-            .map(|change| complete.add(change))
+            .map(|change| add_change(&mut file, change))
             .sum::<usize>(),
         0
     );
-    assert!(complete.finish(None).validators().is_empty());
+    assert!(file.validators().is_empty());
 }
 
 #[test]
@@ -158,77 +151,17 @@ fn imports_and_baselines_are_their_maxima() {
         attestation: Some(maxima),
     };
 
-    let mut complete = Complete::new(GENESIS);
+    let mut file = Interchange::new(GENESIS);
     assert_eq!(
         (
-            complete.add(&Change::HistoryMerged(import)),
-            complete.add_history(&baseline)
+            add_change(&mut file, &Change::HistoryMerged(import)),
+            add_history(&mut file, &baseline)
         ),
         (1, 1)
     );
 
-    let file = complete.finish(None);
     assert_eq!(
         (blocks(&file, KEY), votes(&file, OTHER)),
         (vec![(9, Some(A))], vec![(3, 4, None)])
     );
-}
-
-#[test]
-fn a_floor_speaks_for_whoever_was_named_before_it_or_after_it() {
-    let mut complete = Complete::new(GENESIS);
-    for change in [
-        signed(KEY, block(5)),
-        Change::KeyAdded(IDLE),
-        Change::Resumed(FLOOR),
-        signed_via(OTHER, block(60)),
-    ] {
-        complete.add(&change);
-    }
-
-    let file = complete.finish(None);
-    assert_eq!(blocks(&file, KEY), [(5, Some(A)), (50, None)]);
-    assert_eq!(blocks(&file, OTHER), [(60, Some(A)), (50, None)]);
-    for public_key in [KEY, OTHER, IDLE] {
-        assert_eq!(votes(&file, public_key), [(6, 7, None)]);
-    }
-    assert_eq!(blocks(&file, IDLE), [(50, None)]);
-}
-
-/// A cluster that was restored twice has two floors; what either covers must stay covered.
-#[test]
-fn of_several_floors_the_maxima_hold() {
-    let mut complete = Complete::new(GENESIS);
-    for floor in [
-        FLOOR,
-        Floor {
-            slot: 40,
-            source: 8,
-            target: 9,
-        },
-    ] {
-        complete.add(&Change::Resumed(floor));
-    }
-    complete.add(&signed(KEY, block(5)));
-
-    let file = complete.finish(None);
-    assert_eq!(
-        (blocks(&file, KEY)[1], votes(&file, KEY)),
-        ((50, None), vec![(8, 9, None)])
-    );
-}
-
-#[test]
-fn only_the_chosen_validators_are_in_the_file() {
-    let mut complete = Complete::new(GENESIS);
-    for change in [
-        signed(KEY, block(5)),
-        signed(OTHER, block(6)),
-        Change::Resumed(FLOOR),
-    ] {
-        complete.add(&change);
-    }
-
-    let file = complete.finish(Some(&[OTHER, IDLE].into()));
-    assert_eq!(file.validators().keys().collect::<Vec<_>>(), [&OTHER]);
 }
