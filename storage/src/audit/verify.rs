@@ -161,8 +161,11 @@ impl AuditFiles<'_> {
         self.report.files += 1;
 
         if len == 0 {
-            if !is_last || self.report.lines == 0 {
+            if !is_last {
                 return location.fault("this file is empty, and files follow it");
+            }
+            if self.numbers.len() == 1 {
+                return location.fault("this file is empty, and the log has no other file");
             }
             self.notice(
                 &location,

@@ -1,7 +1,7 @@
 //! Every change by an attacker with the disk is detected and located.
 
 use super::*;
-use crate::audit::key::{AuditKey, KEY, PUBLIC_KEY};
+use crate::audit::key::{AuditKey, GROUP_READABLE, KEY, PUBLIC_KEY};
 use crate::audit::line::{Body, hash_of};
 use crate::audit::signer::RecordSigner;
 use crate::records::ChainHead;
@@ -240,6 +240,53 @@ fn a_file_cut_at_a_line_end_or_in_a_line_is_named() {
     assert_eq!(
         (failure.location.file, failure.what),
         (path(1), UNFINISHED.to_owned())
+    );
+}
+
+#[test]
+fn files_are_said_to_follow_an_empty_file_only_if_they_do() {
+    let disk = whole(41);
+    rewrite(&disk, 1, Vec::clear);
+    let failure = broken(&disk);
+    assert_eq!(place(&failure), (path(1), 0, None));
+    assert_eq!(failure.what, "this file is empty, and files follow it");
+
+    for number in numbers(&disk).into_iter().skip(1) {
+        disk.remove(&path(number)).unwrap();
+    }
+    for from in [None, Some(1)] {
+        let failure = broken_with(
+            &disk,
+            &Expect {
+                from,
+                ..Expect::default()
+            },
+        );
+        assert_eq!(place(&failure), (path(1), 0, None));
+        assert_eq!(
+            failure.what,
+            "this file is empty, and the log has no other file"
+        );
+    }
+}
+
+#[test]
+fn an_empty_last_file_is_not_blamed_for_a_start_beyond_the_last_checkpoint() {
+    let disk = whole(42);
+    let from = verified(&disk).last_seq + 1;
+    let next = numbers(&disk).last().unwrap() + 1;
+    dir_on(&disk)
+        .replace(&name(next), b"", GROUP_READABLE)
+        .unwrap();
+    assert_eq!(verified(&disk).files, next);
+
+    let expect = Expect {
+        from: Some(from),
+        ..Expect::default()
+    };
+    assert_eq!(
+        check(&disk, &expect).unwrap_err().to_string(),
+        format!("audit log: there is no checkpoint at or after line {from}")
     );
 }
 
