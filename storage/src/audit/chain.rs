@@ -8,11 +8,11 @@ use super::head::HeadFile;
 use super::line::{CheckpointCause, Fields, RawLine, Record};
 use crate::records::{Break, Finding, Verifier};
 
-const NO_CHECKPOINT: &str = "a file begins with a checkpoint; its first line is missing";
+const NO_CHECKPOINT: &str =
+    "the first line of this file is missing: every file must begin with a checkpoint";
 
-/// Anybody could write an unsigned deletion to hide the removal of a file.
-const UNSIGNED_DELETION: &str =
-    "forged: this line says that a file was deleted, and no signed checkpoint directly follows it";
+/// A deletion must be signed, because anybody could add an unsigned one to hide a removed file.
+const UNSIGNED_DELETION: &str = "forged: this line records the deletion of a file, but the next line is not a signed checkpoint";
 
 /// The state of the chain after the lines read so far. The first fault is returned as an error, so
 /// the findings that the verifier collects are only notices.
@@ -20,10 +20,11 @@ pub(super) struct LineChain {
     pub(super) verifier: Verifier<Finding<LineLocation>>,
     /// The location of the last line; its `seq` is `None` until a line has been added.
     pub(super) last: LineLocation,
-    /// The sequence number of the last checkpoint, the key that signed it, and the number of lines
-    /// after it.
+    /// The sequence number of the last checkpoint.
     checkpoint: Option<u64>,
+    /// The key that signed the last checkpoint.
     pub(super) signer: Option<[u8; 32]>,
+    /// The number of lines after the last checkpoint.
     pub(super) unsigned: u64,
     /// A deletion whose checkpoint has not been seen yet, and the last line of the deleted file.
     pub(super) deletion: Option<(LineLocation, Option<u64>)>,
@@ -56,7 +57,7 @@ impl LineChain {
         location: &LineLocation,
     ) -> Result<Record<'a>, AuditError> {
         let parsed = if raw.is_cut {
-            Err("cut off: this line has no end".to_owned())
+            Err("cut off: the file ends in the middle of this line".to_owned())
         } else {
             raw.parse()
         };
@@ -84,7 +85,7 @@ impl LineChain {
                     .checkpoint
                     .map_or("the beginning".to_owned(), |seq| format!("line {seq}"));
                 return location.fault(format!(
-                    "forged: the signature of this checkpoint does not fit; it, or a line since {since}, was rewritten"
+                    "forged: this checkpoint has an invalid signature; the checkpoint or a line since {since} was rewritten"
                 ));
             };
             self.signer = Some(signer);
@@ -113,9 +114,10 @@ impl LineChain {
     pub(super) fn check_deletion_signed(&self) -> Result<(), AuditError> {
         self.deletion
             .as_ref()
-            .map_or(Ok(()), |(at, _)| at.fault(UNSIGNED_DELETION))
+            .map_or(Ok(()), |(location, _)| location.fault(UNSIGNED_DELETION))
     }
 
+    /// Checks that `record` has the next sequence number and the hash of the previous line.
     fn follow(
         &mut self,
         record: &Record<'_>,
@@ -131,18 +133,22 @@ impl LineChain {
         } = record.fields;
 
         let expected = self.verifier.head.map_or(seq, |head| head.seq + 1);
-        let skips_to_file = location.line == 1 && seq > expected;
+        // A failed write or a break starts a new file, and may leave sequence numbers unused.
+        let starts_file_after_skip = location.line == 1 && seq > expected;
         if why == Some(CheckpointCause::Break)
             && self.verifier.head.is_some()
-            && (seq == expected || skips_to_file)
+            && (seq == expected || starts_file_after_skip)
         {
             return location.fault(format!(
-                "the node found its chain broken when it wrote this line: {reason}; line {expected} was expected here"
+                "the node found its chain broken and started a new one at this line: {reason}; line {expected} was expected here"
             ));
         }
 
         let mut link = record.link();
-        if why == Some(CheckpointCause::Gap) && skips_to_file && after == Some(expected - 1) {
+        if why == Some(CheckpointCause::Gap)
+            && starts_file_after_skip
+            && after == Some(expected - 1)
+        {
             // The failed write used the numbers in between.
             link.first = expected;
         }
@@ -151,25 +157,26 @@ impl LineChain {
         match self.verifier.follow(&link) {
             None => Ok(()),
             Some(Break::Skips) if next_claimed_seq == Some(expected) => location.fault(format!(
-                "moved: line {expected} belongs here, but comes after this line"
+                "moved: line {expected} was expected here, but comes after this line"
             )),
             Some(Break::Skips) => location.fault(format!(
                 "removed: lines {expected} to {} are missing before this line",
                 seq - 1
             )),
-            Some(Break::Overlaps) => {
-                location.fault(format!("repeated or moved: line {expected} belongs here"))
-            }
+            Some(Break::Overlaps) => location.fault(format!(
+                "repeated or moved: line {expected} was expected here"
+            )),
             Some(Break::Forks) if location.line == 1 && has_lines => location
                 .with_seq(Some(expected))
-                .fault("this line does not follow the last line of the file before it"),
+                .fault("this line does not have the hash of the previous file's last line"),
             Some(Break::Forks) => {
-                let before = if has_lines {
+                // This line matches its own hash, so the fault is reported at the previous one.
+                let previous = if has_lines {
                     &self.last
                 } else {
                     &location.with_seq(Some(0))
                 };
-                before.fault("replaced: the next line does not chain to this one")
+                previous.fault("replaced: the next line records a different hash for this line")
             }
         }
     }

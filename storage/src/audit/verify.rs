@@ -23,10 +23,11 @@ use super::report::{Expect, VerifyReport};
 use crate::disk::RealDisk;
 use crate::records::{ChainHead, Directory, FileError, Progress, Witness};
 
+/// How findings name the source of an anchor.
 const CLUSTER: &str = "the cluster";
-const FILE_GONE: &str = "this file is missing, and no line says that it was deleted; if you removed it, put it back or \
-    verify --from a later line, and let audit.files-max delete old files";
-const BEING_WRITTEN: &str = "being written while it was read";
+const FILE_GONE: &str = "this file is missing, and the log has no record of its deletion; if you removed it, restore it or \
+    verify --from a later line; to delete old files, set audit.files-max";
+const BEING_WRITTEN: &str = "the node was still writing, so the end of this file was not verified";
 
 /// The pause between checks of whether a file is growing. A write in progress finishes within
 /// milliseconds, whereas a truncated line never grows.
@@ -72,6 +73,7 @@ pub(super) fn verify_on(
         report: VerifyReport::default(),
     };
     if oldest == 1 && expect.from.is_none() {
+        // No file was deleted, so the chain must start at line 1.
         log.chain.verifier.head = Some(ChainHead::default());
     }
 
@@ -153,7 +155,7 @@ impl AuditFiles<'_> {
     /// Verifies one file. Tolerates lines left by a failed write, and an incomplete end if the file
     /// is still being written.
     fn read_file(&mut self, number: u64, progress: &mut dyn FnMut(u64)) -> Result<(), AuditError> {
-        let last_confirmed = self.last_confirmed(number)?;
+        let last_durable = self.last_durable(number)?;
         let is_last = self.numbers.last() == Some(&number);
         let reader = LineReader::open(self.dir, number)?;
         let len = reader.len;
@@ -169,7 +171,7 @@ impl AuditFiles<'_> {
             }
             self.notice(
                 &location,
-                "empty: the node is just starting this file, or stopped while doing so",
+                "empty: the node has just created this file, or stopped before writing to it",
             );
             return Ok(());
         }
@@ -177,15 +179,16 @@ impl AuditFiles<'_> {
         let mut lines = reader.peekable();
         while let Some(raw) = lines.next().transpose()? {
             location.line = raw.number;
-            if last_confirmed.is_some() && self.chain.last.seq == last_confirmed {
+            if last_durable.is_some() && self.chain.last.seq == last_durable {
                 let count = lines.try_fold(1_u64, |count, line| line.map(|_| count + 1))?;
                 let message = format!(
-                    "{count} lines were never confirmed: the disk failed while they were written"
+                    "{count} lines from here on were skipped: the disk failed while the node was writing them"
                 );
                 self.notice(&location, message);
                 return Ok(());
             }
 
+            // With `from`, skip lines until the first checkpoint at or after it.
             if self.report.lines == 0
                 && self
                     .expect
@@ -212,6 +215,7 @@ impl AuditFiles<'_> {
             progress(raw.end);
         }
 
+        // A deletion and its checkpoint are one write, of which only the first line may be visible.
         if is_last && self.chain.deletion.is_some() && self.grows(number, len)? {
             self.chain.deletion = None;
             self.notice(&location, BEING_WRITTEN);
@@ -233,16 +237,16 @@ impl AuditFiles<'_> {
 
         self.check_writer(record)
             .or_else(|message| location.fault(message))?;
-        let key = self.expect.public_key.or(self.chain.signer);
+        let expected_key = self.expect.public_key.or(self.chain.signer);
         self.chain.add(record, location.clone(), next_claimed_seq)?;
 
         if record.is_checkpoint() {
-            self.check_checkpoint(record, key)
+            self.check_checkpoint(record, expected_key)
                 .or_else(|message| location.fault(message))?;
         }
         if record.is_deletion() && self.expect.files_max == Some(0) {
             return location.fault(
-                "forged: this line says that a file was deleted, and audit.files-max is 0: this node deletes none",
+                "forged: this line records the deletion of a file, but audit.files-max is 0, so this node never deletes files",
             );
         }
 
@@ -283,13 +287,14 @@ impl AuditFiles<'_> {
             self.notice(
                 location,
                 format!(
-                    "verified from here on, as asked: from line {}",
+                    "verification starts at line {}, as requested; earlier lines were not checked",
                     record.fields.seq
                 ),
             );
         }
     }
 
+    /// Checks that the line is from the right node, in a known format.
     fn check_writer(&self, record: &Record<'_>) -> Result<(), String> {
         check_same(
             "node",
@@ -303,17 +308,19 @@ impl AuditFiles<'_> {
             .format
             .filter(|format| record.is_checkpoint() && *format != FORMAT)
         {
-            Some(format) => Err(format!("format {format} is not known to this program")),
+            Some(format) => Err(format!(
+                "this version of consigner cannot read audit format {format}"
+            )),
             None => Ok(()),
         }
     }
 
-    /// Checks who signed the last checkpoint, and for which cluster. `key` is the key that must
-    /// have signed it, if known.
+    /// Checks who signed the last checkpoint, and for which cluster. The signer must be
+    /// `expected_key`, if known, and the key of an anchor, if there are any.
     fn check_checkpoint(
         &mut self,
         record: &Record<'_>,
-        key: Option<[u8; 32]>,
+        expected_key: Option<[u8; 32]>,
     ) -> Result<(), String> {
         let signer = self.chain.signer.unwrap_or_default();
         let anchored_keys = self
@@ -321,7 +328,7 @@ impl AuditFiles<'_> {
             .values()
             .map(|anchor| anchor.public_key)
             .collect();
-        for allowed in [BTreeSet::from_iter(key), anchored_keys] {
+        for allowed in [BTreeSet::from_iter(expected_key), anchored_keys] {
             if !allowed.is_empty() && !allowed.contains(&signer) {
                 let expected = allowed
                     .iter()
@@ -348,7 +355,8 @@ impl AuditFiles<'_> {
         )
     }
 
-    /// The checks that remain after the last line.
+    /// After the last line: checks that a signed deletion accounts for any files before `oldest`,
+    /// and completes the report.
     fn finish_lines(&mut self, oldest: u64) -> Result<(), AuditError> {
         self.chain.check_deletion_signed()?;
         if oldest != 1 && self.expect.from.is_none() {
@@ -359,7 +367,7 @@ impl AuditFiles<'_> {
                     .fault(FILE_GONE);
             }
             let message = format!(
-                "the chain begins here: earlier files were deleted (files-max), up to line {upto}"
+                "the chain begins here: earlier files were deleted (audit.files-max), up to line {upto}"
             );
             self.chain.verifier.report(self.first.finding(message));
         }
@@ -406,7 +414,11 @@ impl AuditFiles<'_> {
                     .file(KEY, seq)
                     .fault(self.key_replaced(&hex::encode(key.public)));
             }
-            Ok(None) => return self.file(KEY, seq).fault("damaged: it holds no key"),
+            Ok(None) => {
+                return self
+                    .file(KEY, seq)
+                    .fault("damaged: this file holds no valid key");
+            }
             Err(error)
                 if matches!(
                     error.source.kind(),
@@ -431,7 +443,7 @@ impl AuditFiles<'_> {
             }
             None => self.report.notices.push(
                 self.first
-                    .finding("key.pub was not compared: it is not here"),
+                    .finding("key.pub was not compared: the file is missing"),
             ),
         }
 
@@ -461,8 +473,8 @@ impl AuditFiles<'_> {
                 .collect::<Vec<_>>()
                 .join(", ");
             return self.first.with_seq(None).fault(format!(
-                "foreign: the cluster remembers logs of {known}, and none of node {node} (a node that began just now \
-                 is remembered after its audit.anchor-interval)"
+                "foreign: the cluster has anchors of {known}, but none of node {node} (a new node stores its first \
+                 anchor after audit.anchor-interval)"
             ));
         }
 
@@ -476,11 +488,11 @@ impl AuditFiles<'_> {
             self.check_reaches(anchor)?;
             let seq = anchor.head.seq;
             if seq >= first_seq {
-                // No line has this number: it falls between a failed write and the fresh file.
+                // No line has this number: it is among those left unused by a failed write.
                 return self.chain.last.with_seq(Some(seq)).fault(rewritten(anchor));
             }
             let message = format!(
-                "the cluster knows line {seq}, which is before the first line that is here"
+                "the cluster's anchor of line {seq} was not checked: it precedes the first verified line"
             );
             self.report.notices.push(whole_log.finding(message));
         }
@@ -494,6 +506,7 @@ impl AuditFiles<'_> {
         Ok(())
     }
 
+    /// Fails if the log ends before the line that `witness` has a record of.
     fn check_reaches(&self, witness: Witness) -> Result<(), AuditError> {
         let next = self.report.last_seq + 1;
         if witness.head.seq < next {
@@ -510,7 +523,7 @@ impl AuditFiles<'_> {
 
     fn key_replaced(&self, found: &str) -> String {
         format!(
-            "replaced: it holds the key {found}; the checkpoints are signed with {}",
+            "replaced: this file holds the key {found}, but the checkpoints are signed with {}",
             self.report.public_key
         )
     }
@@ -529,7 +542,7 @@ impl AuditFiles<'_> {
 
     /// If a write to this file failed, returns the file's last durable line, as recorded in the
     /// signed checkpoint at the start of the next file.
-    fn last_confirmed(&self, number: u64) -> Result<Option<u64>, FileError> {
+    fn last_durable(&self, number: u64) -> Result<Option<u64>, FileError> {
         let Some(next) = number
             .checked_add(1)
             .filter(|next| self.numbers.binary_search(next).is_ok())
@@ -572,7 +585,7 @@ where
     }
     if found != first {
         return Err(format!(
-            "foreign: this line is of {what} {found}, the lines before it are of {what} {first}"
+            "foreign: this line belongs to {what} {found}, but the earlier lines belong to {what} {first}"
         ));
     }
 
@@ -598,14 +611,14 @@ fn witness(anchor: &AuditAnchor) -> Witness {
 
 fn rewritten(Witness { name, head }: Witness) -> String {
     format!(
-        "rewritten: {name} knows this line with the hash {}",
+        "rewritten: {name} records a different hash for this line: {}",
         hex::encode(head.hash)
     )
 }
 
 fn cut_off(from: u64, Witness { name, head }: Witness) -> String {
     format!(
-        "cut off: lines {from} to {0} are missing at the end; {name} names line {0}",
+        "cut off: lines {from} to {0} are missing at the end; {name} has a record of line {0}",
         head.seq
     )
 }

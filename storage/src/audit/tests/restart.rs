@@ -217,8 +217,7 @@ fn an_owner_who_knows_of_more_lines_begins_a_new_segment_behind_them() {
     drop(log);
 
     let failure = broken(&disk);
-    let recorded =
-        "the node found its chain broken when it wrote this line: the cluster knows line 500";
+    let recorded = "the node found its chain broken and started a new one at this line: the cluster knows line 500";
     assert_eq!(
         failure.what,
         format!("{recorded}; line 3 was expected here")

@@ -10,17 +10,18 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 const ALTERED: &str = "altered: this line does not match its hash";
-const REPLACED: &str = "replaced: the next line does not chain to this one";
-const UNFINISHED: &str = "cut off: this line has no end";
-const UNSIGNED_DELETION: &str =
-    "forged: this line says that a file was deleted, and no signed checkpoint directly follows it";
+const REPLACED: &str = "replaced: the next line records a different hash for this line";
+const UNFINISHED: &str = "cut off: the file ends in the middle of this line";
+const UNSIGNED_DELETION: &str = "forged: this line records the deletion of a file, but the next line is not a signed checkpoint";
 
 fn removed(seq: u64) -> String {
     format!("removed: lines {seq} to {seq} are missing before this line")
 }
 
 fn cut_off(from: u64, upto: u64, witness: &str) -> String {
-    format!("cut off: lines {from} to {upto} are missing at the end; {witness} names line {upto}")
+    format!(
+        "cut off: lines {from} to {upto} are missing at the end; {witness} has a record of line {upto}"
+    )
 }
 
 /// The chain, if it ends with this line.
@@ -171,7 +172,7 @@ fn a_line_that_was_altered_with_all_hashes_after_it_is_found_at_the_next_checkpo
     });
 
     let failure = broken(&disk);
-    let forged = "forged: the signature of this checkpoint does not fit; it, or a line since line 1, was rewritten";
+    let forged = "forged: this checkpoint has an invalid signature; the checkpoint or a line since line 1 was rewritten";
     assert_eq!(
         (failure.location.line, failure.what.as_str()),
         (checkpoint as u64 + 1, forged)
@@ -190,7 +191,7 @@ fn swapped_and_repeated_lines_are_named() {
         (place(&failure), failure.what),
         (
             (path(1), 5, Some(expected + 1)),
-            format!("moved: line {expected} belongs here, but comes after this line")
+            format!("moved: line {expected} was expected here, but comes after this line")
         )
     );
 
@@ -200,7 +201,7 @@ fn swapped_and_repeated_lines_are_named() {
         (place(&failure), failure.what),
         (
             (path(1), 6, Some(expected)),
-            format!("repeated or moved: line {} belongs here", expected + 1)
+            format!("repeated or moved: line {} was expected here", expected + 1)
         )
     );
 }
@@ -405,7 +406,9 @@ fn a_replaced_key_file_or_head_is_named() {
             (dir().join(file), Some(1))
         );
         assert!(
-            failure.what.starts_with("replaced: it holds the key "),
+            failure
+                .what
+                .starts_with("replaced: this file holds the key "),
             "{failure}"
         );
     }
@@ -456,7 +459,7 @@ fn a_log_rewritten_with_the_nodes_own_key_is_found_by_the_clusters_anchor() {
     assert!(
         failure
             .what
-            .starts_with("rewritten: the cluster knows this line"),
+            .starts_with("rewritten: the cluster records a different hash for this line"),
         "{failure}"
     );
 
@@ -499,7 +502,7 @@ fn a_line_of_another_node_does_not_fit() {
 
     assert_eq!(
         broken(&disk).what,
-        "foreign: this line is of node 4, the lines before it are of node 3"
+        "foreign: this line belongs to node 4, but the earlier lines belong to node 3"
     );
 }
 
@@ -528,7 +531,7 @@ fn a_log_rewritten_for_another_node_is_foreign() {
     assert!(
         failure
             .what
-            .starts_with("foreign: the cluster remembers logs of node 3, and none of node 99 "),
+            .starts_with("foreign: the cluster has anchors of node 3, but none of node 99 "),
         "{failure}"
     );
 
@@ -729,7 +732,7 @@ fn a_deletion_is_signed_at_once_and_none_is_believed_where_all_files_are_kept() 
             ..Expect::default()
         },
     );
-    let never = "forged: this line says that a file was deleted, and audit.files-max is 0: this node deletes none";
+    let never = "forged: this line records the deletion of a file, but audit.files-max is 0, so this node never deletes files";
     assert_eq!(
         (failure.location.seq, failure.what.as_str()),
         (Some(seq(&all[at])), never)
