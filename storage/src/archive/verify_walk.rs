@@ -17,9 +17,12 @@ use crate::records::{Break, ChainHead, Finding, Link, Verifier, Witness};
 
 /// A row of the table `batches`.
 pub(super) struct Batch {
+    /// The log index before the batch's first entry.
     pub(super) after: u64,
     pub(super) rows: u64,
+    /// The hash that the batch continues.
     pub(super) chain_before: Root,
+    /// The last log index, the running total of rows, and the hash after the batch.
     pub(super) end: ArchiveCursor,
     pub(super) is_gap: bool,
 }
@@ -33,21 +36,24 @@ impl Batch {
     }
 }
 
+/// A verification in progress. For each batch, call `begin_batch`, `add_row` for its rows, and
+/// `end_batch`; then call `end_chain`.
 pub(super) struct Walk<'a> {
     pub(super) report: VerifyReport,
     cluster: &'a ArchivedCluster,
     /// The chain computed from this batch's rows so far.
     computed: ArchiveCursor,
-    /// Follows the chain that the batches state; its witness is the cluster's replicated cursor.
+    /// Follows the hashes stored in the batches, and compares them with the cluster's cursor.
     pub(super) verifier: Verifier<Finding<RowLocation>, (u64, Root)>,
     /// Index, ordinal and time of the previous row.
     previous: Option<(i64, i32, i64)>,
     rows_in_batch: u64,
+    /// The ranges of the batches that are marked as gaps.
     gaps: Vec<(u64, u64)>,
 }
 
 impl<'a> Walk<'a> {
-    pub(super) fn new(cluster: &'a ArchivedCluster, expected: Option<ArchiveCursor>) -> Self {
+    pub(super) fn new(cluster: &'a ArchivedCluster, confirmed: Option<ArchiveCursor>) -> Self {
         let begin = ArchiveCursor::begin(&cluster.cluster_id);
         let report = VerifyReport {
             lineage: cluster.cluster_id,
@@ -59,7 +65,7 @@ impl<'a> Walk<'a> {
             faults: Vec::new(),
             more_faults: 0,
         };
-        let witness = expected.map(|cursor| Witness {
+        let witness = confirmed.map(|cursor| Witness {
             name: "the cluster",
             head: cursor.into(),
         });
@@ -73,7 +79,7 @@ impl<'a> Walk<'a> {
             rows_in_batch: 0,
             gaps: Vec::new(),
         };
-        walk.compare_expected(0);
+        walk.compare_cluster_cursor(0);
         walk
     }
 
@@ -81,13 +87,13 @@ impl<'a> Walk<'a> {
         let location = batch.location();
         let after = batch.after;
         let ChainHead {
-            seq,
-            hash: (rows, _),
+            seq: previous_end,
+            hash: (previous_total, _),
         } = self.verifier.head.unwrap_or(self.computed.into());
         // The row count is checked separately, so that the fault can name the expected value.
         let before = ArchiveCursor {
             index: after,
-            rows,
+            rows: previous_total,
             chain: batch.chain_before,
         };
 
@@ -96,24 +102,24 @@ impl<'a> Walk<'a> {
             Some(Break::Skips) => {
                 self.fault(
                     location,
-                    format!("no batch has the entries ({seq}, {after}]: a batch was deleted"),
+                    format!("no batch covers the log indexes ({previous_end}, {after}]: a batch was deleted"),
                 );
             }
             Some(Break::Overlaps) => {
-                self.fault(location, format!("it begins at log index {after}, before the end of the batch before it, {seq}"));
+                self.fault(location, format!("this batch begins after log index {after}, but the previous batch ends at {previous_end}"));
             }
             Some(Break::Forks) => self.fault(
                 location,
-                "its chain does not begin where the previous batch's chain ends",
+                "this batch does not begin with the hash that the previous batch ends with",
             ),
         }
 
-        let found = rows.saturating_add(batch.rows);
-        if after == seq && found != batch.end.rows {
+        let total = previous_total.saturating_add(batch.rows);
+        if after == previous_end && total != batch.end.rows {
             self.fault(
                 location,
                 format!(
-                    "its rows and those before it are {found}, the batch says {}",
+                    "this batch records a running total of {} rows, but the batches add up to {total}",
                     batch.end.rows
                 ),
             );
@@ -140,42 +146,48 @@ impl<'a> Walk<'a> {
         }
 
         let batch = batch.filter(|batch| row.index > batch.after.cast_signed());
-        let within = batch.map(Batch::location).unwrap_or_default();
+        let batch_location = batch.map(Batch::location).unwrap_or_default();
         let location = RowLocation {
             table: Some(row.table.name()),
             index: Some(row.index),
             ordinal: Some(row.ordinal),
-            ..within
+            ..batch_location
         };
 
         match batch {
-            None => return self.fault(location, "it lies in no batch"),
-            Some(batch) if batch.is_gap => return self.fault(location, "it lies in a gap"),
+            None => return self.fault(location, "this row belongs to no batch"),
+            Some(batch) if batch.is_gap => {
+                return self.fault(
+                    location,
+                    "this row is in a range that is recorded as lost (a gap)",
+                );
+            }
             Some(_) => self.rows_in_batch += 1,
         }
 
         let previous = self
             .previous
             .replace((row.index, row.ordinal, row.proposed_at_ms));
-        let of_same_entry = previous.filter(|(index, _, _)| *index == row.index);
-        if of_same_entry.is_some_and(|(_, ordinal, _)| ordinal == row.ordinal) {
-            return self.fault(location, "there is another row in the same place");
+        let previous_in_entry = previous.filter(|(index, _, _)| *index == row.index);
+        if previous_in_entry.is_some_and(|(_, ordinal, _)| ordinal == row.ordinal) {
+            return self.fault(location, "another row has the same log index and place");
         }
 
-        let from = of_same_entry.map_or(0, |(_, ordinal, _)| i64::from(ordinal) + 1);
-        if from != i64::from(row.ordinal) {
+        let expected_ordinal =
+            previous_in_entry.map_or(0, |(_, ordinal, _)| i64::from(ordinal) + 1);
+        if expected_ordinal != i64::from(row.ordinal) {
             self.fault(
                 location,
                 format!(
-                    "the rows of this entry from place {from} on, before this one, are missing"
+                    "rows are missing before this one: place {expected_ordinal} of this log entry was expected"
                 ),
             );
         }
 
-        if of_same_entry.is_some_and(|(_, _, time)| time != row.proposed_at_ms) {
+        if previous_in_entry.is_some_and(|(_, _, time)| time != row.proposed_at_ms) {
             self.fault(
                 location,
-                "its time differs from that of the previous row of the same entry",
+                "this row has a different time than the previous row of the same log entry",
             );
         }
 
@@ -184,7 +196,7 @@ impl<'a> Walk<'a> {
             Err(fault) => return self.fault(location, fault),
         };
 
-        self.compare_expected(row.index.saturating_sub(1));
+        self.compare_cluster_cursor(row.index.saturating_sub(1));
         self.computed.add(&row);
         if let Change::ClusterInitialised(identity) = &row.change {
             self.compare_identity(location, identity);
@@ -203,23 +215,25 @@ impl<'a> Walk<'a> {
             self.fault(
                 location,
                 format!(
-                    "it was written with {} rows and has {}",
+                    "this batch was written with {} rows, but now has {}",
                     batch.rows, self.rows_in_batch
                 ),
             );
         }
 
-        let found = self.computed.chain;
-        let written = batch.end.chain;
-        if found != written {
-            let message = format!("its rows give the chain {found}, it was written with {written}");
+        let computed = self.computed.chain;
+        let stored = batch.end.chain;
+        if computed != stored {
+            let message = format!(
+                "the rows of this batch hash to {computed}, but the stored hash is {stored}"
+            );
             self.fault(
                 location,
                 format!("{message}: a row or the batch itself was altered"),
             );
         }
 
-        self.compare_expected(batch.end.index);
+        self.compare_cluster_cursor(batch.end.index);
         self.report.head = Some(batch.end);
     }
 
@@ -229,30 +243,37 @@ impl<'a> Walk<'a> {
         if let Some(Witness { head, .. }) = self.verifier.witnesses.pop() {
             let end = self.report.head.map_or(0, |end| end.index);
             let message = format!(
-                "the archive ends at log index {end}, but it was confirmed up to {}",
+                "the archive ends at log index {end}, but the cluster's cursor is at {}",
                 head.seq
             );
             self.fault(
                 RowLocation::default(),
-                format!("{message}: its end was lost"),
+                format!("{message}: the newest batches were lost"),
             );
         }
 
-        let batches = std::mem::take(&mut self.gaps);
-        let ranges: Vec<(u64, u64)> = listed.iter().map(|gap| (gap.after, gap.upto)).collect();
+        let marked_ranges = std::mem::take(&mut self.gaps);
+        let listed_ranges: Vec<(u64, u64)> =
+            listed.iter().map(|gap| (gap.after, gap.upto)).collect();
         let location = |table, gap: &(u64, u64)| RowLocation {
             table,
             batch: Some(*gap),
             ..RowLocation::default()
         };
 
-        for gap in batches.iter().filter(|gap| !ranges.contains(gap)) {
+        for gap in marked_ranges
+            .iter()
+            .filter(|gap| !listed_ranges.contains(gap))
+        {
             self.fault(
                 location(None, gap),
-                "the batch is a gap, and the table gaps does not have it",
+                "this batch is marked as a gap, but the table `gaps` does not list it",
             );
         }
-        for gap in ranges.iter().filter(|gap| !batches.contains(gap)) {
+        for gap in listed_ranges
+            .iter()
+            .filter(|gap| !marked_ranges.contains(gap))
+        {
             self.fault(
                 location(Some("gaps"), gap),
                 "this gap is listed in the table `gaps`, but no batch marks it as a gap",
@@ -277,8 +298,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Checks the table `clusters` against the cluster's first row. An adopted cluster inherits the
-    /// network's name from the first one, so its name is not compared.
+    /// Checks the table `clusters` against the cluster's first row. The network name of an
+    /// adopted cluster is not compared, because the table copies it from the first cluster.
     fn compare_identity(&mut self, location: RowLocation, identity: &ClusterIdentity) {
         let describe = |cluster: &ClusterId, network: &str, genesis: &Root| {
             format!("cluster {cluster} on {network} with the genesis validators root {genesis}")
@@ -303,7 +324,7 @@ impl<'a> Walk<'a> {
             self.fault(
                 location,
                 format!(
-                    "the table clusters says {listed}, but the cluster's initialisation row says \
+                    "the table `clusters` says {listed}, but the cluster's initialisation row says \
                      {recorded}"
                 ),
             );
@@ -312,7 +333,7 @@ impl<'a> Walk<'a> {
 
     /// Compares the computed chain with the cluster's cursor, if the walk has reached that cursor.
     /// `verified_upto` is the last log index that has been fully processed.
-    fn compare_expected(&mut self, verified_upto: u64) {
+    fn compare_cluster_cursor(&mut self, verified_upto: u64) {
         let ArchiveCursor { rows, chain, .. } = self.computed;
         if let Some(Witness {
             name,
@@ -320,12 +341,12 @@ impl<'a> Walk<'a> {
         }) = self.verifier.compare(..=verified_upto, (rows, chain))
         {
             let expected = format!(
-                "at log index {seq} {name} knows {} rows with the chain {}",
+                "at log index {seq} {name} records {} rows with the hash {}",
                 hash.0, hash.1
             );
             self.fault(
                 RowLocation::default(),
-                format!("{expected}, the archive has {rows} with {chain}"),
+                format!("{expected}, but the archive has {rows} rows with the hash {chain}"),
             );
         }
     }

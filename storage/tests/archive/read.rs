@@ -231,12 +231,12 @@ async fn gaps_are_listed_and_are_no_fault() {
         (
             "UPDATE consigner.gaps SET after_index = 3",
             "UPDATE consigner.gaps SET after_index = 0",
-            "batch (0, 70]: the batch is a gap, and the table gaps does not have it",
+            "batch (0, 70]: this batch is marked as a gap, but the table `gaps` does not list it",
         ),
         (
             "UPDATE consigner.batches SET gap = false WHERE gap",
             "UPDATE consigner.batches SET gap = true WHERE last_index = 70",
-            "batch (0, 70]: its rows give the chain",
+            "batch (0, 70]: the rows of this batch hash to",
         ),
     ] {
         sql(alter);

@@ -340,7 +340,7 @@ async fn batches_ends_and_strangers_are_named() {
     let twice =
         "INSERT INTO consigner.signed_exits SELECT cluster, log_index, ordinal, proposed_at_ms, validator, 1, 1,
         signing_root, peer, node FROM consigner.signed_blocks LIMIT 1";
-    let hole = format!("no batch has the entries ({after}, {upto}]: a batch was deleted");
+    let hole = format!("no batch covers the log indexes ({after}, {upto}]: a batch was deleted");
     let batch = format!("batch ({after}, {upto}]: ");
     let set =
         |text: &str| format!("UPDATE consigner.batches SET {text} WHERE last_index = {middle}");
@@ -348,7 +348,7 @@ async fn batches_ends_and_strangers_are_named() {
 
     let cases = [
         (without.clone(), hole.clone()),
-        (without.clone(), "it lies in no batch".to_owned()),
+        (without.clone(), "this row belongs to no batch".to_owned()),
         ([delete(&within), without].concat(), hole),
         (
             [
@@ -356,45 +356,48 @@ async fn batches_ends_and_strangers_are_named() {
                 format!("DELETE FROM consigner.batches WHERE last_index = {last}"),
             ]
             .concat(),
-            format!("but it was confirmed up to {ENTRIES}: its end was lost"),
+            format!("but the cluster's cursor is at {ENTRIES}: the newest batches were lost"),
         ),
         (
             set("rows = rows + 1"),
-            format!("{batch}it was written with"),
+            format!("{batch}this batch was written with"),
         ),
         (
             set("rows_after = rows_after + 1"),
-            format!("{batch}its rows and those before it are"),
+            format!("{batch}this batch records a running total of"),
         ),
         (
             set("chain_before = sha256(chain_before)"),
-            format!("{batch}its chain does not begin"),
+            format!("{batch}this batch does not begin with the hash"),
         ),
         (
             set("chain_after = sha256(chain_after)"),
-            format!("{batch}its rows give the chain"),
+            format!("{batch}the rows of this batch hash to"),
         ),
-        (set("gap = true"), "it lies in a gap".to_owned()),
+        (
+            set("gap = true"),
+            "this row is in a range that is recorded as lost (a gap)".to_owned(),
+        ),
         (
             set("after_index = after_index - 1"),
-            "before the end of the batch before it".to_owned(),
+            "but the previous batch ends at".to_owned(),
         ),
         (
             set("last_index = last_index - 1"),
-            "no batch has the entries".to_owned(),
+            "no batch covers the log indexes".to_owned(),
         ),
         (
             stranger.to_owned(),
-            "policy_events, log index 5000, place 0: it lies in no batch".to_owned(),
+            "policy_events, log index 5000, place 0: this row belongs to no batch".to_owned(),
         ),
         (
             twice.to_owned(),
-            "there is another row in the same place".to_owned(),
+            "another row has the same log index and place".to_owned(),
         ),
         (
             "UPDATE consigner.validators SET public_key = set_byte(public_key, 0, 77) WHERE id = 1"
                 .to_owned(),
-            "its rows give the chain".to_owned(),
+            "the rows of this batch hash to".to_owned(),
         ),
         (
             "DELETE FROM consigner.validators WHERE id = 1".to_owned(),

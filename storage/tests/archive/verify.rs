@@ -124,7 +124,7 @@ async fn marks(servers: &Servers, mark: ArchiveCursor, rows: u64) {
             .unwrap();
         let ArchiveCursor { index, rows, chain } = known;
         let named =
-            format!("at log index {index} the cluster knows {rows} rows with the chain {chain},");
+            format!("at log index {index} the cluster records {rows} rows with the hash {chain},");
         assert!(
             report.faults.len() == 1 && report.faults[0].what.starts_with(&named),
             "{:?}",
@@ -139,7 +139,10 @@ async fn marks(servers: &Servers, mark: ArchiveCursor, rows: u64) {
     let report = verify(&mut archive, &cluster, Some(ahead), |_, _| ())
         .await
         .unwrap();
-    let behind = format!("it was confirmed up to {}: its end was lost", ahead.index);
+    let behind = format!(
+        "the cluster's cursor is at {}: the newest batches were lost",
+        ahead.index
+    );
     assert!(
         report.faults.len() == 1 && report.faults[0].what.ends_with(&behind),
         "{:?}",
