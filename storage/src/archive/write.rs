@@ -1,4 +1,5 @@
-//! Writes a batch: its rows and the link that joins it to the batch before, in one transaction.
+//! Writes a batch in one transaction: its rows, and the row in the table `batches` that links it
+//! into the hash chain.
 //!
 //! Two concurrent writers, such as a deposed leader and its successor, are harmless: each takes a
 //! lock and checks the head of the chain, so the second one finds that the head has moved.
@@ -17,25 +18,26 @@ use super::session::{Parameter, Transaction, column};
 use super::validators::validator_ids;
 use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind};
 
-/// The maximum rows of one batch: a transaction of about a second, with some ten megabytes of
+/// The maximum number of rows in one batch: a transaction of about a second, with some ten megabytes of
 /// parameters.
 ///
 /// Entries are never split, so a batch ends after the entry that reaches the configured size (at
 /// most 50,000). The worst case is 49,999 rows plus one entry of up to 1,024 commands, which seldom
-/// have more than two changes each. A batch that is refused here would be refused for ever.
+/// have more than two changes each. The limit must exceed that, because the exporter
+/// would retry a refused batch for ever.
 pub const BATCH_ROWS_MAX: usize = 60_000;
 
-/// Log indices per partition; `consigner.ensure_partitions` has the same number.
+/// Log indices per partition; must match the SQL function `consigner.ensure_partitions`.
 const PARTITION_SIZE: u64 = 10_000_000;
 
 const PARTITIONS: &str = "SELECT consigner.ensure_partitions(i) FROM unnest($1::bigint[]) AS i";
 
 impl Archive {
-    /// Writes the rows of `(before, after]` as `node`, all or nothing; durable once this returns.
-    /// Returns how many were not stored yet.
+    /// Writes the rows between the cursors `before` and `after`, all or nothing, and records `node`
+    /// as their writer. Returns the number of rows that were new, once the batch is durable.
     ///
-    /// It is safe to repeat after any error. After a timeout or a broken connection, the head shows
-    /// whether it was written.
+    /// The call is safe to repeat after any error. After a timeout or a broken connection,
+    /// [`Archive::head`] shows whether the batch was written.
     pub async fn write(
         &mut self,
         cluster: &ArchivedCluster,
@@ -44,7 +46,7 @@ impl Archive {
         after: &ArchiveCursor,
         node: u64,
     ) -> Result<u64, ArchiveError> {
-        check(before, rows, after)?;
+        check_batch(before, rows, after)?;
 
         let append =
             Append::begin(self.begin("write a batch").await?, cluster, *before, *after).await?;
@@ -62,8 +64,8 @@ impl Archive {
     /// Compares the stored rows of `(after, upto]` with `rows`, inserts the missing ones, and
     /// returns their number.
     ///
-    /// Changes nothing if a row differs, or if the chain does not end at `head`, which must not be
-    /// before `upto`.
+    /// Fails without changing anything if a stored row differs, or if the chain does not end at
+    /// `head`. The caller must ensure that `upto` is not beyond `head`.
     pub async fn refill(
         &mut self,
         cluster: &ArchivedCluster,
@@ -86,7 +88,8 @@ impl Archive {
     }
 }
 
-/// Makes the range hold exactly these rows, by inserting only. Returns how many were missing.
+/// Inserts those of `rows` that are not stored yet, and returns their number. Stored rows are never
+/// changed: one in `range` that differs from `rows`, or is not among them, is a conflict.
 async fn insert_missing(
     transaction: &Transaction<'_>,
     range: Range,
@@ -98,31 +101,21 @@ async fn insert_missing(
         .map(|row| (row, Projection::of(&row.change)))
         .collect();
 
-    let partitions: BTreeSet<u64> = rows
-        .iter()
-        .map(|row| row.index / PARTITION_SIZE * PARTITION_SIZE)
-        .collect();
-    let partitions = partitions
-        .into_iter()
-        .map(signed_index)
-        .collect::<Result<Vec<_>, _>>()?;
-    transaction
-        .query(PARTITIONS, &[(&partitions, Type::INT8_ARRAY)])
-        .await?;
-
-    let ids = validator_ids(
+    create_partitions(transaction, rows).await?;
+    let validators = validator_ids(
         transaction,
         projected
             .iter()
-            .filter_map(|(_, row)| row.public_key())
+            .filter_map(|(_, projection)| projection.public_key())
             .collect(),
     )
     .await?;
 
+    // The range is usually empty, and then there is nothing to compare.
     let has_rows = !stored_places(transaction, range, 1).await?.is_empty();
     let mut inserted = 0;
     for table in Table::ALL {
-        let Some(rows) = TableRows::of(table, &projected, &ids)? else {
+        let Some(rows) = TableRows::of(table, &projected, &validators)? else {
             continue;
         };
 
@@ -147,9 +140,29 @@ async fn insert_missing(
     Ok(inserted)
 }
 
-/// Checks that the rows lead from `before` to `after`, because a wrong link would stay in the chain
-/// for ever.
-fn check(
+/// Creates the partitions that `rows` need, unless they exist.
+async fn create_partitions(
+    transaction: &Transaction<'_>,
+    rows: &[ArchiveRow],
+) -> Result<(), ArchiveError> {
+    let first_indexes: BTreeSet<u64> = rows
+        .iter()
+        .map(|row| row.index / PARTITION_SIZE * PARTITION_SIZE)
+        .collect();
+    let first_indexes = first_indexes
+        .into_iter()
+        .map(signed_index)
+        .collect::<Result<Vec<_>, _>>()?;
+
+    transaction
+        .query(PARTITIONS, &[(&first_indexes, Type::INT8_ARRAY)])
+        .await?;
+    Ok(())
+}
+
+/// Checks that adding `rows` to the cursor `before` gives the cursor `after`. A wrong link could
+/// never be removed from the chain.
+fn check_batch(
     before: &ArchiveCursor,
     rows: &[ArchiveRow],
     after: &ArchiveCursor,
@@ -164,14 +177,15 @@ fn check(
     }
 
     let mut cursor = *before;
-    let mut last = (before.index, u32::MAX);
+    // With the highest ordinal, any row of the entry `before.index` counts as out of order.
+    let mut previous = (before.index, u32::MAX);
     for row in rows {
-        if (row.index, row.ordinal) <= last {
+        if (row.index, row.ordinal) <= previous {
             return Err(ArchiveError::bad_batch(
-                "its rows are not in log order, or begin before it",
+                "its rows are not in log order, or precede its start cursor",
             ));
         }
-        last = (row.index, row.ordinal);
+        previous = (row.index, row.ordinal);
         cursor.add(row);
     }
 
@@ -180,12 +194,12 @@ fn check(
         Ok(())
     } else {
         Err(ArchiveError::bad_batch(
-            "the cursor after it does not follow from its rows",
+            "its end cursor does not match its rows",
         ))
     }
 }
 
-/// Fails if the range holds any rows but these, or one of them in two tables.
+/// Fails if the range holds a row that is not among `rows`, or holds one of them in two tables.
 pub(super) async fn check_no_other_rows(
     transaction: &Transaction<'_>,
     range: Range,
@@ -227,6 +241,7 @@ async fn stored_places(
         .collect()
 }
 
+/// Reads a log index and an ordinal, which is the row's position within that log entry.
 fn place(row: &Row) -> Result<(u64, u32), ArchiveError> {
     Ok((
         column::<i64>(row, 0)?.cast_unsigned(),
