@@ -21,8 +21,9 @@ const EXAMPLES: &str = "Examples:
   consigner history watermark set-high --dir cluster --epoch 290000 --slot 9280000 --dry-run
   consigner history watermark clear-high --dir cluster --yes
 
-A low watermark says what was signed last: nothing at or below it is signed (a source epoch may be repeated). It is never
-lowered. The high watermark holds for all validators: nothing at or above it is signed until it is cleared.
+Each validator has low watermarks: it signs no block at or below the slot, and no attestation below the source epoch or
+at or below the target epoch. Low watermarks are never lowered.
+The high watermark applies to all validators: nothing at or above it is signed until it is cleared.
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 some validators failed.";
 
@@ -39,7 +40,7 @@ enum WatermarkCommand {
     /// Show the watermarks of all validators, or of some
     #[command(after_help = EXAMPLES)]
     Show(ShowArgs),
-    /// Raise low watermarks; those that are higher already stay
+    /// Raise low watermarks; any that are already higher are left unchanged
     #[command(after_help = EXAMPLES)]
     Raise(RaiseArgs),
     /// Set the high watermark; it must be above everything that was signed
@@ -91,7 +92,7 @@ struct RaiseArgs {
     #[arg(long)]
     allow_future: bool,
     #[command(flatten)]
-    guard: ConfirmArgs,
+    confirm: ConfirmArgs,
 }
 
 #[derive(Debug, Args)]
@@ -105,7 +106,7 @@ struct SetHighArgs {
     #[arg(long, value_name = "N")]
     slot: u64,
     #[command(flatten)]
-    guard: ConfirmArgs,
+    confirm: ConfirmArgs,
 }
 
 #[derive(Debug, Args)]
@@ -113,7 +114,7 @@ struct ClearHighArgs {
     #[command(flatten)]
     access: AccessArgs,
     #[command(flatten)]
-    guard: ConfirmArgs,
+    confirm: ConfirmArgs,
 }
 
 pub(super) async fn main(args: WatermarkArgs) -> CommandResult {
@@ -125,9 +126,9 @@ pub(super) async fn main(args: WatermarkArgs) -> CommandResult {
                 epoch: args.epoch.to_string(),
                 slot: args.slot.to_string(),
             };
-            change_high(&args.access, &args.guard, Some(&to)).await
+            change_high(&args.access, &args.confirm, Some(&to)).await
         }
-        WatermarkCommand::ClearHigh(args) => change_high(&args.access, &args.guard, None).await,
+        WatermarkCommand::ClearHigh(args) => change_high(&args.access, &args.confirm, None).await,
     }
 }
 
@@ -142,14 +143,14 @@ async fn show(args: &ShowArgs) -> CommandResult {
 }
 
 fn print_marks(watermarks: &Watermarks) {
-    let row = |line: &ValidatorWatermarks| {
-        let [slot, source, target] = cells(&line.marks);
+    let row = |validator: &ValidatorWatermarks| {
+        let [slot, source, target] = cells(&validator.marks);
         vec![
-            line.pubkey.clone(),
+            validator.pubkey.clone(),
             slot,
             source,
             target,
-            if line.held { "yes" } else { "no" }.to_owned(),
+            if validator.held { "yes" } else { "no" }.to_owned(),
         ]
     };
     output::print_table(
@@ -164,13 +165,14 @@ fn print_marks(watermarks: &Watermarks) {
     ));
 }
 
-/// One line for each cause of a floor that is part of these watermarks.
+/// One note for each cause of a floor in these watermarks, with the number of validators affected
+/// and the last time that such a floor was set.
 fn floor_notes(watermarks: &Watermarks) -> impl Iterator<Item = String> {
     let mut by_cause: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
     for floor in watermarks
         .data
         .iter()
-        .filter_map(|line| line.floor.as_ref())
+        .filter_map(|validator| validator.floor.as_ref())
     {
         let (count, latest) = by_cause.entry(&floor.cause).or_default();
         *count += 1;
@@ -183,7 +185,7 @@ fn floor_notes(watermarks: &Watermarks) -> impl Iterator<Item = String> {
 }
 
 /// A note that the watermarks include a floor, and so may be higher than what was actually signed.
-/// `when` is the phrase that follows "set" in the message.
+/// `when` says when the floor was set, for example "after a restore".
 pub(crate) fn floor_note(validators: usize, when: &str) -> String {
     format!(
         "note: for {validators} validators this includes a floor, set {when}; in an export it counts as signed"
@@ -198,6 +200,7 @@ pub(crate) async fn report_floors(client: &ClusterClient, selection: &KeySelecti
     }
 }
 
+/// Slot, source epoch and target epoch as table cells.
 fn cells(marks: &Marks) -> [String; 3] {
     [&marks.slot, &marks.source_epoch, &marks.target_epoch].map(|mark| output::cell(mark.as_ref()))
 }
@@ -210,7 +213,7 @@ fn high_text(high: Option<&HighMark>) -> String {
 }
 
 async fn raise(args: &RaiseArgs) -> CommandResult {
-    if args.all == args.keys.given() {
+    if !args.all && !args.keys.given() {
         return Err(usage(
             "no validators specified: use --pubkey, --pubkey-file, or --all",
         ));
@@ -225,36 +228,12 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
         target_epoch: text(args.target),
     };
 
-    let plan = records::raise(&client, &to, &selection, true, args.allow_future).await?;
-    let rising = plan
-        .data
-        .iter()
-        .filter(|line| line.status == "raised")
-        .count();
-
-    let result = if args.guard.dry_run {
-        plan
-    } else {
-        if rising > 0 {
-            let [slot, source, target] = cells(&to);
-            let future_warning = plan.data.iter().find_map(|line| {
-                line.message
-                    .find("warning: ")
-                    .and_then(|at| line.message.get(at..))
-            });
-            if let Some(warning) = future_warning {
-                output::complain(warning);
-            }
-
-            let question = format!(
-                "{rising} of {} validators would never again sign a block at or below slot {slot}, nor an attestation \
-                 below source epoch {source}, nor one at or below target epoch {target}.",
-                plan.data.len()
-            );
-            confirmed(args.guard.yes, &question)?;
-        }
-        records::raise(&client, &to, &selection, false, args.allow_future).await?
-    };
+    // A dry run first, to tell the operator how many validators are affected.
+    let mut result = records::raise(&client, &to, &selection, true, args.allow_future).await?;
+    if !args.confirm.dry_run {
+        confirm_raise(&result, &to, args.confirm.yes)?;
+        result = records::raise(&client, &to, &selection, false, args.allow_future).await?;
+    }
 
     if !args.access.printed_json(&result) {
         print_raised(&result);
@@ -262,17 +241,49 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
     Ok(exit_code(&result))
 }
 
+/// Asks the operator to confirm `plan`, the result of a dry run, unless it raises nothing.
+fn confirm_raise(plan: &Raised, to: &Marks, yes: bool) -> CommandResult<()> {
+    let affected = plan
+        .data
+        .iter()
+        .filter(|validator| validator.status == "raised")
+        .count();
+    if affected == 0 {
+        return Ok(());
+    }
+
+    // The node appends a warning to a validator's message if the values lie in the future.
+    let future_warning = plan.data.iter().find_map(|validator| {
+        let start = validator.message.find("warning: ")?;
+        validator.message.get(start..)
+    });
+    if let Some(warning) = future_warning {
+        output::complain(warning);
+    }
+
+    let [slot, source, target] = cells(to);
+    let question = format!(
+        "{affected} of {} validators would never again sign a block at or below slot {slot}, nor an attestation \
+         below source epoch {source}, nor one at or below target epoch {target}.",
+        plan.data.len()
+    );
+    confirmed(yes, &question)
+}
+
 fn print_raised(result: &Raised) {
-    let row = |line: &RaisedValidator| {
-        let mut row = vec![line.pubkey.clone(), line.status.clone()];
-        for (before, after) in cells(&line.before).into_iter().zip(cells(&line.after)) {
+    let row = |validator: &RaisedValidator| {
+        let mut row = vec![validator.pubkey.clone(), validator.status.clone()];
+        for (before, after) in cells(&validator.before)
+            .into_iter()
+            .zip(cells(&validator.after))
+        {
             row.push(if before == after {
                 after
             } else {
                 format!("{before}->{after}")
             });
         }
-        row.push(line.message.clone());
+        row.push(validator.message.clone());
         row
     };
 
@@ -289,34 +300,35 @@ fn exit_code(result: &Raised) -> Exit {
     let failed = result
         .data
         .iter()
-        .filter(|line| line.status == "error")
+        .filter(|validator| validator.status == "error")
         .count();
     Exit::from_failures(failed, result.data.len())
 }
 
+/// Sets the high watermark to `to`, or clears it if `to` is `None`.
 async fn change_high(
     access: &AccessArgs,
-    guard: &ConfirmArgs,
+    confirm: &ConfirmArgs,
     to: Option<&HighMark>,
 ) -> CommandResult {
     let client = access.admin()?;
     // A dry run first, so that nobody is asked to confirm what would be refused.
     let mut change: HighWatermarkChanged = records::set_high(&client, to, true).await?;
 
-    if !guard.dry_run {
+    if !confirm.dry_run {
         let before = high_text(change.before.as_ref());
         let question = match to {
             Some(to) => {
                 format!(
-                    "No validator would sign anything at or above {} (now: {before}).",
+                    "No validator would sign anything at or above {} (current high watermark: {before}).",
                     high_text(Some(to))
                 )
             }
             None => format!(
-                "Every validator would sign again beyond the high watermark (now: {before})."
+                "The high watermark ({before}) would no longer stop any validator from signing."
             ),
         };
-        confirmed(guard.yes, &question)?;
+        confirmed(confirm.yes, &question)?;
         change = records::set_high(&client, to, false).await?;
     }
 

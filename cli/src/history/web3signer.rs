@@ -27,14 +27,15 @@ use consigner_storage::web3signer::{
     self, PasswordSource, ServerProof, SignerRecords, Web3SignerDb,
 };
 use serde_json::json;
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 /// A database whose newest record is older than this many epochs (five hours on mainnet) may be a
 /// stale copy.
-const AGE_MAX: u64 = 50;
+const AGE_EPOCHS_MAX: u64 = 50;
 
-/// Where the database is.
+/// The flags that name Web3Signer's database and say how to connect to it.
 #[derive(Debug, Args)]
 pub(crate) struct DbArgs {
     /// Web3Signer's database (Postgres, schema version 12)
@@ -100,6 +101,7 @@ impl DbArgs {
             }
         };
 
+        // Refuse secrets that other users can read.
         for secret in self.db_password_file.iter().chain(&self.db_key) {
             files::open_private(secret)?;
         }
@@ -117,10 +119,11 @@ impl DbArgs {
     }
 }
 
+/// Imports the database. `adoption_requested` is the flag `--high-watermark`.
 pub(super) async fn main(
     access: &AccessArgs,
     args: &DbArgs,
-    high_watermark: bool,
+    adoption_requested: bool,
     client: &ClusterClient,
 ) -> CommandResult {
     let records = web3signer::read(&args.database()?).await?;
@@ -131,19 +134,20 @@ pub(super) async fn main(
 
     let report = import(client, &records).await?;
     let high = match records.high_watermark {
-        Some(source) => Some(adopt_high_watermark(client, source, high_watermark).await),
+        Some(limit) => Some(adopt_high_watermark(client, limit, adoption_requested).await),
         None => None,
     };
 
-    print_all(access, &report, high.as_ref(), &warnings);
+    print_result(access, &report, high.as_ref(), &warnings);
     Ok(match (exit_code(&report), &high) {
         (Exit::Done, Some(Err(_))) => Exit::Partly,
         (exit, _) => exit,
     })
 }
 
+/// Signs that the database lacks signatures, or that its keys still sign elsewhere.
 fn warnings(records: &SignerRecords) -> Vec<String> {
-    let mut warnings = database_warnings(records, AGE_MAX);
+    let mut warnings = database_warnings(records, AGE_EPOCHS_MAX);
     if records.other_sessions > 0 {
         warnings.push(format!(
             "{} other sessions are connected to this database: if one is Web3Signer, stop it and import again",
@@ -158,7 +162,7 @@ fn warnings(records: &SignerRecords) -> Vec<String> {
     let disabled: Vec<PublicKey> = disabled.map(|validator| validator.public_key).collect();
     if !disabled.is_empty() {
         warnings.push(format!(
-            "{} are disabled in this database: their keys may have moved away, and sign elsewhere",
+            "{} are disabled in this database: their keys may have been moved to another signer that still uses them",
             validators(&disabled)
         ));
     }
@@ -196,8 +200,8 @@ pub(crate) fn database_warnings(records: &SignerRecords, epochs_max: u64) -> Vec
     warnings
 }
 
-/// The age in epochs of the newest attestation of any validator; `None` without an attestation or a
-/// clock.
+/// The age in epochs of the newest attestation of any validator; `None` if there is no attestation,
+/// or if the chain's genesis time is unknown.
 fn epochs_behind(records: &SignerRecords, now_s: u64) -> Option<u64> {
     let network = Network::by_root(&records.genesis_validators_root?)?;
     let votes = records
@@ -214,13 +218,15 @@ fn epochs_behind(records: &SignerRecords, now_s: u64) -> Option<u64> {
     Some(current.saturating_sub(newest))
 }
 
-/// The number of validators, with the first few keys.
+/// Describes validators for a message: their number and the first few keys.
 pub(crate) fn validators(keys: &[PublicKey]) -> String {
     format!("{} validators ({})", keys.len(), first_few(keys))
 }
 
-/// Uses the same call as a file import, so that authorization, audit and the chain check are the
-/// same.
+/// Imports the histories, and returns a result for each validator in the database.
+///
+/// Uses the same API call as a file import, so that authorization, auditing and the check of the
+/// genesis validators root are the same.
 async fn import(client: &ClusterClient, records: &SignerRecords) -> Result<Data<ImportedHistory>> {
     let mut report = match &records.genesis_validators_root {
         Some(root) => {
@@ -234,20 +240,15 @@ async fn import(client: &ClusterClient, records: &SignerRecords) -> Result<Data<
         None => Data::default(),
     };
 
-    let line = |pubkey: String, status: &str, message: &str| ImportedHistory {
-        pubkey,
-        status: status.to_owned(),
-        message: message.to_owned(),
-        ..ImportedHistory::default()
-    };
-
-    let record_counts: std::collections::HashMap<String, (i64, i64)> = records
+    // The node saw only each validator's maxima, so report the database's record counts instead.
+    // Errors and warnings about two signers are kept.
+    let record_counts: HashMap<String, (i64, i64)> = records
         .validators
         .iter()
-        .map(|known| {
+        .map(|validator| {
             (
-                known.public_key.to_string(),
-                (known.blocks, known.attestations),
+                validator.public_key.to_string(),
+                (validator.blocks, validator.attestations),
             )
         })
         .collect();
@@ -264,51 +265,56 @@ async fn import(client: &ClusterClient, records: &SignerRecords) -> Result<Data<
             format!("blocks {blocks}, attestations {attestations}, and low watermarks");
     }
 
-    let empty = records
-        .validators
-        .iter()
-        .filter(|validator| validator.history.is_none());
-    report
-        .data
-        .extend(empty.map(|empty| line(empty.public_key.to_string(), "unchanged", "no records")));
-    report.data.extend(
-        records
-            .unreadable
-            .iter()
-            .map(|reason| line("-".to_owned(), "error", reason)),
-    );
+    for validator in &records.validators {
+        if validator.history.is_none() {
+            let pubkey = validator.public_key.to_string();
+            report
+                .data
+                .push(not_imported(&pubkey, "unchanged", "no records"));
+        }
+    }
+    for reason in &records.unreadable {
+        report.data.push(not_imported("-", "error", reason));
+    }
 
     Ok(report)
+}
+
+/// The result for a validator that was not sent to the cluster.
+fn not_imported(pubkey: &str, status: &str, message: &str) -> ImportedHistory {
+    ImportedHistory {
+        pubkey: pubkey.to_owned(),
+        status: status.to_owned(),
+        message: message.to_owned(),
+        ..ImportedHistory::default()
+    }
 }
 
 /// Adopts Web3Signer's high watermark. For epoch and slot separately, the lower of Web3Signer's and
 /// the cluster's value is used.
 async fn adopt_high_watermark(
     client: &ClusterClient,
-    source: HighWatermark,
-    is_requested: bool,
+    mut limit: HighWatermark,
+    adoption_requested: bool,
 ) -> Result<HighMark> {
     let watermarks = records::watermarks(client, &KeySelection::All).await?;
     let current = watermarks.high_watermark;
 
-    let number = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
-    let lower = |current: Option<&String>, source: u64| {
-        current
-            .map_or(source, |current| number(current).min(source))
-            .to_string()
-    };
-    let epoch = lower(current.as_ref().map(|current| &current.epoch), source.epoch);
+    if let Some(current) = &current {
+        limit.epoch = limit.epoch.min(current.epoch.parse().unwrap_or(u64::MAX));
+        limit.slot = limit.slot.min(current.slot.parse().unwrap_or(u64::MAX));
+    }
     let wanted = HighMark {
-        epoch,
-        slot: lower(current.as_ref().map(|current| &current.slot), source.slot),
+        epoch: limit.epoch.to_string(),
+        slot: limit.slot.to_string(),
     };
 
     if current.as_ref() == Some(&wanted) {
         return Ok(wanted);
     }
-    if !is_requested && watermarks.data.iter().any(|line| line.held) {
+    if !adoption_requested && watermarks.data.iter().any(|validator| validator.held) {
         bail!(
-            "the cluster holds keys, and would stop signing with them at epoch {} and slot {}; if that is wanted, \
+            "the cluster holds keys, and would stop signing with them at epoch {} and slot {}; to adopt it anyway, \
              repeat the command with --high-watermark",
             wanted.epoch,
             wanted.slot
@@ -319,7 +325,7 @@ async fn adopt_high_watermark(
     Ok(wanted)
 }
 
-fn print_all(
+fn print_result(
     access: &AccessArgs,
     report: &Data<ImportedHistory>,
     high: Option<&Result<HighMark>>,
@@ -331,8 +337,8 @@ fn print_all(
         None => serde_json::Value::Null,
     };
 
-    let all = json!({"data": report.data, "high_watermark": high_json, "warnings": warnings});
-    if access.printed_json(&all) {
+    let result = json!({"data": report.data, "high_watermark": high_json, "warnings": warnings});
+    if access.printed_json(&result) {
         return;
     }
 
@@ -344,9 +350,9 @@ fn print_all(
                 limit.epoch, limit.slot
             ));
         }
-        Some(Err(error)) => {
-            output::complain(&format!("the high watermark was not taken over: {error}"))
-        }
+        Some(Err(error)) => output::complain(&format!(
+            "Web3Signer's high watermark was not adopted: {error}"
+        )),
         None => {}
     }
 }
