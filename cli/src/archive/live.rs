@@ -77,12 +77,12 @@ impl Live {
     }
 
     /// Compares the cluster's watermarks with `archived`, the maxima of the rows up to log index
-    /// `after`. `is_whole` says whether those rows start with the cluster's first row.
+    /// `after`. `starts_at_first_row` says whether those rows start with the cluster's first row.
     pub(super) async fn compare(
         &self,
         mut archived: Maxima,
         after: u64,
-        is_whole: bool,
+        starts_at_first_row: bool,
     ) -> Result<Comparison> {
         let mut comparison = Comparison {
             mark: self.mark.map(|mark| mark.index),
@@ -97,7 +97,7 @@ impl Live {
             .take(LISTED_MAX)
             .collect();
 
-        if !is_whole {
+        if !starts_at_first_row {
             comparison.notes.push(
                 "the archive lacks the cluster's earliest rows, so missing signatures were not \
                  checked for"

@@ -102,6 +102,7 @@ pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
     })
 }
 
+/// The faults as text, with a last item that counts the `more` that were left out.
 fn listed(faults: &[impl ToString], more: u64) -> Vec<String> {
     faults
         .iter()
@@ -280,7 +281,7 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Clu
         ..ClusterReport::default()
     };
 
-    let mut more_faults = summary.faults;
+    let mut read_faults = summary.faults;
     if let Some(report) = &report {
         result.chain = Some(report.mark.chain.to_string());
         result.faults = listed(&report.damaged, report.more_faults);
@@ -296,7 +297,7 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Clu
                 .iter()
                 .any(|damaged| fault.contains(&damaged.name))
         };
-        more_faults.retain(|fault| !result.faults.contains(fault) && !names_damaged_file(fault));
+        read_faults.retain(|fault| !result.faults.contains(fault) && !names_damaged_file(fault));
 
         if report.floor > 0 {
             let floor = report.floor;
@@ -305,11 +306,14 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Clu
             ));
         }
     }
-    result.faults.extend(more_faults);
+    result.faults.extend(read_faults);
 
     if let Some(live) = live {
-        let is_whole = report.is_none_or(|report| report.base.is_none());
-        result.live = Some(live.compare(maxima, summary.last, is_whole).await?);
+        let starts_at_first_row = report.is_none_or(|report| report.base.is_none());
+        result.live = Some(
+            live.compare(maxima, summary.last, starts_at_first_row)
+                .await?,
+        );
     }
 
     Ok(result)

@@ -19,8 +19,8 @@ const EXAMPLES: &str = "Examples:
   consigner history import --dir cluster --web3signer-db postgres://signer@db.example:5432/web3signer \\
       --db-ca ca.pem --db-cert signer.pem --db-key signer-key.pem --db-password-file password
 
-Stop the old signer first: what it signs after it was read is not known here. `consigner keys take-over` moves
-validators out of a Web3Signer that goes on running.
+Stop the old signer first: the cluster will not know what it signs after its history was read.
+`consigner keys take-over` moves validators out of a Web3Signer that keeps running.
 
 Exit codes: 0 all validators merged, 1 nothing merged, 2 usage, 3 done in part (each item reported), no record found,
 or two signers ran with a key.";

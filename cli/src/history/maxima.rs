@@ -1,5 +1,5 @@
 //! The highest slot and epochs that each validator has signed, gathered from rows, histories and
-//! files.
+//! files. Also parses the numbers and files that nodes send as text.
 
 use consigner_api::wire::{File, ValidatorWatermarks};
 use consigner_base::error::{Context as _, Result};
@@ -16,7 +16,7 @@ const NAMES: [&str; 3] = ["slot", "source epoch", "target epoch"];
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Maxima {
-    of: BTreeMap<PublicKey, Marks>,
+    by_key: BTreeMap<PublicKey, Marks>,
     /// The floor that rules versions 2 to 4 merged into every history after a restore.
     floor: Marks,
 }
@@ -85,13 +85,13 @@ impl Maxima {
 
     /// The number of validators.
     pub(crate) fn len(&self) -> usize {
-        self.of.len()
+        self.by_key.len()
     }
 
     /// The maxima of one validator, including the floor.
     pub(crate) fn get(&self, key: &PublicKey) -> Marks {
-        let mut marks = self.of.get(key).copied().unwrap_or_default();
-        if self.of.contains_key(key) {
+        let mut marks = self.by_key.get(key).copied().unwrap_or_default();
+        if self.by_key.contains_key(key) {
             raise_marks(&mut marks, self.floor);
         }
         marks
@@ -107,40 +107,36 @@ impl Maxima {
 
     /// The maxima of each validator, including the floor.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (PublicKey, Marks)> + '_ {
-        self.of.keys().map(|key| (*key, self.get(key)))
+        self.by_key.keys().map(|key| (*key, self.get(key)))
     }
 
     /// Describes each slot or epoch that is higher in `self` than in `other`. In each description,
-    /// the text `lacking` separates the two values.
+    /// `separator` stands between the two values.
     pub(crate) fn beyond<'a>(
         &'a self,
         other: &'a Self,
-        lacking: &'a str,
+        separator: &'a str,
     ) -> impl Iterator<Item = String> + 'a {
         self.iter().flat_map(move |(key, marks)| {
             let other_marks = other.get(&key);
-            let columns = NAMES.into_iter().zip(
-                marks
-                    .into_iter()
-                    .zip(other_marks.into_iter().zip(other.floor)),
-            );
-            let beyond = columns
-                .filter(|(_, (own, (other_marks, floor)))| *own > (*other_marks).max(*floor));
-            beyond.map(move |(name, (own, (other_marks, _)))| {
-                let text = |number: Option<u64>| {
-                    number.map_or_else(|| "none".to_owned(), |number| number.to_string())
-                };
+            // `get` omits the floor for a validator that `other` does not know.
+            let columns = (0..NAMES.len()).filter(move |&column| {
+                marks[column] > other_marks[column].max(other.floor[column])
+            });
+
+            columns.map(move |column| {
+                let [own_value, other_value] = [marks[column], other_marks[column]]
+                    .map(|mark| mark.map_or_else(|| "none".to_owned(), |mark| mark.to_string()));
                 format!(
-                    "{key}: {name} {} {lacking} {}",
-                    text(own),
-                    text(other_marks)
+                    "{key}: {} {own_value} {separator} {other_value}",
+                    NAMES[column]
                 )
             })
         })
     }
 
     pub(crate) fn raise(&mut self, key: PublicKey, marks: Marks) {
-        raise_marks(self.of.entry(key).or_default(), marks);
+        raise_marks(self.by_key.entry(key).or_default(), marks);
     }
 }
 
