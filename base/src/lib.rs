@@ -1,8 +1,9 @@
-//! Utilities shared by all crates: reading user-supplied files, connecting by name, time, retries,
-//! errors, output and spans.
+//! Utilities shared by all crates: reading user-supplied files, writing files durably, connecting
+//! by name, time, retries, errors, output and spans.
 
 pub mod backoff;
 pub mod dial;
+pub mod durable;
 pub mod error;
 pub mod file;
 pub mod format;

@@ -6,6 +6,7 @@ mod source_flags;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
+use consigner_base::durable;
 use consigner_base::error::Context as _;
 use consigner_keys::LocalSealer;
 use consigner_net::HostAllowlist;
@@ -14,7 +15,6 @@ use consigner_node::config::keys::{self, KEYS};
 use consigner_node::config::tree::Tree;
 use consigner_node::config::web3signer::{self, Converted};
 use consigner_node::config::{self, Origin, Settings, values};
-use consigner_node::files;
 use consigner_node::serve::preflight;
 use consigner_node::user::User;
 use source_flags::source_flags;
@@ -420,7 +420,7 @@ impl Node {
         std::fs::create_dir_all(dir).with_context(write_failed(dir))?;
         let certs = dir.join(CERTS);
         if !certs.exists() {
-            let temporary = dir.join(format!("{CERTS}.{}.tmp", std::process::id()));
+            let temporary = durable::temporary_path(&certs)?;
             let mut hosts = self.settings.texts("api.host-allowlist");
             hosts
                 .retain(|host| !["*", "all", "none"].contains(&host.to_ascii_lowercase().as_str()));
@@ -440,14 +440,14 @@ impl Node {
         }
 
         if !master_key.exists() {
-            let temporary = dir.join(format!("{MASTER_KEY}.{}.tmp", std::process::id()));
+            let temporary = durable::temporary_path(&master_key)?;
             LocalSealer::create_key_file(&temporary).with_context(write_failed(&master_key))?;
             // Unlike a rename, a hard link fails rather than replace a master key that has appeared
             // meanwhile.
             let placed =
                 std::fs::hard_link(&temporary, &master_key).and(std::fs::remove_file(&temporary));
             placed
-                .and_then(|()| std::fs::File::open(dir)?.sync_all())
+                .and_then(|()| durable::sync_parent(&master_key))
                 .with_context(write_failed(&master_key))?;
         }
 
@@ -460,7 +460,7 @@ impl Node {
             (dir.join(CONFIG), text),
         ] {
             if !file.exists() {
-                files::replace(&file, content.as_bytes(), files::PUBLIC)
+                durable::replace(&file, content.as_bytes(), durable::PUBLIC)
                     .with_context(write_failed(&file))?;
             }
         }

@@ -1,9 +1,9 @@
 //! `DIR/cluster.json`, which describes the cluster that `consigner dev` runs. Its format is stable.
 
 use consigner_api::client::{CallError, ClusterClient};
+use consigner_base::durable;
 use consigner_base::error::{Context as _, Error};
 use consigner_net::ClientTls;
-use consigner_node::files;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
@@ -62,7 +62,7 @@ impl Deployment {
         let path = dir.join(FILE_NAME);
         let mut sorted = self.clone();
         sorted.nodes.sort_by_key(|node| node.id);
-        files::replace(&path, &serde_json::to_vec_pretty(&sorted)?, files::PUBLIC)
+        durable::replace(&path, &serde_json::to_vec_pretty(&sorted)?, durable::PUBLIC)
             .with_context(|| format!("{} cannot be written", path.display()))
     }
 

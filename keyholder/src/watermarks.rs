@@ -8,6 +8,7 @@
 
 use crate::overtaken::{RecentSteps, Step};
 use consigner_base::bail;
+use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
 use consigner_rules::slashing::History;
 use consigner_rules::{PublicKey, SignPermit, Signable, Violation, codec};
@@ -105,12 +106,7 @@ impl Watermarks {
 
         // The previous keyholder may have been killed between a write and its sync.
         file.sync_all()?;
-        File::open(
-            path.parent()
-                .filter(|parent| !parent.as_os_str().is_empty())
-                .unwrap_or(Path::new(".")),
-        )?
-        .sync_all()?;
+        durable::sync_parent(path)?;
 
         Ok(Self {
             file: Some(Arc::new(file)),

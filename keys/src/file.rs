@@ -1,8 +1,9 @@
 //! Opens and creates files with secrets.
 
+use consigner_base::durable::{self, Mode};
 use rustix::fs::OFlags;
-use std::fs::{self, File, Metadata, OpenOptions};
-use std::io::{self, Write as _};
+use std::fs::{File, Metadata, OpenOptions};
+use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
@@ -19,23 +20,5 @@ pub(crate) fn open(path: &Path) -> io::Result<(File, Metadata)> {
 
 /// Durably writes a new file of mode 600. It never overwrites, and removes a partial file.
 pub(crate) fn create_private(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
-
-    let parent = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
-    let written = file
-        .write_all(content)
-        .and_then(|()| file.sync_all())
-        .and_then(|()| File::open(parent)?.sync_all());
-
-    if written.is_err() {
-        let _ = fs::remove_file(path);
-    }
-    written
+    durable::create(path, content, Mode::Masked(0o600))
 }

@@ -1,7 +1,7 @@
 //! Issues certificates: for `consigner init`, for a development cluster, and for the first node of
 //! a migration from Web3Signer.
 
-use crate::files;
+use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, pem, time};
 use consigner_net::tls::CertificateInfo;
@@ -460,10 +460,10 @@ impl CertificateDir {
     /// The certificate is written last, so that a crash in between leaves no mismatched pair.
     fn save(&self, stem: &str, key: &str, certificate: &str) -> Result<()> {
         for (path, pem, mode) in [
-            (self.key(stem), key, files::SECRET),
-            (self.cert(stem), certificate, files::PUBLIC),
+            (self.key(stem), key, durable::SECRET),
+            (self.cert(stem), certificate, durable::PUBLIC),
         ] {
-            files::replace(&path, pem.as_bytes(), mode)
+            durable::replace(&path, pem.as_bytes(), mode)
                 .with_context(|| format!("{} cannot be written", path.display()))?;
         }
         Ok(())

@@ -1,18 +1,12 @@
-//! Writes small files atomically, and opens files that only their owner may access.
+//! Opens files that only their owner may access.
 
 use consigner_keys::FileUser;
 use consigner_keys::source::{LoosePermissions, Warning};
 use rustix::fs::OFlags;
-use std::fs::{File, Metadata, OpenOptions, Permissions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::fs::{File, Metadata, OpenOptions};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-
-/// Mode of files that anybody may read.
-pub const PUBLIC: u32 = 0o644;
-
-/// Mode of keys.
-pub const SECRET: u32 = 0o600;
 
 /// Any of these bits would let somebody other than the owner read or change the file.
 pub const FOREIGN_MODE_BITS: u32 = 0o077;
@@ -96,62 +90,4 @@ fn open(path: &Path) -> Result<(File, Metadata), PrivateFileError> {
     }
 
     Ok((file, metadata))
-}
-
-/// Replaces a file atomically: writes and syncs a temporary file, renames it, then syncs the
-/// directory.
-pub fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let mut name = path
-        .file_name()
-        .ok_or(io::ErrorKind::InvalidInput)?
-        .to_owned();
-    name.push(format!(".{}.tmp", std::process::id()));
-    let temporary = path.with_file_name(name);
-
-    let written =
-        write_new(&temporary, content, mode).and_then(|()| std::fs::rename(&temporary, path));
-    if written.is_err() {
-        let _gone_or_never_there = std::fs::remove_file(&temporary);
-    }
-    written?;
-
-    sync_directory(path)
-}
-
-/// Writes a file that must not exist yet.
-pub fn create(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    write(
-        OpenOptions::new().write(true).create_new(true),
-        path,
-        content,
-        mode,
-    )?;
-    sync_directory(path)
-}
-
-fn write_new(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    write(
-        OpenOptions::new().write(true).create(true).truncate(true),
-        path,
-        content,
-        mode,
-    )
-}
-
-fn write(options: &mut OpenOptions, path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let mut file = options.mode(mode).open(path)?;
-    // Set the mode explicitly, because `open` does not change the mode of a file that already
-    // exists.
-    file.set_permissions(Permissions::from_mode(mode))?;
-    file.write_all(content)?;
-    file.sync_all()
-}
-
-/// Makes the name of a file that was created or renamed survive a power cut.
-pub fn sync_directory(path: &Path) -> io::Result<()> {
-    let parent = match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
-        _ => PathBuf::from("."),
-    };
-    File::open(parent)?.sync_all()
 }

@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use consigner_api::client::{ClusterClient, LONG_TIMEOUT};
 use consigner_api::wire::path;
 use consigner_base::bail;
+use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::{format_ms, now_ms};
 use consigner_keys::backup::{BackupPassphrase, decrypt, encrypt};
@@ -142,15 +143,8 @@ async fn write_backup(
     };
     let ciphertext = encrypted.with_context(|| to.display().to_string())?;
 
-    let write_result = files::create(to, &ciphertext, files::SECRET);
-    if write_result
-        .as_ref()
-        .is_err_and(|error| error.kind() != std::io::ErrorKind::AlreadyExists)
-    {
-        // A partial file would be mistaken for a backup.
-        let _best_effort = std::fs::remove_file(to);
-    }
-    write_result.with_context(|| format!("{} cannot be written", to.display()))?;
+    durable::create(to, &ciphertext, durable::SECRET)
+        .with_context(|| format!("{} cannot be written", to.display()))?;
 
     if read_file(to)? != ciphertext {
         bail!(

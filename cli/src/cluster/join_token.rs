@@ -10,8 +10,8 @@ use consigner_api::client::{CallError, ClusterClient};
 use consigner_api::wire::{
     CreateJoinToken, Data, JoinTokenEntry, NewJoinToken, RevokeToken, TokenRevoked, path,
 };
+use consigner_base::durable;
 use consigner_base::time::format_ms;
-use consigner_node::files;
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -100,7 +100,8 @@ async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> Comm
         return Ok(Exit::Done);
     };
 
-    if let Err(error) = files::create(file, format!("{}\n", token.0).as_bytes(), files::SECRET) {
+    if let Err(error) = durable::create(file, format!("{}\n", token.0).as_bytes(), durable::SECRET)
+    {
         output::complain(&format!("{}: {error}", file.display()));
         // The secret could not be saved, so the token is useless; revoke it.
         revoke(client, id).await?;

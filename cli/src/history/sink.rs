@@ -1,11 +1,11 @@
 //! Streams an interchange file of any size. The file appears under its name only once it is
 //! complete.
 
+use consigner_base::durable::{Mode, Replacement};
 use serde::Serialize;
 use serde_json::Value;
-use std::fs::File;
 use std::io::{self, BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The context for errors of a [`Sink`].
 pub(super) const CANNOT_WRITE: &str = "the file cannot be written";
@@ -13,50 +13,19 @@ pub(super) const CANNOT_WRITE: &str = "the file cannot be written";
 /// Writes an interchange file to a path or to stdout.
 pub(super) struct Sink {
     out: Box<dyn Write>,
-    file: Option<PartialFile>,
+    file: Option<Replacement>,
     validators: u64,
-}
-
-/// The temporary file being written; deleted on drop unless it was renamed into place.
-struct PartialFile {
-    path: PathBuf,
-    temporary: PathBuf,
-    handle: File,
-    done: bool,
-}
-
-impl Drop for PartialFile {
-    fn drop(&mut self) {
-        if !self.done {
-            let _gone_or_never_there = std::fs::remove_file(&self.temporary);
-        }
-    }
 }
 
 impl Sink {
     /// Starts writing to `path`, or to stdout if it is `None`.
     pub(super) fn new(path: Option<&Path>, metadata: &Value) -> io::Result<Self> {
-        let (mut out, file): (Box<dyn Write>, _) = match path {
-            None => (Box::new(BufWriter::new(io::stdout())), None),
-            Some(path) => {
-                let mut name = path
-                    .file_name()
-                    .ok_or(io::ErrorKind::InvalidInput)?
-                    .to_owned();
-                name.push(format!(".{}.tmp", std::process::id()));
-                let temporary = path.with_file_name(name);
-                let handle = File::create(&temporary)?;
-                let out = Box::new(BufWriter::new(handle.try_clone()?));
-                (
-                    out,
-                    Some(PartialFile {
-                        path: path.to_owned(),
-                        temporary,
-                        handle,
-                        done: false,
-                    }),
-                )
-            }
+        let file = path
+            .map(|path| Replacement::begin(path, Mode::Masked(0o666)))
+            .transpose()?;
+        let mut out: Box<dyn Write> = match &file {
+            Some(replacement) => Box::new(BufWriter::new(replacement.file().try_clone()?)),
+            None => Box::new(BufWriter::new(io::stdout())),
         };
 
         write!(out, "{{\n  \"metadata\": {metadata},\n  \"data\": [")?;
@@ -83,15 +52,7 @@ impl Sink {
     pub(super) fn finish(mut self) -> io::Result<()> {
         self.out.write_all(b"\n  ]\n}\n")?;
         self.out.flush()?;
-
-        let Some(partial) = &mut self.file else {
-            return Ok(());
-        };
-
-        partial.handle.sync_all()?;
-        std::fs::rename(&partial.temporary, &partial.path)?;
-        partial.done = true;
-        consigner_node::files::sync_directory(&partial.path)
+        self.file.map_or(Ok(()), Replacement::commit)
     }
 }
 

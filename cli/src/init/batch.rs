@@ -1,9 +1,9 @@
 //! The files that one command writes. They are collected in memory first, so that invalid input
 //! leaves no partial output on disk.
 
+use consigner_base::durable::{self, Mode};
 use consigner_base::error::{Context as _, Result};
 use consigner_node::config::FILE_BYTES_MAX;
-use consigner_node::files;
 use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::io;
@@ -17,7 +17,7 @@ const FOLDER_MODE: u32 = 0o700;
 struct Entry {
     path: PathBuf,
     content: Zeroizing<Vec<u8>>,
-    mode: u32,
+    mode: Mode,
 }
 
 pub(super) struct Batch {
@@ -92,13 +92,13 @@ impl Batch {
     }
 
     /// Adds a file that must not exist yet.
-    pub fn create(&mut self, file: &str, content: impl AsRef<[u8]>, mode: u32) {
+    pub fn create(&mut self, file: &str, content: impl AsRef<[u8]>, mode: Mode) {
         self.created.push(self.entry(file, content.as_ref(), mode));
     }
 
     /// Adds a file that may exist already. Callers must use this for a key only if the operator
     /// asked to replace that key.
-    pub fn replace(&mut self, file: &str, content: impl AsRef<[u8]>, mode: u32) {
+    pub fn replace(&mut self, file: &str, content: impl AsRef<[u8]>, mode: Mode) {
         let entry = self.entry(file, content.as_ref(), mode);
         for earlier in [&mut self.created, &mut self.replaced] {
             earlier.retain(|earlier| earlier.path != entry.path);
@@ -111,7 +111,7 @@ impl Batch {
         }
     }
 
-    fn entry(&self, file: &str, content: &[u8], mode: u32) -> Entry {
+    fn entry(&self, file: &str, content: &[u8], mode: Mode) -> Entry {
         Entry {
             path: self.path(file),
             content: Zeroizing::new(content.to_vec()),
@@ -145,7 +145,7 @@ impl Batch {
             mode,
         } in &self.replaced
         {
-            files::replace(path, content, *mode).with_context(|| write_failed(path))?;
+            durable::replace(path, content, *mode).with_context(|| write_failed(path))?;
         }
 
         Ok(())
@@ -204,13 +204,7 @@ fn create(
         created_paths.push(folder.to_owned());
     }
 
-    let result = files::create(path, content, *mode);
-    // A file that already existed is someone else's; a partly written one is ours to remove.
-    if !result
-        .as_ref()
-        .is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists)
-    {
-        created_paths.push(path.clone());
-    }
-    result
+    durable::create(path, content, *mode)?;
+    created_paths.push(path.clone());
+    Ok(())
 }

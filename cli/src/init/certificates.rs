@@ -4,10 +4,10 @@ use super::batch::Batch;
 use super::holder::{Bundle, Ca, Holder};
 use super::plan::Plan;
 use crate::output;
+use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, pem, time};
 use consigner_node::certs::{Authority, Key, Validity};
-use consigner_node::files::{PUBLIC, SECRET};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 

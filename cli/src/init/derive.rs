@@ -7,12 +7,12 @@ use super::steps::HAND_OUT_SCRIPT;
 use super::{hand_out, revoke, shared, texts};
 use crate::exit::{CommandResult, usage};
 use crate::output;
+use consigner_base::durable::{Mode, PUBLIC, SECRET};
 use consigner_base::error::{Context as _, Result};
-use consigner_node::files::{PUBLIC, SECRET};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-const SCRIPT_MODE: u32 = 0o755;
+const SCRIPT_MODE: Mode = Mode::Exact(0o755);
 
 /// Copies the files that are identical on all nodes into a new node's folder.
 pub(super) fn add_common_files(plan: &Plan, node: &Node, batch: &mut Batch) -> Result<()> {

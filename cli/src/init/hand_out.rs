@@ -5,8 +5,8 @@ use super::batch::{self, Batch};
 use super::plan::Plan;
 use super::steps::{HAND_OUT_SCRIPT, Steps};
 use crate::exit::{CommandResult, usage};
+use consigner_base::durable::PUBLIC;
 use consigner_base::error::Result;
-use consigner_node::files::PUBLIC;
 use std::path::Path;
 
 /// Marker file that names the last step whose files may not have reached the hosts. The script

@@ -18,11 +18,11 @@ use super::holder::{Ca, Holder};
 use super::plan::Plan;
 use super::revoke;
 use crate::exit::{CommandError, CommandResult, usage};
+use consigner_base::durable::{PUBLIC, sync_parent};
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time;
 use consigner_net::tls::{Side, verify_chain};
 use consigner_node::certs::{Authority, Usage};
-use consigner_node::files::{PUBLIC, sync_directory};
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -94,7 +94,7 @@ pub(super) fn switch(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
 
     // Sync the renames. Otherwise a power cut could bring the old CA back after the new CA's
     // certificates have been written.
-    let synced = sync_directory(&dir.join(ca.cert_file()));
+    let synced = sync_parent(&dir.join(ca.cert_file()));
     Ok(synced.with_context(|| format!("{} cannot be written", dir.join("ca").display()))?)
 }
 

@@ -13,8 +13,8 @@ use super::{derive, hand_out, master_key, revoke, shared};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
+use consigner_base::durable::SECRET;
 use consigner_base::error::Result;
-use consigner_node::files::SECRET;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

@@ -8,11 +8,11 @@ use super::batch::Batch;
 use super::holder::{API_CRL, Ca, Holder, PEER_CRL};
 use super::plan::Plan;
 use crate::exit::{CommandResult, usage};
+use consigner_base::durable::PUBLIC;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{pem, time};
 use consigner_net::tls::CertificateInfo;
 use consigner_node::certs::{Authority, Key};
-use consigner_node::files::PUBLIC;
 use std::path::Path;
 
 /// Folders with one file for each certificate, in DER.

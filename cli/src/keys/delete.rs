@@ -8,8 +8,8 @@ use clap::Args;
 use consigner_api::client::keys;
 use consigner_api::client::records::KeySelection;
 use consigner_api::wire::{Deletion, KeyStatus};
+use consigner_base::durable;
 use consigner_base::error::Context as _;
-use consigner_node::files;
 use consigner_rules::PublicKey;
 use serde_json::json;
 use std::path::PathBuf;
@@ -59,14 +59,17 @@ pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
 
     // Written before any output, so that every key reported as deleted has its history on disk.
     if let Some(file) = &args.slashing_protection_out {
-        files::create(file, deletion.slashing_protection.as_bytes(), files::PUBLIC).with_context(
-            || {
-                format!(
-                    "the keys are deleted, but {} cannot be written; repeat the command",
-                    file.display()
-                )
-            },
-        )?;
+        durable::create(
+            file,
+            deletion.slashing_protection.as_bytes(),
+            durable::PUBLIC,
+        )
+        .with_context(|| {
+            format!(
+                "the keys are deleted, but {} cannot be written; repeat the command",
+                file.display()
+            )
+        })?;
     }
 
     print(args, &public_keys, &deletion);

@@ -10,9 +10,9 @@ use consigner_api::TOKEN_LIFE_MAX;
 use consigner_api::wire::{
     CreateToken, CurrentPolicy, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, path,
 };
+use consigner_base::durable;
 use consigner_base::error::{Context as _, one_line};
 use consigner_base::time::{format_ms, now_ms};
-use consigner_node::files;
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -143,7 +143,7 @@ async fn create(args: &CreateArgs) -> CommandResult {
     } = node.post(path::TOKENS, &request).await?;
 
     if let Some(file) = &args.out {
-        files::create(file, format!("{}\n", token.0).as_bytes(), files::SECRET).with_context(
+        durable::create(file, format!("{}\n", token.0).as_bytes(), durable::SECRET).with_context(
             || {
                 format!(
                     "revoke token {id} and create a new one: {} cannot be written",

@@ -432,7 +432,12 @@ async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
     let plain = format!("127.0.0.1:{}", port + 11);
     let token = files.path().join("token");
     let overlay = files.path().join("overlay.yaml");
-    consigner_node::files::create(&token, b"0123456789abcdef0123456789abcdef\n", 0o600).unwrap();
+    consigner_base::durable::create(
+        &token,
+        b"0123456789abcdef0123456789abcdef\n",
+        consigner_base::durable::SECRET,
+    )
+    .unwrap();
     let settings = json!({
         "listen": own, "token-file": token, "tls": {"client-certificate": "optional"}, "rate": {"per-second": 1, "burst": 2},
     });

@@ -11,8 +11,8 @@ use consigner_api::client::{CallError, ClusterClient, admin};
 use consigner_api::wire::{
     CreateJoinToken, MemberIds, MembershipChange, NewJoinToken, NewMember, PromoteMembers, path,
 };
+use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
-use consigner_node::files;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -114,10 +114,10 @@ async fn add(
         Err(error) => return Ok(Err(error)),
     };
 
-    files::replace(
+    durable::replace(
         &layout.join_token(id),
         join_token.token.0.as_bytes(),
-        files::SECRET,
+        durable::SECRET,
     )
     .context("a join token cannot be written")?;
 

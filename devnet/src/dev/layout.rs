@@ -3,10 +3,10 @@
 use crate::deployment::{Deployment, NodeEntry};
 use crate::signing::Chain;
 use consigner_base::bail;
+use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
 use consigner_node::certs::CertificateDir;
 use consigner_node::config::NetworkConfig;
-use consigner_node::files;
 use consigner_node::serve::network;
 use consigner_rules::primitives::{ClusterId, Root};
 use serde::{Deserialize, Serialize};
@@ -130,7 +130,7 @@ impl Layout {
     /// Stores the plan.
     pub fn write_plan(&self, plan: &Plan) -> Result<()> {
         let path = self.dir.join(PLAN_FILE);
-        files::replace(&path, &serde_json::to_vec_pretty(plan)?, files::PUBLIC)
+        durable::replace(&path, &serde_json::to_vec_pretty(plan)?, durable::PUBLIC)
             .with_context(|| format!("{} cannot be written", path.display()))
     }
 

@@ -2,9 +2,9 @@
 
 use super::DevOptions;
 use super::layout::{JOIN_TOKEN_FILE, Layout, Plan, node_name};
+use consigner_base::durable;
 use consigner_node::certs::{ADMIN_NAME, CLIENT_NAME};
 use consigner_node::config::tree::Tree;
-use consigner_node::files;
 use std::path::Path;
 
 /// Header comment of the generated file.
@@ -25,10 +25,10 @@ pub fn write(
     let mut tree = tree(plan, options, id);
     tree.merge(overlay.clone());
     let text = serde_saphyr::to_string(&tree).map_err(std::io::Error::other)?;
-    files::replace(
+    durable::replace(
         &layout.config(id),
         format!("{HEAD}{text}").as_bytes(),
-        files::PUBLIC,
+        durable::PUBLIC,
     )?;
 
     link(&dir)

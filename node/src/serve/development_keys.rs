@@ -4,10 +4,11 @@
 //! after a restart.
 
 use crate::config::ImportConfig;
-use crate::files::{self, open_secret};
+use crate::files::open_secret;
 use consigner_api::{App, Deletions, ImportCandidate, ImportStatus, import_keys};
 use consigner_base::backoff::Backoff;
 use consigner_base::bail;
+use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::text::{self, Text};
 use consigner_keys::SecretKey;
@@ -54,7 +55,7 @@ pub(super) async fn import(config: &ImportConfig, app: &App, data_dir: &Path) ->
         tokio::time::sleep(backoff.next_pause()).await;
     }
 
-    let written = files::replace(&marker, fingerprint.as_bytes(), files::PUBLIC);
+    let written = durable::replace(&marker, fingerprint.as_bytes(), durable::PUBLIC);
     written.with_context(|| format!("{} cannot be used", marker.display()))
 }
 

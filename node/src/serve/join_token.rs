@@ -40,7 +40,7 @@ pub(super) fn read(file: &Path, reader: &FileUser) -> Result<[u8; 32], String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files;
+    use consigner_base::durable;
 
     #[test]
     fn what_lies_in_the_file_when_it_is_asked_for_counts() {
@@ -49,11 +49,16 @@ mod tests {
         let hash = reader(Some(file.clone()));
         assert_eq!(hash(), None, "not there yet");
 
-        files::create(&file, "\u{feff}cjt_0011_2233\r\n".as_bytes(), files::SECRET).unwrap();
+        durable::create(
+            &file,
+            "\u{feff}cjt_0011_2233\r\n".as_bytes(),
+            durable::SECRET,
+        )
+        .unwrap();
         assert_eq!(hash(), Some(join_token_hash("cjt_0011_2233")));
 
         std::fs::remove_file(&file).unwrap();
-        files::create(&file, b"cjt_0011_2233", files::PUBLIC).unwrap();
+        durable::create(&file, b"cjt_0011_2233", durable::PUBLIC).unwrap();
         assert_eq!(hash(), None, "open to others");
         assert_eq!(reader(None)(), None);
     }

@@ -1,6 +1,6 @@
 //! The file that holds the process id while the node runs.
 
-use crate::files;
+use consigner_base::durable;
 use std::path::{Path, PathBuf};
 
 /// Removed when dropped.
@@ -10,10 +10,10 @@ pub struct PidFile(PathBuf);
 impl PidFile {
     /// Writes the file, over one that a killed node left behind.
     pub fn write(path: &Path) -> std::io::Result<Self> {
-        files::replace(
+        durable::replace(
             path,
             format!("{}\n", std::process::id()).as_bytes(),
-            files::PUBLIC,
+            durable::PUBLIC,
         )?;
         Ok(Self(path.to_owned()))
     }

@@ -138,7 +138,7 @@ fn build_local(config: &LocalConfig, cluster_id: &ClusterId) -> Result<LocalSeal
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files;
+    use consigner_base::durable;
     use std::path::PathBuf;
 
     #[test]
@@ -147,7 +147,7 @@ mod tests {
         let cluster = ClusterId([7; 16]);
         let write = |name: &str, text: &str| -> PathBuf {
             let path = dir.path().join(name);
-            files::create(&path, text.as_bytes(), files::SECRET).unwrap();
+            durable::create(&path, text.as_bytes(), durable::SECRET).unwrap();
             path
         };
         let config = |secret, previous_key_files, previous_passphrase_files| LocalConfig {

@@ -16,6 +16,7 @@ use crate::enclave::Encryption;
 use crate::exit::{CommandResult, Exit, failed, usage};
 use crate::output;
 use crate::progress::Progress;
+use consigner_base::durable;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time::now_secs;
 use consigner_keys::generate::{
@@ -28,7 +29,7 @@ use flags::Plan;
 use futures::StreamExt as _;
 use passphrase::EarlierKeys;
 use serde::Serialize;
-use std::fs::{DirBuilder, File};
+use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -200,11 +201,7 @@ async fn make(args: &GenerateArgs, plan: &Plan) -> Result<GenerateOutput> {
 fn create_private_dir(path: &Path) -> std::io::Result<()> {
     if !path.is_dir() {
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-        let parent = path
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty())
-            .unwrap_or_else(|| Path::new("."));
-        File::open(parent)?.sync_all()?;
+        durable::sync_parent(path)?;
     }
     Ok(())
 }

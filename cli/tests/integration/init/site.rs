@@ -53,7 +53,12 @@ impl Site {
     }
 
     pub fn write(&self, file: &str, text: &str) {
-        consigner_node::files::replace(&self.path(file), text.as_bytes(), 0o600).unwrap();
+        consigner_base::durable::replace(
+            &self.path(file),
+            text.as_bytes(),
+            consigner_base::durable::SECRET,
+        )
+        .unwrap();
     }
 
     /// The loopback address of the node at this place, from 1 to 5.

@@ -2,12 +2,12 @@
 
 use crate::common::{consigner, output};
 use consigner_api::client::{ClusterClient, keyholder};
+use consigner_base::durable;
 use consigner_devnet::deployment::{Deployment, NodeEntry};
 use consigner_keyholder::attestation::Pcr;
 use consigner_keyholder::test_nsm::{Serving, TestNsm, TestRoot};
 use consigner_keys::{LocalSealer, MasterKey, SecretKey};
 use consigner_node::certs::{ADMIN_NAME, CertificateDir};
-use consigner_node::files;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;
 use consigner_testkit::settings::with_test_defaults;
@@ -187,7 +187,7 @@ impl Site {
     pub fn write(&self, name: &str, text: &str) -> String {
         let path = self.work.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-        files::replace(&path, text.as_bytes(), files::SECRET).unwrap();
+        durable::replace(&path, text.as_bytes(), durable::SECRET).unwrap();
         self.path(name)
     }
 

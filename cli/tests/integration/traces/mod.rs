@@ -6,12 +6,12 @@ use crate::common::{START, STOP, attestation, deployment, mainnet, output, start
 use bytes::Bytes;
 use collector::{Collector, Fault, Seen};
 use consigner_api::client::ClusterClient;
+use consigner_base::durable;
 use consigner_devnet::deployment::NodeEntry;
 use consigner_devnet::faults;
 use consigner_devnet::signing::{Duty, public_keys};
 use consigner_net::HttpsClient;
 use consigner_node::certs::CertificateDir;
-use consigner_node::files;
 use consigner_rules::PublicKey;
 use consigner_testkit::cluster::Dev;
 use consigner_testkit::ports::reserve_nodes;
@@ -471,7 +471,7 @@ async fn a_collector_behind_tls_gets_a_renewed_token_and_the_last_spans() {
     let collector = Collector::start(Some(&certs)).await;
 
     let headers = dir.path().join("headers");
-    let write = |text: &str| files::replace(&headers, text.as_bytes(), files::SECRET).unwrap();
+    let write = |text: &str| durable::replace(&headers, text.as_bytes(), durable::SECRET).unwrap();
     write("Authorization: Bearer first-token\n");
     let overlay = format!(
         "traces: {{endpoint: \"{}\", sample-ratio: 0, ca: {}, headers-file: {}}}",

@@ -1,8 +1,8 @@
 //! Starts Postgres servers with default settings, so with fsync, on loopback.
 
 use super::scratch::{Process, Scratch, free_ports};
+use consigner_base::durable;
 use consigner_base::error::{Context as _, Result};
-use consigner_node::files;
 use consigner_node::user::User;
 use consigner_rules::Root;
 use consigner_storage::web3signer::protection::has_synchronous_standby;
@@ -91,7 +91,7 @@ impl Installation {
 
         DirBuilder::new().mode(0o700).create(&dir)?;
         for file in [&password_file, &own_copy] {
-            files::replace(file, password.as_bytes(), files::SECRET)?;
+            durable::replace(file, password.as_bytes(), durable::SECRET)?;
         }
         if let Some((user, group)) = self.owner {
             [&password_file, &dir]

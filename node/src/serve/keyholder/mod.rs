@@ -7,9 +7,9 @@ mod leadership;
 pub(super) use hand_over::request_handler;
 
 use crate::config::keyholder::{KeyholderAddress, KeyholderConfig};
-use crate::files;
 use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Outcome};
 use consigner_base::backoff::Backoff;
+use consigner_base::durable;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_keyholder::attestation::Expected;
 use consigner_keyholder::connection::{self, ConnectError};
@@ -243,7 +243,7 @@ async fn kill_and_read_stderr(child: Option<Child>) -> Option<String> {
 /// so that the node can restart without restarting the keyholder.
 fn node_key(file: &Path) -> Result<TlsKey> {
     if !file.try_exists()? {
-        files::replace(file, &TlsKey::generate_pkcs8()?, files::SECRET)?;
+        durable::replace(file, &TlsKey::generate_pkcs8()?, durable::SECRET)?;
     }
     TlsKey::from_pkcs8(&consigner_base::file::read(file, 1024)?)
 }
