@@ -6,10 +6,10 @@ mod source_flags;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
-use consigner_base::durable;
-use consigner_base::error::Context as _;
-use consigner_keys::LocalSealer;
+use consigner_base::durable::{self, PUBLIC};
+use consigner_base::error::{Context as _, Error};
 use consigner_net::HostAllowlist;
+use consigner_node::batch::{Batch, write_failed};
 use consigner_node::certs::{CertificateDir, Names};
 use consigner_node::config::keys::{self, KEYS};
 use consigner_node::config::tree::Tree;
@@ -81,10 +81,6 @@ struct Node {
     take_over: Option<String>,
 }
 
-fn write_failed(path: &Path) -> impl FnOnce() -> String {
-    move || format!("{} cannot be written", path.display())
-}
-
 pub(super) fn main(args: &FromArgs) -> CommandResult {
     let environment: Vec<_> = config::environment().collect();
     let converted = web3signer::convert(
@@ -120,7 +116,8 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
     }
 
     let notes = node.notes(dir);
-    let yaml = serde_saphyr::to_string(&tree(&node.settings)).with_context(write_failed(&file))?;
+    let yaml =
+        serde_saphyr::to_string(&tree(&node.settings)).with_context(|| write_failed(&file))?;
     let comments: String = notes
         .iter()
         .map(|note| format!("# {}\n", note.replace(char::is_control, " ")))
@@ -417,54 +414,40 @@ impl Node {
             return Err(usage(format!("{message}: name another directory in --to")));
         }
 
-        std::fs::create_dir_all(dir).with_context(write_failed(dir))?;
+        std::fs::create_dir_all(dir).with_context(|| write_failed(dir))?;
         let certs = dir.join(CERTS);
         if !certs.exists() {
-            let temporary = durable::temporary_path(&certs)?;
-            let mut hosts = self.settings.texts("api.host-allowlist");
-            hosts
-                .retain(|host| !["*", "all", "none"].contains(&host.to_ascii_lowercase().as_str()));
-            hosts.push(self.api.ip().to_string());
-
-            let names = Names {
-                authority: "Consigner CA",
-                client: CLIENT,
-                admin: ADMIN,
-                hosts: &hosts,
-            };
-
-            let result =
-                CertificateDir::new(temporary.clone()).ensure_named(&names, [NODE].into_iter());
-            result.with_context(write_failed(&certs))?;
-            std::fs::rename(&temporary, &certs).with_context(write_failed(&certs))?;
-        }
-
-        if !master_key.exists() {
-            let temporary = durable::temporary_path(&master_key)?;
-            LocalSealer::create_key_file(&temporary).with_context(write_failed(&master_key))?;
-            // Unlike a rename, a hard link fails rather than replace a master key that has appeared
-            // meanwhile.
-            let placed =
-                std::fs::hard_link(&temporary, &master_key).and(std::fs::remove_file(&temporary));
-            placed
-                .and_then(|()| durable::sync_parent(&master_key))
-                .with_context(write_failed(&master_key))?;
+            self.create_certificates(&certs)
+                .with_context(|| write_failed(&certs))?;
         }
 
         let endpoint = self.admin;
         let profile = format!(
             "endpoint: https://{endpoint}\nca: {CERTS}/ca.pem\ncert: {CERTS}/{ADMIN}.pem\nkey: {CERTS}/{ADMIN}-key.pem\n"
         );
-        for (file, content) in [
-            (dir.join(PROFILE), profile.as_str()),
-            (dir.join(CONFIG), text),
-        ] {
-            if !file.exists() {
-                durable::replace(&file, content.as_bytes(), durable::PUBLIC)
-                    .with_context(write_failed(&file))?;
-            }
-        }
 
-        Ok(())
+        let mut batch = Batch::new(dir);
+        batch.ensure_master_key(MASTER_KEY)?;
+        batch.ensure(PROFILE, profile, PUBLIC);
+        batch.ensure(CONFIG, text, PUBLIC);
+        Ok(batch.write()?)
+    }
+
+    /// Fills the folder under a temporary name, because a later run keeps whatever folder it finds.
+    fn create_certificates(&self, folder: &Path) -> Result<(), Error> {
+        let mut hosts = self.settings.texts("api.host-allowlist");
+        hosts.retain(|host| !["*", "all", "none"].contains(&host.to_ascii_lowercase().as_str()));
+        hosts.push(self.api.ip().to_string());
+        let names = Names {
+            authority: "Consigner CA",
+            client: CLIENT,
+            admin: ADMIN,
+            hosts: &hosts,
+        };
+
+        let temporary = durable::temporary_path(folder)?;
+        CertificateDir::new(temporary.clone()).ensure_named(&names, [NODE].into_iter())?;
+        std::fs::rename(&temporary, folder)?;
+        Ok(durable::sync_parent(folder)?)
     }
 }

@@ -3,6 +3,7 @@
 
 #[cfg(feature = "postgres")]
 pub mod archive;
+pub mod batch;
 pub mod certs;
 pub mod config;
 pub mod files;

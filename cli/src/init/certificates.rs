@@ -1,12 +1,12 @@
 //! Generates keys, certificates and certificate requests, and places them in the holders' folders.
 
-use super::batch::Batch;
 use super::holder::{Bundle, Ca, Holder};
 use super::plan::Plan;
 use crate::output;
 use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, pem, time};
+use consigner_node::batch::Batch;
 use consigner_node::certs::{Authority, Key, Validity};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;

@@ -1,6 +1,5 @@
 //! `consigner init` itself: from flags to a new directory.
 
-use super::batch::{self, Batch};
 use super::certificates::{Issuers, enroll, random_hex};
 use super::holder::Holder;
 use super::host::Host;
@@ -14,6 +13,7 @@ use clap::Args;
 use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::one_line;
 use consigner_net::IpAllowlist;
+use consigner_node::batch::{self, Batch};
 use consigner_node::config::{NetworkConfig, values};
 use consigner_node::serve::network;
 use consigner_rules::{Network, Root};

@@ -1,7 +1,6 @@
 //! Keeps the files that are generated from the plan up to date, without overwriting any that the
 //! operator has edited.
 
-use super::batch::{self, Batch};
 use super::plan::{Node, PLAN_FILE, Plan, SEALING_KEY};
 use super::steps::HAND_OUT_SCRIPT;
 use super::{hand_out, revoke, shared, texts};
@@ -9,6 +8,7 @@ use crate::exit::{CommandResult, usage};
 use crate::output;
 use consigner_base::durable::{Mode, PUBLIC, SECRET};
 use consigner_base::error::{Context as _, Result};
+use consigner_node::batch::{self, Batch};
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -1,7 +1,6 @@
 //! `consigner init client`, `init admin` and `init node`: add the folder of a new client,
 //! administrator or node to the directory.
 
-use super::batch::Batch;
 use super::certificates::{Issuers, enroll};
 use super::holder::Holder;
 use super::host::Host;
@@ -11,6 +10,7 @@ use super::{derive, lockout, revoke, shared};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
 use consigner_net::IpAllowlist;
+use consigner_node::batch::Batch;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]

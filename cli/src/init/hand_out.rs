@@ -1,12 +1,12 @@
 //! The script that copies new files to the hosts, and the marker files that record that it has not
 //! run yet.
 
-use super::batch::{self, Batch};
 use super::plan::Plan;
 use super::steps::{HAND_OUT_SCRIPT, Steps};
 use crate::exit::{CommandResult, usage};
 use consigner_base::durable::PUBLIC;
 use consigner_base::error::Result;
+use consigner_node::batch::{self, Batch};
 use std::path::Path;
 
 /// Marker file that names the last step whose files may not have reached the hosts. The script

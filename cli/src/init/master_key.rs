@@ -1,6 +1,5 @@
 //! Replaces the key file of the local sealer in two steps, with `consigner keys rewrap` in between.
 
-use super::batch::Batch;
 use super::certificates::random_hex;
 use super::lockout::admin_client;
 use super::plan::{Plan, SEALING_KEY, Sealer};
@@ -10,6 +9,7 @@ use consigner_api::client::keys;
 use consigner_base::durable::SECRET;
 use consigner_base::error::one_line;
 use consigner_keys::{LocalSealer, Sealer as _};
+use consigner_node::batch::Batch;
 use std::path::Path;
 
 /// If `shared.yaml` has one of these settings, the nodes do not use the key files listed in the

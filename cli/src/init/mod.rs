@@ -6,7 +6,6 @@
 //!           ^------- plan.json, shared.yaml ---------'   for the subcommands
 //! ```
 
-mod batch;
 mod certificates;
 mod create;
 mod derive;

@@ -1,6 +1,5 @@
 //! `consigner init renew` and `init collect`: new certificates for the folders of the directory.
 
-use super::batch::Batch;
 use super::certificates::{Issuers, place, read_certificates, replace_key};
 use super::holder::{Ca, Holder};
 use super::plan::Plan;
@@ -12,6 +11,7 @@ use clap::Args;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::{bail, pem, time};
 use consigner_net::tls::{CertificateInfo, Side, verify_chain};
+use consigner_node::batch::Batch;
 use consigner_node::certs::{Key, Usage};
 use std::path::PathBuf;
 

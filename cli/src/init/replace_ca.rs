@@ -10,7 +10,6 @@
 //!
 //! The files are the only state, and each step can be repeated.
 
-use super::batch::Batch;
 use super::certificates::{
     ca_name, create_authority, first_to_distrust, random_hex, trusted_certificates,
 };
@@ -22,6 +21,7 @@ use consigner_base::durable::{PUBLIC, sync_parent};
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time;
 use consigner_net::tls::{Side, verify_chain};
+use consigner_node::batch::Batch;
 use consigner_node::certs::{Authority, Usage};
 use std::io::ErrorKind;
 use std::path::Path;

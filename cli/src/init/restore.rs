@@ -3,7 +3,6 @@
 //! The new cluster has a new ID, but the same hosts, certificates and master key, so clients need
 //! no new files. The old directory is only read.
 
-use super::batch::{self, Batch};
 use super::certificates::random_hex;
 use super::create::check_empty;
 use super::holder::Holder;
@@ -15,6 +14,7 @@ use crate::output;
 use clap::Args;
 use consigner_base::durable::SECRET;
 use consigner_base::error::Result;
+use consigner_node::batch::{self, Batch};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

@@ -4,7 +4,6 @@
 //! until it expires. Serial numbers are random, so every CA can list all revoked certificates,
 //! regardless of which CA issued them.
 
-use super::batch::Batch;
 use super::holder::{API_CRL, Ca, Holder, PEER_CRL};
 use super::plan::Plan;
 use crate::exit::{CommandResult, usage};
@@ -12,6 +11,7 @@ use consigner_base::durable::PUBLIC;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{pem, time};
 use consigner_net::tls::CertificateInfo;
+use consigner_node::batch::Batch;
 use consigner_node::certs::{Authority, Key};
 use std::path::Path;
 

@@ -1,11 +1,11 @@
 //! What the operator adds to all nodes: the settings in `shared.yaml`, and the files in `shared/`.
 
-use super::batch;
 use super::plan::{Node, PLAN_FILE, Plan};
 use super::texts;
 use crate::exit::{CommandResult, usage};
 use consigner_api::ClientPolicy;
 use consigner_base::error::{Context as _, Result};
+use consigner_node::batch;
 use consigner_node::config::tree::{Tree, Value};
 use consigner_node::config::{self, ConfigError, Problem, Settings};
 use consigner_rules::yaml::YamlError;

@@ -1,7 +1,6 @@
 //! `consigner init update`: regenerates the folders after the shared settings changed, or to remove
 //! nodes, clients or administrators.
 
-use super::batch::Batch;
 use super::holder::Holder;
 use super::plan::{Node, Plan};
 use super::steps::Steps;
@@ -9,6 +8,7 @@ use super::{derive, hand_out, lockout, master_key, revoke, shared};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
+use consigner_node::batch::Batch;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]

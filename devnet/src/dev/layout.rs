@@ -22,6 +22,12 @@ const PLAN_FILE: &str = "dev.json";
 /// The format version of the plan file.
 const PLAN_FORMAT: u32 = 1;
 
+/// Name of the key file that wraps the cluster's data keys; one file for all nodes.
+pub(super) const SEALING_KEY_FILE: &str = "sealing.key";
+
+/// Name of a node's configuration file, in its directory.
+pub(super) const CONFIG_FILE: &str = "config.yaml";
+
 /// Name of the file with a node's join token, in its directory.
 pub(super) const JOIN_TOKEN_FILE: &str = "join-token";
 
@@ -71,12 +77,6 @@ impl Layout {
         CertificateDir::new(self.dir.join("certs"))
     }
 
-    /// The key file that wraps the cluster's data keys; one file for all nodes, mode 0600.
-    #[must_use]
-    pub fn sealing_key(&self) -> PathBuf {
-        self.dir.join("sealing.key")
-    }
-
     /// The lock file, held while a supervisor runs here.
     #[must_use]
     pub fn lock(&self) -> PathBuf {
@@ -92,7 +92,7 @@ impl Layout {
     /// One node's configuration.
     #[must_use]
     pub fn config(&self, id: u64) -> PathBuf {
-        self.node(id).join("config.yaml")
+        self.node(id).join(CONFIG_FILE)
     }
 
     /// The file with one node's join token.

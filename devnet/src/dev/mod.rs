@@ -18,15 +18,15 @@ pub(crate) use layout::Layout;
 use crate::output::say;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
-use consigner_keys::LocalSealer;
 use consigner_keys::source::LoosePermissions;
+use consigner_node::batch::Batch;
 use consigner_node::config;
 use consigner_node::config::tree::Tree;
 use consigner_node::serve::development_keys::raw_secrets;
 use consigner_node::serve::preflight;
 use consigner_node::user::User;
 use consigner_rules::primitives::Root;
-use layout::{Plan, node_name};
+use layout::{Plan, SEALING_KEY_FILE, node_name};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -175,15 +175,15 @@ fn prepare(options: &DevOptions) -> Result<Prepared, DevError> {
     layout
         .certificates()
         .ensure(names.iter().map(String::as_str))?;
-    if !layout.sealing_key().exists() {
-        LocalSealer::create_key_file(&layout.sealing_key())
-            .context("the sealing key file cannot be created")?;
-    }
 
+    let mut batch = Batch::new(&layout.dir);
+    batch.ensure_master_key(SEALING_KEY_FILE)?;
     for id in 1..=plan.nodes {
-        node_config::write(&layout, &plan, options, &overlay, id)
+        node_config::add(&layout, &plan, options, &overlay, id, &mut batch)
             .with_context(|| format!("the configuration of node {id} cannot be written"))?;
     }
+    batch.write()?;
+
     check_configurations(&layout, &plan)?;
     layout.write_plan(&plan)?;
 

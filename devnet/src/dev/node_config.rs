@@ -1,8 +1,9 @@
 //! Generates each development node's configuration at every start.
 
 use super::DevOptions;
-use super::layout::{JOIN_TOKEN_FILE, Layout, Plan, node_name};
-use consigner_base::durable;
+use super::layout::{CONFIG_FILE, JOIN_TOKEN_FILE, Layout, Plan, SEALING_KEY_FILE, node_name};
+use consigner_base::durable::PUBLIC;
+use consigner_node::batch::Batch;
 use consigner_node::certs::{ADMIN_NAME, CLIENT_NAME};
 use consigner_node::config::tree::Tree;
 use std::path::Path;
@@ -11,32 +12,32 @@ use std::path::Path;
 const HEAD: &str =
     "# Written by `consigner dev` at every start; change it with --config-overlay instead.\n";
 
-/// Writes `node{i}/config.yaml`.
-pub fn write(
+/// Creates the node's folder, and adds its `config.yaml` to the batch.
+pub fn add(
     layout: &Layout,
     plan: &Plan,
     options: &DevOptions,
     overlay: &Tree,
     id: u64,
+    batch: &mut Batch,
 ) -> std::io::Result<()> {
+    // The batch would make the folder private, but others may need to read the log.
     let dir = layout.node(id);
     std::fs::create_dir_all(&dir)?;
+    link(&dir)?;
 
     let mut tree = tree(plan, options, id);
     tree.merge(overlay.clone());
     let text = serde_saphyr::to_string(&tree).map_err(std::io::Error::other)?;
-    durable::replace(
-        &layout.config(id),
-        format!("{HEAD}{text}").as_bytes(),
-        durable::PUBLIC,
-    )?;
 
-    link(&dir)
+    let file = format!("{}/{CONFIG_FILE}", node_name(id));
+    batch.replace(&file, format!("{HEAD}{text}"), PUBLIC);
+    Ok(())
 }
 
 /// Scripts may look for `config` beside `data`, `log` and `pid`.
 fn link(dir: &Path) -> std::io::Result<()> {
-    match std::os::unix::fs::symlink("config.yaml", dir.join("config")) {
+    match std::os::unix::fs::symlink(CONFIG_FILE, dir.join("config")) {
         Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => Err(error),
         _ => Ok(()),
     }
@@ -87,7 +88,10 @@ fn tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
     }
     set("limits.failed-credentials.free", "0".into());
 
-    set("keys.sealer.local.key-file", "../sealing.key".into());
+    set(
+        "keys.sealer.local.key-file",
+        format!("../{SEALING_KEY_FILE}"),
+    );
     if options.keyholder {
         set("keys.keyholder.address", "child".into());
     }

@@ -114,7 +114,7 @@ fn secrets_are_readable_by_their_owner_only() {
     let mut secrets: Vec<_> = ["ca", "client", "admin", "node1", "node3"]
         .map(|stem| certificates.key(stem))
         .into();
-    secrets.push(prepared.layout.sealing_key());
+    secrets.push(dir.path().join("sealing.key"));
 
     for secret in secrets {
         let mode = std::fs::metadata(&secret).unwrap().permissions().mode() & 0o777;

@@ -41,13 +41,15 @@ impl KeyFileError {
 }
 
 pub(super) fn create(path: &Path) -> Result<(), KeyFileError> {
-    let create_error = |cause| {
+    crate::file::create_private(path, generate()?.as_bytes()).map_err(|cause| {
         KeyFileError::Unusable(format!(
             "cannot create the key file {}: {cause}",
             path.display()
         ))
-    };
+    })
+}
 
+pub(super) fn generate() -> Result<Zeroizing<String>, KeyFileError> {
     let mut key = Zeroizing::new([0_u8; 32]);
     getrandom::fill(key.as_mut_slice()).map_err(|cause| {
         KeyFileError::Unusable(format!(
@@ -55,11 +57,10 @@ pub(super) fn create(path: &Path) -> Result<(), KeyFileError> {
         ))
     })?;
 
-    let text = Zeroizing::new(format!(
+    Ok(Zeroizing::new(format!(
         "{}\n",
         Zeroizing::new(hex::encode(key.as_slice())).as_str()
-    ));
-    crate::file::create_private(path, text.as_bytes()).map_err(create_error)
+    )))
 }
 
 pub(super) fn read(path: &Path) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {

@@ -19,6 +19,7 @@ use futures::future::BoxFuture;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use zeroize::Zeroizing;
 
 /// Wraps and unwraps data keys under a key file or a passphrase.
 pub struct LocalSealer {
@@ -48,6 +49,11 @@ impl LocalSealer {
     /// returns.
     pub fn create_key_file(path: &Path) -> Result<(), KeyFileError> {
         key_file::create(path)
+    }
+
+    /// The content of a new key file, for a caller that writes the file itself.
+    pub fn generate_key_text() -> Result<Zeroizing<String>, KeyFileError> {
+        key_file::generate()
     }
 
     /// Reads a key file: 32 raw bytes, or 64 hexadecimal digits with an optional `0x` and line end.

@@ -1,9 +1,11 @@
-//! The files that one command writes. They are collected in memory first, so that invalid input
-//! leaves no partial output on disk.
+//! Writes the directories that nodes run from, for `consigner init`, `consigner dev` and
+//! `consigner config from-web3signer`. A command's files are collected in memory first, so that
+//! invalid input leaves no partial output on disk.
 
-use consigner_base::durable::{self, Mode};
+use crate::config::FILE_BYTES_MAX;
+use consigner_base::durable::{self, Mode, SECRET};
 use consigner_base::error::{Context as _, Result};
-use consigner_node::config::FILE_BYTES_MAX;
+use consigner_keys::LocalSealer;
 use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::io;
@@ -11,7 +13,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// Owner-only, because every folder holds a key.
+/// The mode of the folders that a batch creates. Owner-only, because they hold keys.
 const FOLDER_MODE: u32 = 0o700;
 
 struct Entry {
@@ -20,8 +22,10 @@ struct Entry {
     mode: Mode,
 }
 
-pub(super) struct Batch {
+/// Files to write, named by their paths within one directory.
+pub struct Batch {
     dir: PathBuf,
+    ensured: Vec<Entry>,
     created: Vec<Entry>,
     replaced: Vec<Entry>,
 }
@@ -30,6 +34,7 @@ impl Batch {
     pub fn new(dir: &Path) -> Self {
         Self {
             dir: dir.to_owned(),
+            ensured: Vec::new(),
             created: Vec::new(),
             replaced: Vec::new(),
         }
@@ -47,12 +52,7 @@ impl Batch {
     /// is any, or else what is on disk.
     pub fn read(&self, file: &str) -> Result<Zeroizing<String>> {
         let path = self.path(file);
-        if let Some(entry) = self
-            .replaced
-            .iter()
-            .chain(&self.created)
-            .find(|entry| entry.path == path)
-        {
+        if let Some(entry) = self.pending().rfind(|entry| entry.path == path) {
             return Ok(Zeroizing::new(
                 std::str::from_utf8(&entry.content)?.to_owned(),
             ));
@@ -80,15 +80,36 @@ impl Batch {
         }
 
         for entry in self
-            .created
-            .iter()
-            .chain(&self.replaced)
+            .pending()
             .filter(|entry| entry.path.parent() == Some(&folder))
         {
             files.insert(entry.path.clone(), entry.content.clone());
         }
 
         Ok(files)
+    }
+
+    /// The files in the order in which they are written.
+    fn pending(&self) -> impl DoubleEndedIterator<Item = &Entry> {
+        self.ensured
+            .iter()
+            .chain(&self.created)
+            .chain(&self.replaced)
+    }
+
+    /// Adds a file to an existing folder, unless the file exists. This is for commands that can be
+    /// run again: the next run keeps whatever it finds, so the file appears atomically.
+    pub fn ensure(&mut self, file: &str, content: impl AsRef<[u8]>, mode: Mode) {
+        let entry = self.entry(file, content.as_ref(), mode);
+        if !entry.path.exists() {
+            self.ensured.push(entry);
+        }
+    }
+
+    /// Adds a key file for the local sealer, unless it exists.
+    pub fn ensure_master_key(&mut self, file: &str) -> Result<()> {
+        self.ensure(file, LocalSealer::generate_key_text()?, SECRET);
+        Ok(())
     }
 
     /// Adds a file that must not exist yet.
@@ -119,8 +140,8 @@ impl Batch {
         }
     }
 
-    /// Writes the new files, then replaces the existing ones one by one. On failure, the newly
-    /// created files are removed again.
+    /// Writes the new files, then replaces the existing ones one by one. On failure, the new files
+    /// are removed again, except those of [`Self::ensure`].
     pub fn write(self) -> Result<()> {
         let mut created_paths = Vec::new();
         let result = self.write_tracking(&mut created_paths);
@@ -134,18 +155,18 @@ impl Batch {
     }
 
     fn write_tracking(&self, created_paths: &mut Vec<PathBuf>) -> Result<()> {
-        let write_failed = |path: &Path| format!("{} cannot be written", path.display());
+        for entry in &self.ensured {
+            durable::create_atomically(&entry.path, &entry.content, entry.mode)
+                .with_context(|| write_failed(&entry.path))?;
+        }
+
         for entry in &self.created {
             create(entry, created_paths).with_context(|| write_failed(&entry.path))?;
         }
 
-        for Entry {
-            path,
-            content,
-            mode,
-        } in &self.replaced
-        {
-            durable::replace(path, content, *mode).with_context(|| write_failed(path))?;
+        for entry in &self.replaced {
+            durable::replace(&entry.path, &entry.content, entry.mode)
+                .with_context(|| write_failed(&entry.path))?;
         }
 
         Ok(())
@@ -153,7 +174,7 @@ impl Batch {
 }
 
 /// Reads a small text file.
-pub(super) fn read(path: &Path) -> Result<Zeroizing<String>> {
+pub fn read(path: &Path) -> Result<Zeroizing<String>> {
     let text = consigner_base::text::read(path, FILE_BYTES_MAX);
     Ok(Zeroizing::new(
         text.with_context(|| format!("{} cannot be read", path.display()))?
@@ -162,13 +183,13 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<String>> {
 }
 
 /// Reads a small file of any kind.
-pub(super) fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
+pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
     consigner_base::file::read(path, FILE_BYTES_MAX)
         .with_context(|| format!("{} cannot be read", path.display()))
 }
 
 /// The entry names in a folder, sorted.
-pub(super) fn list(folder: &Path) -> Result<Vec<String>> {
+pub fn list(folder: &Path) -> Result<Vec<String>> {
     let unreadable = || format!("{} cannot be read", folder.display());
 
     let mut names = Vec::new();
@@ -185,15 +206,15 @@ pub(super) fn list(folder: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-fn create(
-    Entry {
-        path,
-        content,
-        mode,
-    }: &Entry,
-    created_paths: &mut Vec<PathBuf>,
-) -> io::Result<()> {
-    let folders: Vec<&Path> = path
+/// The context for an error in writing `path`.
+pub fn write_failed(path: &Path) -> String {
+    format!("{} cannot be written", path.display())
+}
+
+/// Creates a file and its missing folders, and records each in `created_paths`.
+fn create(entry: &Entry, created_paths: &mut Vec<PathBuf>) -> io::Result<()> {
+    let folders: Vec<&Path> = entry
+        .path
         .ancestors()
         .skip(1)
         .filter(|folder| *folder != Path::new(""))
@@ -204,7 +225,48 @@ fn create(
         created_paths.push(folder.to_owned());
     }
 
-    durable::create(path, content, *mode)?;
-    created_paths.push(path.clone());
+    durable::create(&entry.path, &entry.content, entry.mode)?;
+    created_paths.push(entry.path.clone());
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consigner_base::durable::PUBLIC;
+
+    #[test]
+    fn a_second_run_keeps_the_master_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let key_file = dir.path().join("master.key");
+
+        let mut contents = Vec::new();
+        for _ in 0..2 {
+            let mut batch = Batch::new(dir.path());
+            batch.ensure_master_key("master.key").unwrap();
+            batch.write().unwrap();
+            contents.push(std::fs::read(&key_file).unwrap());
+        }
+
+        assert_eq!(contents[0].len(), 65);
+        assert_eq!(contents[0], contents[1]);
+        LocalSealer::from_key_file(&key_file).unwrap();
+        assert_eq!(list(dir.path()).unwrap(), ["master.key"]);
+    }
+
+    #[test]
+    fn a_master_key_that_appears_meanwhile_is_not_overwritten() {
+        let dir = tempfile::tempdir().unwrap();
+        let key_file = dir.path().join("master.key");
+        let mut batch = Batch::new(dir.path());
+        batch.ensure_master_key("master.key").unwrap();
+        batch.ensure("consigner.yaml", "", PUBLIC);
+        std::fs::write(&key_file, "theirs").unwrap();
+
+        let error = batch.write().unwrap_err().to_string();
+
+        assert!(error.contains("master.key cannot be written"), "{error}");
+        assert_eq!(std::fs::read(&key_file).unwrap(), b"theirs");
+        assert_eq!(list(dir.path()).unwrap(), ["master.key"]);
+    }
 }
