@@ -189,11 +189,11 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
     batch.write()?;
 
     let steps = Steps { plan: &plan, dir };
-    steps.contents(issuers.as_ref().map(Issuers::until));
+    steps.overview(issuers.as_ref().map(Issuers::until));
     if args.requests {
-        steps.have_signed(&holders);
+        steps.sign_requests(&holders);
     } else {
-        steps.start();
+        steps.start_cluster();
     }
     Ok(Exit::Done)
 }

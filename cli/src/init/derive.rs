@@ -19,13 +19,14 @@ pub(super) fn add_common_files(plan: &Plan, node: &Node, batch: &mut Batch) -> R
     let name = node.name();
     let config = shared::config(plan, node)?;
 
-    // Copy only files that the configuration still refers to. The shared settings may have replaced
-    // one, such as a master key that has since been destroyed.
+    // Copy only the files that the node's configuration names. `shared.yaml` may name another file
+    // instead, and the original, such as an old master key, may no longer exist.
     for file in plan
         .common_files()
         .into_iter()
         .filter(|file| config.contains(file))
     {
+        // This systemd drop-in passes the key to the node as a credential.
         if file == SEALING_KEY {
             batch.create(
                 &format!("{name}/credentials.conf"),
@@ -42,26 +43,11 @@ pub(super) fn add_common_files(plan: &Plan, node: &Node, batch: &mut Batch) -> R
     Ok(())
 }
 
-/// Copies the files in `shared/` of a directory to each node's folder. The copy of a master key is
-/// never replaced.
+/// Copies the files in `dir/shared/` to each node's folder. Refuses to replace a node's copy of a
+/// master key with different content.
 pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> CommandResult<()> {
     let master_keys = [shared::master_key_files(plan)?, plan.master_keys.clone()].concat();
-
-    for node in &plan.nodes {
-        let config = shared::config(plan, node)?;
-        let is_missing = |file: &&String| config.contains(*file) && !dir.join(file).exists();
-        if let Some(file) = plan
-            .master_keys
-            .iter()
-            .filter(|file| file.starts_with(shared::FOLDER))
-            .find(is_missing)
-        {
-            return Err(usage(format!(
-                "{} is missing, and the nodes need this master key. Copy it back from a node's folder or from your safe",
-                dir.join(file).display()
-            )));
-        }
-    }
+    check_master_keys_exist(plan, dir)?;
 
     for file in shared::files(dir)? {
         let content = batch::read_bytes(&dir.join(&file))?;
@@ -84,29 +70,49 @@ pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> Co
     Ok(())
 }
 
-/// Writes the plan and all files derived from it. `old` is the previous plan; a file counts as
-/// edited if it matches neither what `old` nor what `plan` generates.
+/// Fails if a node's configuration names a master key that is missing from `dir/shared/`.
+fn check_master_keys_exist(plan: &Plan, dir: &Path) -> CommandResult<()> {
+    for node in &plan.nodes {
+        let config = shared::config(plan, node)?;
+        for file in &plan.master_keys {
+            let path = dir.join(file);
+            if file.starts_with(shared::FOLDER) && config.contains(file) && !path.exists() {
+                return Err(usage(format!(
+                    "{} is missing, and the nodes need this master key. Copy it back from a node's folder or from your safe",
+                    path.display()
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Adds the plan and all files derived from it to the batch, except those that the operator has
+/// edited. A file counts as edited if neither `old_plan` nor `plan` generates its content.
 ///
 /// Returns how many files were left alone because they were edited.
-pub(super) fn refresh(old: Option<&Plan>, plan: &Plan, batch: &mut Batch) -> CommandResult<usize> {
-    let old_texts = old
-        .map(|old| derived_texts(old, batch))
+pub(super) fn refresh(
+    old_plan: Option<&Plan>,
+    plan: &Plan,
+    batch: &mut Batch,
+) -> CommandResult<usize> {
+    let old_texts = old_plan
+        .map(|old_plan| derived_texts(old_plan, batch))
         .transpose()?
         .unwrap_or_default();
 
     let mut edited = 0;
-    for (file, new) in derived_texts(plan, batch)? {
-        let old = old_texts.get(&file).map_or("", String::as_str);
-        let is_unedited = !batch.path(&file).exists()
-            || batch
-                .read(&file)
-                .is_ok_and(|text| [old, &new].contains(&&**text));
+    for (file, new_text) in derived_texts(plan, batch)? {
+        let old_text = old_texts.get(&file).map_or("", String::as_str);
+        let is_generated = batch
+            .read(&file)
+            .is_ok_and(|text| text.as_str() == old_text || *text == new_text);
 
-        if is_unedited {
-            batch.replace(&file, new, PUBLIC);
+        if is_generated || !batch.path(&file).exists() {
+            batch.replace(&file, new_text, PUBLIC);
         } else {
             edited += 1;
-            warn_of_edit(batch, &file, &new);
+            warn_of_edit(batch, &file, &new_text);
         }
     }
 
@@ -152,21 +158,22 @@ pub(super) fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<Strin
     Ok(derived)
 }
 
-fn warn_of_edit(batch: &Batch, file: &str, new: &str) {
+/// Warns that `file` is left as it is, and lists the lines of `new_text` that it lacks.
+fn warn_of_edit(batch: &Batch, file: &str, new_text: &str) {
     let existing = batch.read(file).unwrap_or_default();
-    let missing_lines: Vec<&str> = new
+    let missing_lines: Vec<&str> = new_text
         .lines()
-        .filter(|line| !existing.lines().any(|known| known == *line))
+        .filter(|line| !existing.lines().any(|existing_line| existing_line == *line))
         .collect();
 
-    let needs = if missing_lines.is_empty() {
+    let ending = if missing_lines.is_empty() {
         "."
     } else {
         "; it needs:"
     };
 
     output::complain(&format!(
-        "warning: {} was edited or written by another version, so it is left as it is{needs}",
+        "warning: {} was edited or written by another version, so it is left as it is{ending}",
         batch.path(file).display()
     ));
     missing_lines.into_iter().for_each(output::complain);

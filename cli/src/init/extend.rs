@@ -67,7 +67,7 @@ pub(super) fn client(ClientArgs { dir, name }: &ClientArgs) -> CommandResult {
     plan.clients.push(name.clone());
 
     let holders = [Holder::client(name)];
-    let batch = enrolled(&plan, dir, &holders)?;
+    let batch = batch_for_new_holders(&plan, dir, &holders)?;
     finish(&old, &plan, dir, &holders, batch)?.admit_client(name);
     Ok(Exit::Done)
 }
@@ -86,7 +86,7 @@ pub(super) fn admin(AdminArgs { dir, name, role }: &AdminArgs) -> CommandResult 
     }
 
     let holders = [Holder::admin(&plan, name)];
-    let batch = enrolled(&plan, dir, &holders)?;
+    let batch = batch_for_new_holders(&plan, dir, &holders)?;
     finish(&old, &plan, dir, &holders, batch)?.admit_admin(name);
     Ok(Exit::Done)
 }
@@ -113,8 +113,8 @@ pub(super) fn node(args: &NodeArgs) -> CommandResult {
     lockout::check_shared_lists(&plan)?;
 
     let holders = Holder::of_node(&plan, &node);
-    let mut batch = enrolled(&plan, dir, &holders)?;
-    revoke::remember(&Holder::gone(&old, &plan), &mut batch);
+    let mut batch = batch_for_new_holders(&plan, dir, &holders)?;
+    revoke::save_replaced(&Holder::removed(&old, &plan), &mut batch);
     derive::add_common_files(&plan, &node, &mut batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
 
@@ -159,7 +159,7 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
 }
 
 /// A batch with the keys of new holders, and their certificates or requests.
-fn enrolled(plan: &Plan, dir: &Path, holders: &[Holder]) -> CommandResult<Batch> {
+fn batch_for_new_holders(plan: &Plan, dir: &Path, holders: &[Holder]) -> CommandResult<Batch> {
     plan.check().map_err(usage)?;
 
     let mut batch = Batch::new(dir);
@@ -171,6 +171,8 @@ fn enrolled(plan: &Plan, dir: &Path, holders: &[Holder]) -> CommandResult<Batch>
     Ok(batch)
 }
 
+/// Adds the files derived from the new plan, and writes the batch. If the operator's own CA signs,
+/// also prints the requests to sign.
 fn finish<'a>(
     old: &Plan,
     plan: &'a Plan,
@@ -183,7 +185,7 @@ fn finish<'a>(
 
     let steps = Steps { plan, dir };
     if plan.days.is_none() {
-        steps.have_signed(holders);
+        steps.sign_requests(holders);
     }
     Ok(steps)
 }

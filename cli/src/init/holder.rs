@@ -81,7 +81,7 @@ impl Holder {
     }
 
     /// The holders that are in the old plan but not in the new one.
-    pub fn gone(old: &Plan, new: &Plan) -> Vec<Self> {
+    pub fn removed(old: &Plan, new: &Plan) -> Vec<Self> {
         let staying = Self::all(new);
         Self::all(old)
             .into_iter()

@@ -16,7 +16,7 @@ pub(super) const PLAN_FILE: &str = "plan.json";
 /// Common name of the balancer's health checks.
 pub(super) const BALANCER_NAME: &str = "balancer";
 
-/// The role of the first policy that may do everything but sign.
+/// The role that may do everything but sign, as the initial policy defines it.
 pub(super) const OPERATOR: &str = "operator";
 
 /// Files that are identical on all nodes. The directory keeps the originals for nodes added later.

@@ -157,10 +157,10 @@ fn reissue(
     let mut batch = Batch::new(steps.dir);
     let issuers = Issuers::open(holders, days, &batch)?;
     issuers.warn_if_distrusted(holders, &batch);
-    revoke::remember(holders, &mut batch);
+    revoke::save_replaced(holders, &mut batch);
     revoke::sign_lists(steps.plan, &mut batch)?;
 
-    let renewed = for_each(holders, |holder| {
+    let renewed = certify_each(holders, |holder| {
         if new_keys.iter().any(|name| holder.is_called(name)) {
             return replace_key(holder, &issuers, &mut batch);
         }
@@ -217,7 +217,7 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
     let is_renewal = holders
         .iter()
         .all(|holder| batch.path(&holder.cert_file).exists());
-    let placed = for_each(&holders, |holder| {
+    let placed = certify_each(&holders, |holder| {
         let key = Key::read(&batch.path(&holder.key_file))?;
         check_signed(holder, &key, &batch)?;
         place(
@@ -236,7 +236,7 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
     if placed == holders.len() {
         let steps = Steps { plan: &plan, dir };
         if !is_renewal {
-            steps.start();
+            steps.start_cluster();
         }
         steps.hand_out(&holders);
     }
@@ -245,7 +245,7 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
 }
 
 /// Runs `certify` for each holder, reports each failure, and returns the number of successes.
-fn for_each(holders: &[Holder], mut certify: impl FnMut(&Holder) -> Result<()>) -> usize {
+fn certify_each(holders: &[Holder], mut certify: impl FnMut(&Holder) -> Result<()>) -> usize {
     let mut succeeded = 0;
     for holder in holders {
         match certify(holder) {

@@ -1,8 +1,11 @@
 //! Revokes certificates, and signs the revocation lists for the nodes.
 //!
-//! A renewal leaves the old certificate valid, so each replaced certificate is kept in [`REPLACED`]
-//! until it expires. Serial numbers are random, so every CA can list all revoked certificates,
-//! regardless of which CA issued them.
+//! A renewal overwrites a certificate's file, but the old certificate stays valid. Revoking it later
+//! takes its serial number, so a copy is saved in [`REPLACED`]. To revoke it is to copy it to
+//! [`REVOKED`], from which the lists are built.
+//!
+//! Every CA lists all revoked certificates, including those of other CAs. That is harmless, because
+//! serial numbers are random and do not collide.
 
 use super::holder::{API_CRL, Ca, Holder, PEER_CRL};
 use super::plan::Plan;
@@ -15,23 +18,26 @@ use consigner_node::batch::Batch;
 use consigner_node::certs::{Authority, Key};
 use std::path::Path;
 
-/// Folders with one file for each certificate, in DER.
+/// The folder of certificates that were renewed, or whose holder was retired or removed. Each is a
+/// file `SERIAL.der`.
 pub(super) const REPLACED: &str = "ca/replaced";
+
+/// The folder of revoked certificates, in the same form.
 pub(super) const REVOKED: &str = "ca/revoked";
 
-/// Keeps the certificates that these holders have in their folders, so that they can still be
+/// Saves the current certificates of these holders in [`REPLACED`], so that they can still be
 /// revoked later.
-pub(super) fn remember(holders: &[Holder], batch: &mut Batch) {
+pub(super) fn save_replaced(holders: &[Holder], batch: &mut Batch) {
     for holder in holders {
         // Tolerate a missing or damaged certificate, since that is one reason to renew.
         let chain = pem::certificates(&batch.path(&holder.cert_file)).unwrap_or_default();
         if let Some(certificate) = chain.first().and_then(|der| CertificateInfo::parse(der)) {
-            keep(REPLACED, &certificate, batch);
+            save(REPLACED, &certificate, batch);
         }
     }
 }
 
-fn keep(folder: &str, certificate: &CertificateInfo, batch: &mut Batch) {
+fn save(folder: &str, certificate: &CertificateInfo, batch: &mut Batch) {
     batch.replace(
         &format!("{folder}/{}.der", hex::encode(&certificate.serial)),
         &certificate.der,
@@ -40,7 +46,7 @@ fn keep(folder: &str, certificate: &CertificateInfo, batch: &mut Batch) {
 }
 
 /// The unexpired certificates in `folder`, which is [`REPLACED`] or [`REVOKED`].
-fn kept_in(folder: &str, batch: &Batch) -> Result<Vec<CertificateInfo>> {
+fn load_unexpired(folder: &str, batch: &Batch) -> Result<Vec<CertificateInfo>> {
     let mut certificates = Vec::new();
     for (path, der) in batch.files_in(folder)? {
         certificates.push(
@@ -53,22 +59,25 @@ fn kept_in(folder: &str, batch: &Batch) -> Result<Vec<CertificateInfo>> {
     Ok(certificates)
 }
 
-/// Revokes every certificate with this name, except those issued for the holder's current key.
+/// Revokes the replaced certificates with this name. Those for a key that is still in use stay
+/// valid, because a running host may still present them.
 pub(super) fn revoke(plan: &Plan, name: &str, batch: &mut Batch) -> CommandResult<()> {
-    let holders = Holder::all(plan);
-    let present = holders.iter().filter(|holder| holder.is_called(name));
-    let keys = present
+    let current_keys = Holder::all(plan)
+        .iter()
+        .filter(|holder| holder.is_called(name))
         .map(|holder| Key::read(&batch.path(&holder.key_file)))
         .collect::<Result<Vec<_>>>()?;
 
-    let mut certificates = kept_in(REPLACED, batch)?;
+    // A node has two certificates. It may have been removed from the plan, so only its name shows
+    // that it is a node.
     let is_node = name
         .strip_prefix("node")
         .is_some_and(|id| id.parse::<u64>().is_ok());
+    let mut certificates = load_unexpired(REPLACED, batch)?;
     certificates.retain(|certificate| {
         certificate.name == name || (is_node && certificate.name == format!("{name}-api"))
     });
-    certificates.retain(|certificate| !keys.iter().any(|key| key.fits(certificate)));
+    certificates.retain(|certificate| !current_keys.iter().any(|key| key.fits(certificate)));
 
     if certificates.is_empty() {
         return Err(usage(format!(
@@ -78,9 +87,9 @@ pub(super) fn revoke(plan: &Plan, name: &str, batch: &mut Batch) -> CommandResul
         )));
     }
 
-    certificates
-        .iter()
-        .for_each(|certificate| keep(REVOKED, certificate, batch));
+    for certificate in &certificates {
+        save(REVOKED, certificate, batch);
+    }
     Ok(())
 }
 
@@ -91,43 +100,51 @@ pub(super) fn sign_lists(plan: &Plan, batch: &mut Batch) -> Result<()> {
         return Ok(());
     }
 
-    let revoked = kept_in(REVOKED, batch)?;
-    for (name, groups) in [
-        (API_CRL, &[Ca::Clients, Ca::Admins][..]),
-        (PEER_CRL, &[Ca::Nodes]),
-    ] {
-        let file = format!("ca/{name}");
-        let mut lists = String::new();
-        let mut lacks_a_key = false;
-
-        let all_files = groups.iter().flat_map(|ca| {
-            [
-                [ca.cert_file(), ca.key_file()],
-                ca.next_files(),
-                ca.previous_files(),
-            ]
-        });
-        for [cert_file, key_file] in all_files.map(|files| files.map(|file| batch.path(&file))) {
-            if cert_file.exists() && key_file.exists() {
-                lists += &sign_list(&cert_file, &key_file, &revoked)?;
-            } else {
-                lacks_a_key |= cert_file.exists();
-            }
-        }
-
-        // A CA whose key is lost keeps its last list while it is being replaced. Nodes use the
-        // newest list of each CA.
-        if lacks_a_key {
-            lists += &batch
-                .read(&file)
-                .context("the key of a CA is missing in the folder ca")?;
-        }
-        batch.replace(&file, lists, PUBLIC);
-    }
-
+    let revoked = load_unexpired(REVOKED, batch)?;
+    sign_list_file(API_CRL, &[Ca::Clients, Ca::Admins], &revoked, batch)?;
+    sign_list_file(PEER_CRL, &[Ca::Nodes], &revoked, batch)?;
     copy_lists(plan, batch)
 }
 
+/// Builds `ca/NAME`, with one list from each current, next and previous CA of these groups.
+fn sign_list_file(
+    name: &str,
+    groups: &[Ca],
+    revoked: &[CertificateInfo],
+    batch: &mut Batch,
+) -> Result<()> {
+    let mut lists = String::new();
+    let mut is_key_missing = false;
+    for ca in groups {
+        let current_files = [ca.cert_file(), ca.key_file()];
+        for files in [current_files, ca.next_files(), ca.previous_files()] {
+            let [cert_file, key_file] = files.map(|file| batch.path(&file));
+            if !cert_file.exists() {
+                continue;
+            }
+
+            if key_file.exists() {
+                lists += &sign_list(&cert_file, &key_file, revoked)?;
+            } else {
+                is_key_missing = true;
+            }
+        }
+    }
+
+    // A CA whose key is lost cannot sign, but needs a list until it has been replaced. So append
+    // the old lists. Those of the other CAs do no harm, because nodes use each CA's newest list.
+    let file = format!("ca/{name}");
+    if is_key_missing {
+        lists += &batch
+            .read(&file)
+            .context("the key of a CA is missing in the folder ca")?;
+    }
+
+    batch.replace(&file, lists, PUBLIC);
+    Ok(())
+}
+
+/// One CA's revocation list in PEM, or nothing if the CA has expired.
 fn sign_list(cert_file: &Path, key_file: &Path, revoked: &[CertificateInfo]) -> Result<String> {
     let authority = Authority::open(cert_file, key_file)?;
     if authority.until() <= time::now_secs() {
@@ -141,10 +158,11 @@ fn sign_list(cert_file: &Path, key_file: &Path, revoked: &[CertificateInfo]) -> 
 
 /// Puts the lists into each node's folder.
 pub(super) fn copy_lists(plan: &Plan, batch: &mut Batch) -> Result<()> {
-    for name in [API_CRL, PEER_CRL]
-        .into_iter()
-        .filter(|_| plan.has_revocation_lists)
-    {
+    if !plan.has_revocation_lists {
+        return Ok(());
+    }
+
+    for name in [API_CRL, PEER_CRL] {
         let lists = batch.read(&format!("ca/{name}"))?;
         for node in &plan.nodes {
             batch.replace(&format!("{}/tls/{name}", node.name()), &lists, PUBLIC);

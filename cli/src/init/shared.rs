@@ -4,7 +4,8 @@ use super::plan::{Node, PLAN_FILE, Plan};
 use super::texts;
 use crate::exit::{CommandResult, usage};
 use consigner_api::ClientPolicy;
-use consigner_base::error::{Context as _, Result};
+use consigner_base::bail;
+use consigner_base::error::Result;
 use consigner_node::batch;
 use consigner_node::config::tree::{Tree, Value};
 use consigner_node::config::{self, ConfigError, Problem, Settings};
@@ -63,7 +64,7 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
         // Report only problems that `shared.yaml` introduces. Those that exist without it, such as
         // a missing Vault token, are resolved by the node's environment.
         let mut generated = Tree::parse(&texts::config(plan, node))?;
-        forget_lines(&mut generated);
+        clear_line_numbers(&mut generated);
         let baseline = problems(&file, generated.clone());
 
         let mut merged = generated;
@@ -107,12 +108,12 @@ fn drop_empty_values(tree: &mut Tree, path: &str) {
 
 /// Clears the line numbers of a generated document. Problems are reported against `shared.yaml`,
 /// where those numbers would mislead.
-fn forget_lines(tree: &mut Tree) {
+fn clear_line_numbers(tree: &mut Tree) {
     tree.line = 0;
     if let Value::Map(entries) = &mut tree.value {
         entries
             .iter_mut()
-            .for_each(|(_, entry)| forget_lines(entry));
+            .for_each(|(_, entry)| clear_line_numbers(entry));
     }
 }
 
@@ -183,21 +184,21 @@ pub(super) fn files(dir: &Path) -> Result<Vec<String>> {
         return Ok(Vec::new());
     }
 
-    let names = batch::list(&folder)?
-        .into_iter()
-        .filter(|name| !name.starts_with('.'));
-    let file = |name: String| {
+    let mut files = Vec::new();
+    for name in batch::list(&folder)? {
+        if name.starts_with('.') {
+            continue;
+        }
+
         let path = folder.join(&name);
-        let not_a_file = || {
-            format!(
+        if !path.is_file() {
+            bail!(
                 "{} is not a regular file: put the nodes' files directly into {}",
                 path.display(),
                 folder.display()
-            )
-        };
-        path.is_file()
-            .then(|| format!("{FOLDER}/{name}"))
-            .with_context(not_a_file)
-    };
-    names.map(file).collect()
+            );
+        }
+        files.push(format!("{FOLDER}/{name}"));
+    }
+    Ok(files)
 }

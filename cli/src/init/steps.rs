@@ -1,16 +1,22 @@
 //! Prints what was written, and the commands that the operator should run next.
+//!
+//! Nothing here runs a command. Methods named `*_commands` return shell lines, which
+//! `hand-out.sh` is also built from. To hand out files is to copy them from the directory to the
+//! hosts.
 
 use super::holder::{Ca, Holder};
+use super::host::Host;
 use super::plan::{Node, Plan, SEALING_KEY, Sealer};
 use super::shared::{self, SETTINGS_FILE};
-use super::texts::{HAPROXY_FILE, config_file, profile_file, uses_ipv6, word};
+use super::texts::{HAPROXY_FILE, config_file, profile_file, shell_word, uses_ipv6};
 use crate::output;
 use std::net::IpAddr;
 use std::path::Path;
 
-/// The script that runs the steps which hand out files.
+/// The generated script that copies changed files to the hosts.
 pub(super) const HAND_OUT_SCRIPT: &str = "hand-out.sh";
 
+/// The instructions for one directory.
 pub(super) struct Steps<'a> {
     pub plan: &'a Plan,
     pub dir: &'a Path,
@@ -19,54 +25,22 @@ pub(super) struct Steps<'a> {
 /// Prints a sentence and its commands.
 fn step(sentence: &str, commands: impl IntoIterator<Item = String>) {
     output::line(&format!("\n{sentence}"));
-    commands
-        .into_iter()
-        .for_each(|command| output::line(&format!("  {command}")));
+    for command in commands {
+        output::line(&format!("  {command}"));
+    }
+}
+
+/// A path on `host` as `scp` takes it, quoted for a shell. An empty path is root's home.
+fn scp_target(host: &Host, path: &str) -> String {
+    shell_word(&format!("root@{}:{path}", host.bracketed()))
 }
 
 impl Steps<'_> {
-    /// Prints an overview of the directory. `until` is the expiry of the certificates, if any were
+    /// Prints an overview of a new directory. `expiry` is that of the certificates, if any were
     /// issued.
-    pub fn contents(&self, until: Option<String>) {
+    pub fn overview(&self, expiry: Option<String>) {
         let plan = self.plan;
-        let row = |path: &str, what: &str| {
-            vec![self.dir.join(path).display().to_string(), what.to_owned()]
-        };
-        let nodes = plan.nodes.iter().map(|node| {
-            row(
-                &node.name(),
-                &format!("/etc/consigner of {}", node.host.authority()),
-            )
-        });
-        let clients = plan.active_clients().map(|name| {
-            row(
-                &format!("clients/{name}"),
-                "a validator client's certificate",
-            )
-        });
-
-        let mut rows: Vec<_> = nodes.chain(clients).collect();
-        rows.push(row(
-            "admin",
-            "the administrator's profile; identity.p12 is for a browser",
-        ));
-        rows.push(row("haproxy", "/etc/haproxy of the balancer"));
-        rows.push(row(SETTINGS_FILE, "your own settings for all nodes"));
-        rows.extend(
-            (!plan.is_trial()).then(|| row(HAND_OUT_SCRIPT, "copies later changes to the hosts")),
-        );
-        rows.extend(
-            until
-                .as_ref()
-                .map(|_| row("ca", "the CAs' keys; never copy them to a node")),
-        );
-        if matches!(plan.sealer, Sealer::Local) {
-            rows.push(row(
-                SEALING_KEY,
-                "back it up: without it, validator keys and backups cannot be decrypted",
-            ));
-        }
-        output::print_table(&["WRITTEN", "FOR"], rows);
+        self.print_files(expiry.is_some());
 
         output::line("\nKeep the directory secret, and offline once the cluster runs.");
         if plan.has_policy {
@@ -90,9 +64,9 @@ impl Steps<'_> {
             );
         }
 
-        if let Some(until) = until {
+        if let Some(expiry) = expiry {
             output::line(&format!(
-                "Certificates expire at {until}; `{}` renews them.",
+                "Certificates expire at {expiry}; `{}` renews them.",
                 self.renew_command()
             ));
         }
@@ -104,7 +78,54 @@ impl Steps<'_> {
         }
     }
 
-    pub fn have_signed(&self, holders: &[Holder]) {
+    fn print_files(&self, has_own_cas: bool) {
+        let plan = self.plan;
+        let mut rows = Vec::new();
+        let mut add_row = |path: &str, purpose: &str| {
+            rows.push(vec![
+                self.dir.join(path).display().to_string(),
+                purpose.to_owned(),
+            ]);
+        };
+
+        for node in &plan.nodes {
+            add_row(
+                &node.name(),
+                &format!("/etc/consigner of {}", node.host.authority()),
+            );
+        }
+        for name in plan.active_clients() {
+            add_row(
+                &format!("clients/{name}"),
+                "a validator client's certificate",
+            );
+        }
+
+        add_row(
+            "admin",
+            "the administrator's profile; identity.p12 is for a browser",
+        );
+        add_row("haproxy", "/etc/haproxy of the balancer");
+        add_row(SETTINGS_FILE, "your own settings for all nodes");
+
+        if !plan.is_trial() {
+            add_row(HAND_OUT_SCRIPT, "copies later changes to the hosts");
+        }
+        if has_own_cas {
+            add_row("ca", "the CAs' keys; never copy them to a node");
+        }
+        if matches!(plan.sealer, Sealer::Local) {
+            add_row(
+                SEALING_KEY,
+                "back it up: without it, validator keys and backups cannot be decrypted",
+            );
+        }
+
+        output::print_table(&["WRITTEN", "FOR"], rows);
+    }
+
+    /// Prints how to get these holders' certificates from the operator's own CA.
+    pub fn sign_requests(&self, holders: &[Holder]) {
         let requests = holders.iter().map(|holder| {
             let request = self.path(&holder.request_file());
             format!(
@@ -122,13 +143,11 @@ impl Steps<'_> {
     }
 
     pub fn collect_command(&self) -> String {
-        format!(
-            "consigner init collect --dir {}",
-            word(&self.dir.to_string_lossy())
-        )
+        format!("consigner init collect --dir {}", self.quoted_dir())
     }
 
-    pub fn start(&self) {
+    /// Prints how to start a new cluster and its balancer.
+    pub fn start_cluster(&self) {
         let plan = self.plan;
         if matches!(
             plan.sealer,
@@ -143,13 +162,13 @@ impl Steps<'_> {
             );
         }
 
-        let founders = plan.nodes.iter().filter(|node| !node.joins);
+        let initial_members = plan.nodes.iter().filter(|node| !node.joins);
         step(
             "With Consigner installed on each host, start the nodes:",
-            founders.flat_map(|node| self.install(node)),
+            initial_members.flat_map(|node| self.install_commands(node)),
         );
 
-        let profile = self.profile();
+        let profile = self.profile_flag();
         step(
             "Form the cluster, and import keys:",
             [
@@ -160,14 +179,14 @@ impl Steps<'_> {
             ],
         );
 
-        self.start_balancer("Start HAProxy; this overwrites its haproxy.cfg", "restart");
+        self.deploy_balancer("Start HAProxy; this overwrites its haproxy.cfg", "restart");
 
         let url = plan.balancer.url();
         let check = plan.active_clients().next().map(|name| {
             let [ca, cert, key] =
                 ["ca", "cert", "key"].map(|file| self.path(&format!("clients/{name}/{file}.pem")));
-            let list = word(&format!("{url}/api/v1/eth2/publicKeys"));
-            format!("curl --cacert {ca} --cert {cert} --key {key} {list}")
+            let keys_url = shell_word(&format!("{url}/api/v1/eth2/publicKeys"));
+            format!("curl --cacert {ca} --cert {cert} --key {key} {keys_url}")
         });
         step(
             &format!("Validator clients call {url}, as this does:"),
@@ -186,7 +205,7 @@ impl Steps<'_> {
             );
         }
         if is_affected(Ca::Clients) {
-            self.update_balancer("Reload HAProxy", self.balancer_tls_commands());
+            self.balancer_step("Reload HAProxy", self.balancer_tls_commands());
         }
         if is_affected(Ca::Nodes) || is_affected(Ca::Clients) {
             self.offer_script("");
@@ -227,12 +246,14 @@ impl Steps<'_> {
         }
     }
 
+    /// The commands that copy each node's `tls` folder to its host. A node that runs in its folder
+    /// needs no copy.
     pub fn tls_commands(&self) -> Vec<String> {
         self.plan
             .nodes
             .iter()
             .filter(|node| !node.runs_in_folder)
-            .map(|node| self.copy_tls(node))
+            .map(|node| self.copy_tls_command(node))
             .collect()
     }
 
@@ -249,11 +270,11 @@ impl Steps<'_> {
     }
 
     pub fn move_to_new_master_key(&self) {
-        let dir = word(&self.dir.to_string_lossy());
+        let dir = self.quoted_dir();
         step(
             "Put a copy of this directory, with the new key, into your safe. Then move the validator keys under the new key:",
             [
-                format!("consigner keys rewrap {}", self.profile()),
+                format!("consigner keys rewrap {}", self.profile_flag()),
                 format!("consigner init update --dir {dir} --drop-old-master-keys"),
             ],
         );
@@ -261,26 +282,24 @@ impl Steps<'_> {
 
     /// Overwrites the files in place, so that they keep the owner and mode that `install.sh` gave
     /// them.
-    fn copy_tls(&self, node: &Node) -> String {
+    fn copy_tls_command(&self, node: &Node) -> String {
         let files = format!("{}/*", self.path(&format!("{}/tls", node.name())));
         if node.host.is_loopback() {
             return format!("sudo cp {files} /etc/consigner/tls/");
         }
         format!(
             "scp {files} {}",
-            word(&format!(
-                "root@{}:/etc/consigner/tls/",
-                node.host.bracketed()
-            ))
+            scp_target(&node.host, "/etc/consigner/tls/")
         )
     }
 
+    /// Prints what follows `--add-ca`.
     pub fn added_ca(&self, ca: Ca) {
         output::line(&format!(
             "The folders now trust both the old and the new {}' CA.",
             ca.name()
         ));
-        self.hand_out_trust(ca);
+        self.hand_out_trusted_cas(ca);
         step(
             "Go on only once all of these have the new files, or they will refuse the new certificates:",
             [format!(
@@ -291,6 +310,7 @@ impl Steps<'_> {
         );
     }
 
+    /// Prints what follows `--switch-ca`.
     pub fn switched_ca(&self, ca: Ca) {
         step(
             "Go on only once all of these use the new certificates, or they will be shut out:",
@@ -298,25 +318,23 @@ impl Steps<'_> {
         );
     }
 
+    /// Prints what follows `--drop-ca`.
     pub fn dropped_ca(&self, ca: Ca) {
         output::line(&format!(
             "The folders now trust only the current {}' CA.",
             ca.name()
         ));
-        self.hand_out_trust(ca);
+        self.hand_out_trusted_cas(ca);
     }
 
-    fn hand_out_trust(&self, ca: Ca) {
+    fn hand_out_trusted_cas(&self, ca: Ca) {
         let mut holders = Holder::all(self.plan);
         holders.retain(|holder| holder.copy_of(ca).is_some());
         self.hand_out(&holders);
     }
 
     fn renew_command(&self) -> String {
-        format!(
-            "consigner init renew --dir {}",
-            word(&self.dir.to_string_lossy())
-        )
+        format!("consigner init renew --dir {}", self.quoted_dir())
     }
 
     pub fn admit_client(&self, name: &str) {
@@ -332,13 +350,15 @@ impl Steps<'_> {
         );
     }
 
+    /// Prints how to give a new client or administrator access: with `role` if the policy decides,
+    /// or else through the list in `setting`.
     fn admit(&self, name: &str, folder: &str, role: &str, setting: &str) {
         output::line(&format!("Wrote {}.", self.path(folder)));
 
         if shared::admits_by_policy(self.plan) {
             let command = format!(
                 "consigner policy apply {} --grant {name}={role}",
-                self.profile()
+                self.profile_flag()
             );
             return step(
                 "If the cluster is formed already, give it this role or another one:",
@@ -355,22 +375,22 @@ impl Steps<'_> {
         );
     }
 
-    /// Prints how to join a new node. `outside` is its address, if that is not yet on the other
-    /// nodes' allowlist.
-    pub fn join(&self, node: &Node, replaces: Option<u64>, outside: Option<IpAddr>) {
+    /// Prints how to join a new node. `unlisted_address` is its address, if that is not yet on the
+    /// other nodes' allowlist.
+    pub fn join(&self, node: &Node, replaces: Option<u64>, unlisted_address: Option<IpAddr>) {
         output::line(&format!(
             "Wrote {}, with the settings of {}. It lacks what you have changed directly on the other nodes.",
             self.path(&node.name()),
             self.path(SETTINGS_FILE)
         ));
 
-        if let Some(address) = outside {
+        if let Some(address) = unlisted_address {
             let others = self.plan.nodes.iter().filter(|other| other.id != node.id);
             step(
                 &format!(
                     "The other nodes do not admit {address} yet. Give them their new files, one by one:"
                 ),
-                others.flat_map(|other| self.restart(other)),
+                others.flat_map(|other| self.restart_node_commands(other)),
             );
         }
 
@@ -387,12 +407,12 @@ impl Steps<'_> {
             "With Consigner installed on its host, start the node and let it join:",
             self.join_commands(node, replaces),
         );
-        self.start_balancer("Tell HAProxy", "reload");
+        self.deploy_balancer("Tell HAProxy", "reload");
     }
 
     fn join_commands(&self, node: &Node, replaces: Option<u64>) -> Vec<String> {
         let Node { id, host, .. } = node;
-        let profile = self.profile();
+        let profile = self.profile_flag();
         let token = self.path(&format!("{}/join-token", node.name()));
         let change = replaces.map_or_else(
             || format!("add --id {id}"),
@@ -402,19 +422,20 @@ impl Steps<'_> {
         let mut commands = vec![format!(
             "consigner cluster join-token {profile} --id {id} --to {token}"
         )];
-        commands.extend(self.install(node));
+        commands.extend(self.install_commands(node));
         commands.push(format!(
             "consigner cluster {change} {profile} --peer-addr {} --wait 2m",
-            word(&host.peer_addr())
+            shell_word(&host.peer_addr())
         ));
         commands
     }
 
+    /// Prints how to take these nodes out of the running cluster.
     pub fn remove(&self, ids: &[u64]) {
-        self.start_balancer("Take the nodes out of HAProxy", "reload");
+        self.deploy_balancer("Take the nodes out of HAProxy", "reload");
         let commands = ids
             .iter()
-            .map(|id| format!("consigner cluster remove {} --id {id}", self.profile()));
+            .map(|id| format!("consigner cluster remove {} --id {id}", self.profile_flag()));
         step("Then remove them from the cluster:", commands);
 
         let folders: Vec<String> = ids
@@ -430,11 +451,12 @@ impl Steps<'_> {
         );
     }
 
+    /// Prints how to withdraw the roles of retired clients and administrators.
     pub fn withdraw(&self, names: &[String]) {
         let commands = names.iter().map(|name| {
             format!(
                 "consigner policy apply {} --withdraw {name}",
-                self.profile()
+                self.profile_flag()
             )
         });
         step(
@@ -457,28 +479,29 @@ impl Steps<'_> {
         self.plan
             .nodes
             .iter()
-            .flat_map(|node| self.restart(node))
-            .chain([self.wait_for_members()])
+            .flat_map(|node| self.restart_node_commands(node))
+            .chain([self.wait_command()])
             .collect()
     }
 
     /// The commands that wait until all members are ready, and then restart `node` with its new
     /// files.
-    fn restart(&self, node: &Node) -> Vec<String> {
-        let mut commands = vec![self.wait_for_members()];
+    fn restart_node_commands(&self, node: &Node) -> Vec<String> {
+        let mut commands = vec![self.wait_command()];
         if node.runs_in_folder {
             commands.push(format!("# stop {}, and start it again", node.name()));
             return commands;
         }
 
-        commands.extend(self.run_installer(node, " --update"));
+        commands.extend(self.installer_commands(node, " --update"));
         commands
     }
 
-    fn wait_for_members(&self) -> String {
-        format!("consigner cluster status {} --wait 2m", self.profile())
+    fn wait_command(&self) -> String {
+        format!("consigner cluster status {} --wait 2m", self.profile_flag())
     }
 
+    /// Prints how to replace the cluster of `old_dir` with one restored from its backup.
     pub fn restore(&self, old_dir: &Path) {
         let Some((first, others)) = self.plan.nodes.split_first() else {
             return;
@@ -505,8 +528,8 @@ impl Steps<'_> {
             self.restore_commands(first),
         );
 
-        step("Wait until it is ready:", [self.wait_for_members()]);
-        self.start_balancer("Tell HAProxy", "restart");
+        step("Wait until it is ready:", [self.wait_command()]);
+        self.deploy_balancer("Tell HAProxy", "restart");
         if !others.is_empty() {
             step(
                 "Let the other nodes join:",
@@ -533,7 +556,7 @@ impl Steps<'_> {
                 "{sudo}consigner cluster restore --config {} {sources}",
                 self.path(&config_file(node))
             );
-            return [vec![restore], self.install(node)].concat();
+            return [vec![restore], self.install_commands(node)].concat();
         }
 
         let name = node.name();
@@ -542,7 +565,7 @@ impl Steps<'_> {
             format!(
                 "scp -r {} BACKUP PASSPHRASE {}",
                 self.path(&name),
-                word(&format!("root@{}:", node.host.bracketed()))
+                scp_target(&node.host, "")
             ),
             format!(
                 "ssh -t root@{host} consigner cluster restore --config {} {sources}",
@@ -552,7 +575,8 @@ impl Steps<'_> {
         ]
     }
 
-    fn install(&self, node: &Node) -> Vec<String> {
+    /// The commands that install a new node and start it.
+    fn install_commands(&self, node: &Node) -> Vec<String> {
         if node.runs_in_folder {
             let log = self.path(&format!("{}/log", node.name()));
             return vec![format!(
@@ -560,10 +584,11 @@ impl Steps<'_> {
                 self.path(&config_file(node))
             )];
         }
-        self.run_installer(node, "")
+        self.installer_commands(node, "")
     }
 
-    fn run_installer(&self, node: &Node, flags: &str) -> Vec<String> {
+    /// The commands that copy a node's folder to its host, and run its `install.sh` there.
+    fn installer_commands(&self, node: &Node, flags: &str) -> Vec<String> {
         let name = node.name();
         if node.host.is_loopback() {
             return vec![format!(
@@ -572,20 +597,22 @@ impl Steps<'_> {
             )];
         }
         vec![
-            format!(
-                "scp -r {} {}",
-                self.path(&name),
-                word(&format!("root@{}:", node.host.bracketed()))
-            ),
+            format!("scp -r {} {}", self.path(&name), scp_target(&node.host, "")),
             format!("ssh root@{} sh {name}/install.sh{flags}", node.host.name),
         ]
     }
 
-    fn start_balancer(&self, sentence: &str, verb: &str) {
-        self.update_balancer(sentence, self.balancer_commands("haproxy", "/etc/", verb));
+    /// Prints how to copy the balancer's whole folder, and then `restart` or `reload` HAProxy.
+    fn deploy_balancer(&self, sentence: &str, systemctl_action: &str) {
+        self.balancer_step(
+            sentence,
+            self.balancer_commands("haproxy", "/etc/", systemctl_action),
+        );
     }
 
-    fn update_balancer(&self, sentence: &str, commands: Vec<String>) {
+    /// Prints a step for the balancer. If all nodes run in their folders, so does HAProxy, and a
+    /// plain start takes the place of `sentence` and `commands`.
+    fn balancer_step(&self, sentence: &str, commands: Vec<String>) {
         if self.plan.nodes.iter().all(|node| node.runs_in_folder) {
             step(
                 "Start HAProxy, or restart it:",
@@ -601,31 +628,39 @@ impl Steps<'_> {
         }
     }
 
-    fn balancer_commands(&self, folder: &str, target: &str, verb: &str) -> Vec<String> {
+    fn balancer_commands(&self, folder: &str, target: &str, systemctl_action: &str) -> Vec<String> {
         let balancer = &self.plan.balancer;
         let folder = self.path(folder);
         if balancer.is_loopback() {
             return vec![
                 format!("sudo cp -r {folder} {target}"),
-                format!("sudo systemctl {verb} haproxy"),
+                format!("sudo systemctl {systemctl_action} haproxy"),
             ];
         }
 
-        let target = word(&format!("root@{}:{target}", balancer.bracketed()));
+        let target = scp_target(balancer, target);
         vec![
             format!("scp -r {folder} {target}"),
-            format!("ssh root@{} systemctl {verb} haproxy", balancer.name),
+            format!(
+                "ssh root@{} systemctl {systemctl_action} haproxy",
+                balancer.name
+            ),
         ]
     }
 
-    fn profile(&self) -> String {
+    fn profile_flag(&self) -> String {
         format!(
             "--profile {}",
             self.path(&profile_file(self.plan, self.plan.first_admin()))
         )
     }
 
+    fn quoted_dir(&self) -> String {
+        shell_word(&self.dir.to_string_lossy())
+    }
+
+    /// The path of a file in the directory, quoted for a shell.
     fn path(&self, file: &str) -> String {
-        word(&self.dir.join(file).to_string_lossy())
+        shell_word(&self.dir.join(file).to_string_lossy())
     }
 }

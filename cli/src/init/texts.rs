@@ -264,20 +264,22 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
         None => format!(":{}", balancer.port()),
     };
 
-    let is_trial = plan.nodes.iter().all(|node| node.runs_in_folder);
-    let certificates = if is_trial {
+    let runs_in_folder = plan.nodes.iter().all(|node| node.runs_in_folder);
+    let certificates = if runs_in_folder {
         let dir = dir
             .canonicalize()
             .or_else(|_| std::path::absolute(dir))
             .unwrap_or_else(|_| dir.to_owned());
-        word(&dir.join("haproxy/consigner").to_string_lossy())
+        shell_word(&dir.join("haproxy/consigner").to_string_lossy())
     } else {
         HAPROXY_CERTIFICATES.to_owned()
     };
 
     let adapted = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
         // systemd starts HAProxy as root, so make it drop privileges.
-        ["global"] if !is_trial => Some("global\n    user haproxy\n    group haproxy".to_owned()),
+        ["global"] if !runs_in_folder => {
+            Some("global\n    user haproxy\n    group haproxy".to_owned())
+        }
         ["bind", ..] => Some(format!("    bind {bind}")),
         ["source", ..] => plan
             .proxy_from
@@ -343,7 +345,7 @@ fn server(node: &Node) -> String {
 }
 
 /// Quotes `text`, if necessary, as a single word for a shell or for HAProxy.
-pub(super) fn word(text: &str) -> String {
+pub(super) fn shell_word(text: &str) -> String {
     if text
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || "/._-:@".contains(c))

@@ -70,7 +70,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     }
 
     let mut batch = Batch::new(dir);
-    revoke::remember(&Holder::gone(&old, &plan), &mut batch);
+    revoke::save_replaced(&Holder::removed(&old, &plan), &mut batch);
     if !args.revoke.is_empty() {
         revoke_names(&mut plan, &args.revoke, dir, &mut batch)?;
     }
@@ -118,6 +118,7 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
         steps.remove(&args.remove);
     }
 
+    // Without a policy, retiring a name changes `api.clients` or `api.admins`, which takes a restart.
     let only_removes =
         !(args.remove.is_empty() && args.retire.is_empty() && args.revoke.is_empty())
             && (args.retire.is_empty() || shared::admits_by_policy(plan));

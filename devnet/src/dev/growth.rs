@@ -186,7 +186,7 @@ pub(super) async fn stop_removed_nodes(
                 say(&format!(
                     "node {node} was removed from the cluster and is stopped"
                 ));
-                supervisor.dismiss(node);
+                supervisor.remove(node);
                 plan.removed.insert(node);
                 layout.write_plan(plan)?;
             }

@@ -25,8 +25,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(12);
 pub struct Supervisor {
     shared: Arc<Shared>,
     /// For each node ID, the token that stops the node when cancelled.
-    stops: BTreeMap<u64, CancellationToken>,
-    keepers: JoinSet<()>,
+    stop_tokens: BTreeMap<u64, CancellationToken>,
+    tasks: JoinSet<()>,
 }
 
 struct Shared {
@@ -51,19 +51,19 @@ impl Supervisor {
             layout,
             deployment: Mutex::new(deployment),
         });
-        let stops: BTreeMap<_, _> = started
+        let stop_tokens: BTreeMap<_, _> = started
             .iter()
             .map(|(id, _)| (*id, CancellationToken::new()))
             .collect();
-        let keepers = started
+        let tasks = started
             .into_iter()
-            .map(|(id, process)| keep(shared.clone(), id, process, stops[&id].clone()));
-        let keepers = keepers.collect();
+            .map(|(id, process)| supervise(shared.clone(), id, process, stop_tokens[&id].clone()));
+        let tasks = tasks.collect();
 
         Ok(Self {
             shared,
-            stops,
-            keepers,
+            stop_tokens,
+            tasks,
         })
     }
 
@@ -74,32 +74,34 @@ impl Supervisor {
     }
 
     /// Stops one node permanently and removes it from `cluster.json`.
-    pub fn dismiss(&self, id: u64) {
+    pub fn remove(&self, id: u64) {
         self.shared
             .update(|nodes| nodes.retain(|node| node.id != id));
-        if let Some(stop) = self.stops.get(&id) {
+        if let Some(stop) = self.stop_tokens.get(&id) {
             stop.cancel();
         }
     }
 
     /// Stops all nodes in parallel; returns when the last one is gone.
     pub async fn stop(mut self) {
-        self.stops.values().for_each(CancellationToken::cancel);
-        while self.keepers.join_next().await.is_some() {}
+        self.stop_tokens
+            .values()
+            .for_each(CancellationToken::cancel);
+        while self.tasks.join_next().await.is_some() {}
     }
 }
 
 /// Supervises one node until it is stopped.
-async fn keep(
+async fn supervise(
     shared: Arc<Shared>,
     id: u64,
     mut process: NodeProcess,
-    dismissed: CancellationToken,
+    stop_token: CancellationToken,
 ) {
     loop {
         let exit = tokio::select! {
             exit = process.wait() => exit,
-            () = dismissed.cancelled() => return stop(id, process).await,
+            () = stop_token.cancelled() => return stop(id, process).await,
         };
         say(&format!(
             "node {id} (pid {}) ended: {}",
@@ -110,7 +112,7 @@ async fn keep(
         process = loop {
             tokio::select! {
                 () = tokio::time::sleep(RESTART_PAUSE) => {}
-                () = dismissed.cancelled() => return,
+                () = stop_token.cancelled() => return,
             }
             match NodeProcess::start(&shared.layout, id) {
                 Ok(process) => break process,
