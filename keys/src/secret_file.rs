@@ -16,10 +16,10 @@ pub struct SecretFile {
 /// Why the secret that the user typed cannot be determined from the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AmbiguousSecret {
-    /// Bytes of an unknown encoding.
+    /// The file's encoding is unknown.
     #[error(transparent)]
     NotText(NotText),
-    /// Some programs read the first line, others all of them.
+    /// This further line is not blank. Some programs read only the first line, others all of them.
     #[error(
         "line {0} is not empty, and may or may not belong to the secret: keep the secret alone in the first line"
     )]
@@ -62,23 +62,24 @@ impl SecretFile {
     }
 
     /// The secret as the user typed it: the first line, provided that all other lines are blank.
-    /// New data is always encrypted with this variant.
     pub fn typed(&self) -> Result<&str, AmbiguousSecret> {
         let text = self.text().map_err(AmbiguousSecret::NotText)?;
         let first = first_line(text);
-        match text[first.len()..]
-            .lines()
-            .position(|line| !line.trim().is_empty())
-        {
-            // The remainder starts with the end of line 1, so `index + 1` is the line number. A
-            // bare `\r` does not end a line for `lines()`, hence the minimum of 2.
+        let rest = &text[first.len()..];
+
+        match rest.lines().position(|line| !line.trim().is_empty()) {
+            // `rest` starts with the line end of line 1, so index 0 is line 1. If that line end is
+            // a bare `\r`, which `lines()` ignores, index 0 includes line 2.
             Some(index) => Err(AmbiguousSecret::SecondLine((index + 1).max(2))),
             None => Ok(first),
         }
     }
 
-    /// The variants of a passphrase to try, starting with `plain`. `saved` is the file's bytes
-    /// after the caller has stripped the line end.
+    /// The byte strings that may have been used as the passphrase, in the order in which to try
+    /// them. Each costs a key derivation, so the likeliest come first.
+    ///
+    /// `plain` is the one that the caller encrypts with, if that can differ from `saved`. `saved`
+    /// is the file's bytes without the final line end.
     pub(crate) fn passphrases(&self, plain: Option<&[u8]>, saved: &[u8]) -> Variants {
         let mut variants = Variants::default();
         if let Some(plain) = plain {
@@ -90,6 +91,8 @@ impl SecretFile {
             return variants;
         };
         let line = first_line(text);
+
+        // With several lines, either the first or all of them may have been meant.
         if self.typed().is_err() {
             variants.add(SecretVariant::FirstLine, line.as_bytes());
             let lines: Vec<&str> = text.trim_end_matches(['\r', '\n']).lines().collect();
@@ -101,6 +104,7 @@ impl SecretFile {
         }
 
         variants.add(SecretVariant::Typed, line.as_bytes());
+
         // The user may have retyped the passphrase after losing the original file, so also try the
         // encodings that the original might have had.
         variants.add(
@@ -108,6 +112,8 @@ impl SecretFile {
             Zeroizing::new([BYTE_ORDER_MARK, line].concat()).as_bytes(),
         );
         for line_end in ["\r\n", "", "\n"] {
+            // Reserve enough for the line, the mark and the line end: growing would leave an
+            // unwiped copy behind.
             let mut bytes = Zeroizing::new(Vec::with_capacity(2 * line.len() + 6));
             let units = [BYTE_ORDER_MARK, line, line_end]
                 .into_iter()
@@ -128,11 +134,11 @@ pub(crate) fn first_line(text: &str) -> &str {
 /// One way to read a secret. Its `Display` text completes the phrase "opens with" in messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecretVariant {
-    /// The variant that is tried first.
+    /// The expected reading, which is tried first. Any other one is reported to the user.
     Plain,
-    /// The text, without what the editor added.
+    /// The decoded text, without a byte-order mark or blank lines.
     Typed,
-    /// The bytes, with what the editor added.
+    /// The file's bytes, including any byte-order mark and further lines.
     Saved,
     /// The first of several lines.
     FirstLine,
@@ -140,11 +146,11 @@ pub enum SecretVariant {
     AllLines,
     /// Without spaces at either end.
     Trimmed,
-    /// With a byte-order mark that this file lacks.
+    /// With a UTF-8 byte-order mark in front, which an earlier copy of the file may have had.
     Marked,
-    /// In an encoding that this file does not have.
+    /// In UTF-16, which an earlier copy of the file may have used.
     Utf16,
-    /// As the Go encryptor normalised it before version 1.1.4.
+    /// Without accents, as the Go keystore library of Prysm and ethdo had it before version 1.1.4.
     WithoutAccents,
     /// As used by tools that skip EIP-2335's normalisation.
     NotNormalised,
