@@ -11,14 +11,15 @@ use std::path::Path;
 pub const READ: u32 = 0o4;
 
 /// Permission to read and write a file.
-pub const CHANGE: u32 = 0o6;
+pub const READ_WRITE: u32 = 0o6;
 
 /// Permission to list a directory and open what is in it.
 pub const LIST: u32 = 0o5;
 
-/// Permission to make files in a directory, too.
-pub const FILL: u32 = 0o7;
+/// Permission to list a directory and create files in it.
+pub const LIST_AND_CREATE: u32 = 0o7;
 
+/// Permission to pass through a directory.
 const ENTER: u32 = 0o1;
 
 /// The user of a node.
@@ -40,28 +41,16 @@ impl User {
         }
     }
 
-    /// Reads `--user`: a name, `UID` or `UID:GID`.
+    /// Parses `--user`: a name, `UID` or `UID:GID`.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (user, group) = text
             .split_once(':')
             .map_or((text, None), |(user, group)| (user, Some(group)));
 
-        let id = |file: &str, name: &str| {
-            let known = || {
-                entries(file).into_iter().find(|entry| entry[0] == name)?[2]
-                    .parse()
-                    .ok()
-            };
-            let unknown = || {
-                format!("{file} has no {name:?}: give a name from there, or a number (id {user})")
-            };
-            name.parse().ok().or_else(known).ok_or_else(unknown)
-        };
-
-        let mut reader = account(id(USERS, user)?);
-        reader
-            .groups
-            .extend(group.map(|group| id(GROUPS, group)).transpose()?);
+        let mut reader = login_user(parse_id(USERS, user, user)?);
+        if let Some(group) = group {
+            reader.groups.push(parse_id(GROUPS, group, user)?);
+        }
 
         Ok(Self {
             reader,
@@ -74,38 +63,65 @@ impl User {
     /// process.
     #[must_use]
     pub fn of_node(settings: &Settings) -> Self {
-        let own = Self::this_process();
-        if own.reader.uid != 0 {
-            return own;
+        let this_process = Self::this_process();
+        if this_process.reader.uid != 0 {
+            return this_process;
         }
 
         let data_dir = settings.path("node.data-dir");
-        let pid_from_file = || {
-            fs::read_to_string(settings.path("node.pid-file")?)
-                .ok()?
-                .trim()
-                .parse()
-                .ok()
-        };
-        let pid_from_lock = || lock_holder(&data_dir.as_ref()?.join("lock"));
-        let owner = || {
-            let dir = data_dir.as_ref()?;
-            let metadata = fs::metadata(dir).ok()?;
-            let mut reader = account(metadata.uid());
-            if reader.groups.is_empty() {
-                reader.groups.push(metadata.gid());
-            }
-            Some(Self {
-                reader,
-                found_by: Some(format!("the owner of {}", dir.display())),
-            })
+        Self::from_pid_file(settings)
+            .or_else(|| Self::of_process(lock_holder(&data_dir.as_ref()?.join("lock"))?))
+            .or_else(|| Self::owner_of(data_dir.as_ref()?))
+            .filter(|user| user.reader.uid != 0)
+            .unwrap_or(this_process)
+    }
+
+    fn from_pid_file(settings: &Settings) -> Option<Self> {
+        let text = fs::read_to_string(settings.path("node.pid-file")?).ok()?;
+        Self::of_process(text.trim().parse().ok()?)
+    }
+
+    /// The user of a process, if that process is a node. A stale pid may belong to anything.
+    fn of_process(pid: u32) -> Option<Self> {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+        let values = |field: &str| {
+            status
+                .lines()
+                .find_map(|line| line.strip_prefix(field))
+                .map(str::split_whitespace)
         };
 
-        let found = pid_from_file()
-            .and_then(running)
-            .or_else(|| pid_from_lock().and_then(running))
-            .or_else(owner);
-        found.filter(|user| user.reader.uid != 0).unwrap_or(own)
+        if !values("Name:")?.next()?.starts_with("consigner") {
+            return None;
+        }
+
+        // The second value on the `Uid:` and `Gid:` lines is the effective id.
+        let uid = values("Uid:")?.nth(1)?.parse().ok()?;
+        let gid = values("Gid:")?.nth(1);
+        let groups = gid
+            .into_iter()
+            .chain(values("Groups:")?)
+            .filter_map(|id| id.parse().ok())
+            .collect();
+
+        Some(Self {
+            reader: FileUser { uid, groups },
+            found_by: Some(format!("who runs process {pid}")),
+        })
+    }
+
+    fn owner_of(dir: &Path) -> Option<Self> {
+        let metadata = fs::metadata(dir).ok()?;
+        let mut reader = login_user(metadata.uid());
+        // A user without an account, as in a container, is assumed to be in the directory's group.
+        if reader.groups.is_empty() {
+            reader.groups.push(metadata.gid());
+        }
+
+        Some(Self {
+            reader,
+            found_by: Some(format!("the owner of {}", dir.display())),
+        })
     }
 
     /// Its name, or its number.
@@ -119,108 +135,123 @@ impl User {
     /// process, which can simply try to open it.
     #[must_use]
     pub fn obstacle(&self, path: &Path, required_access: u32) -> Option<String> {
-        let found_by = self.found_by.as_ref().filter(|_| self.reader.uid != 0)?;
+        let found_by = self.found_by.as_ref()?;
+        if self.reader.uid == 0 {
+            return None;
+        }
 
         // If the path is a symbolic link, the parent directories of both the link and its target
         // must be accessible.
         let absolute = std::path::absolute(path).ok()?;
-        let real = fs::canonicalize(path).ok()?;
-        let ancestors = absolute
+        let target = fs::canonicalize(path).ok()?;
+        let mut parents = absolute
             .ancestors()
             .skip(1)
-            .chain(real.ancestors().skip(1))
-            .map(|dir| (dir, ENTER));
+            .chain(target.ancestors().skip(1));
 
-        ancestors.chain([(real.as_path(), required_access)]).find_map(|(path, required_access)| {
-            let metadata = fs::metadata(path).ok()?;
-            let mode = metadata.mode() & 0o777;
-            let owner = metadata.uid();
-            let group = metadata.gid();
-            (!self.reader.may(path, &metadata, required_access)).then(|| {
-                let name = self.name();
-                let owner = name_in(USERS, owner);
-                let group = name_in(GROUPS, group);
-                let path = path.display();
-                let advice =
-                    if required_access == ENTER { format!("let {name} enter it") } else { format!("chown {name} {path}") };
-                format!(
-                    "by user {name} ({found_by}): {path} belongs to {owner}:{group} and has mode {mode:03o}; {advice}"
-                )
-            })
-        })
+        let reason = parents
+            .find_map(|dir| self.denial(dir, ENTER))
+            .or_else(|| self.denial(&target, required_access))?;
+        Some(format!("by user {} ({found_by}): {reason}", self.name()))
+    }
+
+    /// If the owner and mode of `path` deny this access, describes them and advises a fix.
+    fn denial(&self, path: &Path, required_access: u32) -> Option<String> {
+        let metadata = fs::metadata(path).ok()?;
+        if self.reader.may(path, &metadata, required_access) {
+            return None;
+        }
+
+        let name = self.name();
+        let path = path.display();
+        let advice = if required_access == ENTER {
+            format!("let {name} enter it")
+        } else {
+            format!("chown {name} {path}")
+        };
+
+        let owner = name_in(USERS, metadata.uid());
+        let group = name_in(GROUPS, metadata.gid());
+        let mode = metadata.mode() & 0o777;
+        Some(format!(
+            "{path} belongs to {owner}:{group} and has mode {mode:03o}; {advice}"
+        ))
     }
 }
 
 const USERS: &str = "/etc/passwd";
 const GROUPS: &str = "/etc/group";
 
-/// The lines of passwd(5) or group(5), each with at least four fields.
-fn entries(file: &str) -> Vec<Vec<String>> {
-    let text = fs::read_to_string(file).unwrap_or_default();
-    let lines = text
-        .lines()
-        .map(|line| line.split(':').map(str::to_owned).collect::<Vec<_>>());
-    lines.filter(|fields| fields.len() >= 4).collect()
+/// A line of passwd(5) or group(5). Both start with `name:password:id:`.
+struct Entry {
+    name: String,
+    id: u32,
+    /// For a user, the id of its primary group. For a group, its members, separated by commas.
+    membership: String,
 }
 
-fn entry_of(file: &str, id: u32) -> Option<Vec<String>> {
-    entries(file)
-        .into_iter()
-        .find(|entry| entry[2].parse() == Ok(id))
-}
-
-fn name_in(file: &str, id: u32) -> String {
-    entry_of(file, id).map_or_else(|| id.to_string(), |mut entry| entry.swap_remove(0))
-}
-
-/// A user with the groups that a login would give it.
-fn account(uid: u32) -> FileUser {
-    let Some(user) = entry_of(USERS, uid) else {
-        return FileUser {
-            uid,
-            groups: Vec::new(),
+impl Entry {
+    fn parse(line: &str) -> Option<Self> {
+        let fields: Vec<&str> = line.split(':').collect();
+        let [name, _password, id, membership, ..] = fields[..] else {
+            return None;
         };
-    };
 
-    let listed = entries(GROUPS)
-        .into_iter()
-        .filter(|group| group[3].split(',').any(|member| member == user[0]));
-    let groups = std::iter::once(user[3].parse()).chain(listed.map(|group| group[2].parse()));
-    FileUser {
-        uid,
-        groups: groups.flatten().collect(),
+        Some(Self {
+            name: name.to_owned(),
+            id: id.parse().ok()?,
+            membership: membership.to_owned(),
+        })
     }
 }
 
-/// The user of a process, if it is a node.
-fn running(pid: u32) -> Option<User> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let field = |name: &str| {
-        status
-            .lines()
-            .find_map(|line| line.strip_prefix(name))
-            .map(str::split_whitespace)
-    };
+/// The entries of [`USERS`] or [`GROUPS`]; none if the file cannot be read.
+fn entries(file: &str) -> Vec<Entry> {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    text.lines().filter_map(Entry::parse).collect()
+}
 
-    field("Name:")?
-        .next()
-        .filter(|name| name.starts_with("consigner"))?;
+fn entry_of(file: &str, id: u32) -> Option<Entry> {
+    entries(file).into_iter().find(|entry| entry.id == id)
+}
 
-    // The second value on the `Uid:` and `Gid:` lines is the effective id.
-    let groups = field("Gid:")?
-        .nth(1)
-        .into_iter()
-        .chain(field("Groups:")?)
-        .filter_map(|id| id.parse().ok());
-    let reader = FileUser {
-        uid: field("Uid:")?.nth(1)?.parse().ok()?,
-        groups: groups.collect(),
-    };
+/// The name that `file` has for `id`, or else the number.
+fn name_in(file: &str, id: u32) -> String {
+    entry_of(file, id).map_or_else(|| id.to_string(), |entry| entry.name)
+}
 
-    Some(User {
-        reader,
-        found_by: Some(format!("who runs process {pid}")),
-    })
+/// Parses a number, or looks up a name in `file`. The error suggests running `id` for `user`.
+fn parse_id(file: &str, name: &str, user: &str) -> Result<u32, String> {
+    if let Ok(id) = name.parse() {
+        return Ok(id);
+    }
+
+    entries(file)
+        .iter()
+        .find(|entry| entry.name == name)
+        .map(|entry| entry.id)
+        .ok_or_else(|| {
+            format!("{file} has no {name:?}: give a name from there, or a number (id {user})")
+        })
+}
+
+/// A user with the groups that a login would give it.
+fn login_user(uid: u32) -> FileUser {
+    let mut groups = Vec::new();
+    if let Some(user) = entry_of(USERS, uid) {
+        groups.extend(user.membership.parse::<u32>().ok());
+        for group in entries(GROUPS) {
+            if group
+                .membership
+                .split(',')
+                .any(|member| member == user.name)
+            {
+                groups.push(group.id);
+            }
+        }
+    }
+
+    FileUser { uid, groups }
 }
 
 /// The process that holds the lock on a file, from lines like
@@ -229,7 +260,7 @@ fn lock_holder(file: &Path) -> Option<u32> {
     let stat = rustix::fs::stat(file).ok()?;
     let major = rustix::fs::major(stat.st_dev);
     let minor = rustix::fs::minor(stat.st_dev);
-    let wanted = format!("{major:02x}:{minor:02x}:{}", stat.st_ino);
+    let file_id = format!("{major:02x}:{minor:02x}:{}", stat.st_ino);
 
     fs::read_to_string("/proc/locks")
         .ok()?
@@ -237,7 +268,7 @@ fn lock_holder(file: &Path) -> Option<u32> {
         .find_map(|line| {
             let mut fields = line.split_whitespace().skip(4);
             let pid = fields.next()?.parse().ok()?;
-            (fields.next()? == wanted).then_some(pid)
+            (fields.next()? == file_id).then_some(pid)
         })
 }
 

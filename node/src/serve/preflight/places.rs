@@ -153,9 +153,9 @@ fn unusable(dir: &Path, user: &User) -> Option<String> {
 /// The reason, if any, why an existing file or directory cannot be written.
 fn unwritable(path: &Path, user: &User) -> Option<String> {
     let required_access = if path.metadata().ok()?.is_dir() {
-        user::FILL
+        user::LIST_AND_CREATE
     } else {
-        user::CHANGE
+        user::READ_WRITE
     };
     let shown = path.display();
 
