@@ -199,7 +199,7 @@ async fn compare(
         .iter()
         .flat_map(|load| load.sides(&clusters))
         .collect();
-    let twins = if others.keyholder { sides.len() } else { 0 };
+    let paired_columns = if others.keyholder { sides.len() } else { 0 };
 
     if let Some(program) = &others.against {
         let cluster = setup.cluster(program, "against", validators, false).await?;
@@ -274,7 +274,7 @@ async fn compare(
     let comparison = Sides::new(
         setup.nodes,
         sides.iter().map(column).collect(),
-        twins,
+        paired_columns,
         postgres,
         in_memory,
         steal_percent,

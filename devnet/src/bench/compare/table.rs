@@ -1,4 +1,8 @@
 //! The results of a comparison, as Markdown and for scripts.
+//!
+//! Each column is one side of the comparison: a kind of load on our cluster, the program of
+//! `--against`, or Postgres. CPU time is also given in plain signatures, that is, divided by the
+//! time of one BLS signature on this machine, so that results from different machines compare.
 
 use super::real_time::SlotCost;
 use crate::bench::report::{Duty, Kills, Report, median};
@@ -7,25 +11,26 @@ use serde::Serialize;
 use std::path::Path;
 use std::time::Duration;
 
-/// The report of the first column, as the plain benchmark gives it, and the table.
+/// The result of a comparison.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Comparison {
-    /// Of the first column.
+    /// The first column's results, in the form of a benchmark without a comparison.
     #[serde(flatten)]
     pub report: Report,
     pub(super) comparison: Sides,
 }
 
+/// All columns, and the conditions under which they were measured.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(super) struct Sides {
     cores: usize,
     nodes: usize,
     /// Whether the data was on a file system where fsync does nothing.
     in_memory: bool,
-    /// The share of the wanted CPU time that a hypervisor gave to others.
+    /// CPU steal: the share of the requested CPU time that the hypervisor gave to other machines.
     steal_percent: u64,
     columns: Vec<Column>,
-    /// The first column's attestations over those of the other program.
+    /// The first column's figures, divided by those of the `--against` program.
     #[serde(skip_serializing_if = "Option::is_none")]
     against: Option<Ratios>,
     /// For each load, what a keyholder adds.
@@ -37,17 +42,19 @@ pub(super) struct Sides {
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(super) struct Column {
+    /// Identifies the column for scripts.
     name: String,
+    /// The heading in the table.
     title: String,
     attestation: Option<Duty>,
     /// The median of each slot's p99. The p99 of all attestations is that of the worst slot or two,
     /// and varies more.
     median_slot_p99_us: f64,
     cpu_us_per_attestation: f64,
-    /// The part of it that keyholders used.
+    /// The part of `cpu_us_per_attestation` that keyholders used.
     #[serde(skip_serializing_if = "Option::is_none")]
     keyholder_cpu_us_per_attestation: Option<f64>,
-    /// Over all duties; absent for Postgres.
+    /// The average over all duties; absent for Postgres.
     #[serde(skip_serializing_if = "Option::is_none")]
     cpu_us_per_signature: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -59,19 +66,20 @@ pub(super) struct Column {
     block: Option<Duty>,
     #[serde(skip_serializing_if = "Option::is_none")]
     real_slot: Option<RealSlot>,
-    /// Of all duties.
+    /// Failed requests, of any duty.
     errors: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     first_error: Option<String>,
 }
 
-/// All CPU time of a slot of 12 s, in plain signatures.
+/// The CPU time of a whole 12 s slot, background work included, in plain signatures.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 struct RealSlot {
     idle_ratio: f64,
     with_duties_ratio: f64,
 }
 
+/// One column's attestation figures, divided by another's.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 struct Ratios {
     p99_ratio: f64,
@@ -79,10 +87,10 @@ struct Ratios {
     cpu_ratio: f64,
 }
 
-/// Attestations with a keyholder, against those without.
+/// What a keyholder adds to an attestation, under one load.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 struct KeyholderCost {
-    /// Of our cluster's column.
+    /// The name and title are those of the load's first column.
     name: String,
     title: String,
     added_cpu_us: f64,
@@ -95,11 +103,11 @@ struct KeyholderCost {
 pub(super) struct PostgresSetup {
     pub version: String,
     pub connections: usize,
-    /// Votes of each validator before the first slot.
+    /// The attestations per validator that the database holds before the first slot.
     pub history_epochs: usize,
 }
 
-/// The label of a row, and its cell in a column.
+/// A row's label, and the function that formats its cell. A row without any cell is left out.
 type Row = (&'static str, fn(&Column) -> Option<String>);
 
 const ROWS: [Row; 11] = [
@@ -160,6 +168,7 @@ impl Column {
         }
     }
 
+    /// Adds the results of the slots that were run in real time, if there were any.
     pub(super) fn with_slot_cost(mut self, cost: Option<&SlotCost>, plain_bls_us: f64) -> Self {
         let Some(cost) = cost else { return self };
 
@@ -176,15 +185,13 @@ impl Column {
         self
     }
 
-    /// `None` if no validator has attested in so few slots.
-    fn over(&self, other: &Self) -> Option<Ratios> {
+    /// `None` if a column has no attestations, which can happen in a very short run.
+    fn ratios_to(&self, other: &Self) -> Option<Ratios> {
+        let attestation = self.attestation.as_ref()?;
+        let other_attestation = other.attestation.as_ref().filter(|duty| duty.count > 0)?;
+
         Some(Ratios {
-            p99_ratio: self.attestation.as_ref()?.p99_us as f64
-                / other
-                    .attestation
-                    .as_ref()
-                    .filter(|duty| duty.count > 0)?
-                    .p99_us as f64,
+            p99_ratio: attestation.p99_us as f64 / other_attestation.p99_us as f64,
             median_slot_p99_ratio: self.median_slot_p99_us / other.median_slot_p99_us,
             cpu_ratio: self.cpu_us_per_attestation / other.cpu_us_per_attestation,
         })
@@ -192,29 +199,30 @@ impl Column {
 }
 
 impl KeyholderCost {
-    fn of([ours, twin]: &[Column; 2]) -> Option<Self> {
-        let [without, with] = if twin.keyholder_cpu_us_per_attestation.is_some() {
-            [ours, twin]
+    /// Either column of the pair may be the one with keyholders.
+    fn of([first, second]: &[Column; 2]) -> Option<Self> {
+        let [without, with] = if second.keyholder_cpu_us_per_attestation.is_some() {
+            [first, second]
         } else {
-            [twin, ours]
+            [second, first]
         };
         Some(Self {
-            name: ours.name.clone(),
-            title: ours.title.clone(),
+            name: first.name.clone(),
+            title: first.title.clone(),
             added_cpu_us: with.cpu_us_per_attestation - without.cpu_us_per_attestation,
             added_p50_us: with.attestation.as_ref()?.p50_us as f64
                 - without.attestation.as_ref()?.p50_us as f64,
-            ratios: with.over(without)?,
+            ratios: with.ratios_to(without)?,
         })
     }
 }
 
 impl Sides {
-    /// The first `twins` columns are pairs of one load, with and without keyholders.
+    /// The first `paired_columns` columns come in pairs: the same load with and without keyholders.
     pub(super) fn new(
         nodes: usize,
         columns: Vec<Column>,
-        twins: usize,
+        paired_columns: usize,
         postgres: Option<PostgresSetup>,
         in_memory: bool,
         steal_percent: u64,
@@ -222,9 +230,9 @@ impl Sides {
         let against = columns
             .iter()
             .find(|column| column.name == "against")
-            .and_then(|other| columns[0].over(other));
+            .and_then(|other| columns[0].ratios_to(other));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let keyholder = columns[..twins]
+        let keyholder = columns[..paired_columns]
             .as_chunks()
             .0
             .iter()
@@ -255,7 +263,7 @@ impl Comparison {
             .sum()
     }
 
-    /// The table, with its conditions above and what it leaves out below.
+    /// The table, with the conditions of the run above it and notes below.
     #[must_use]
     pub fn markdown(&self) -> String {
         let Report {
@@ -272,30 +280,22 @@ impl Comparison {
             ..
         } = &self.comparison;
 
-        let line = |label: &str, cell: &dyn Fn(&Column) -> String| {
-            format!(
-                "| {label} | {} |",
-                columns.iter().map(cell).collect::<Vec<_>>().join(" | ")
-            )
-        };
-
         let mut lines = vec![
             format!(
                 "{validators} validators, {slots} slots, {nodes} nodes with {connections_per_node} requests in flight \
                  each; servers and load share {cores} cores. A plain BLS signature takes {plain_bls_us:.0} µs.\n"
             ),
-            line("", &|column| column.title.clone()),
+            table_row("", columns.iter().map(|column| column.title.as_str())),
             format!("|{}", "---|".repeat(columns.len() + 1)),
         ];
 
-        let rows = ROWS
-            .iter()
-            .filter(|(_, cell)| columns.iter().any(|column| cell(column).is_some()));
-        lines.extend(rows.map(|(label, cell)| {
-            line(label, &|column| {
-                cell(column).unwrap_or_else(|| "-".to_owned())
-            })
-        }));
+        for (label, format_cell) in ROWS {
+            let cells: Vec<Option<String>> = columns.iter().map(format_cell).collect();
+            if cells.iter().any(Option::is_some) {
+                let texts = cells.iter().map(|cell| cell.as_deref().unwrap_or("-"));
+                lines.push(table_row(label, texts));
+            }
+        }
 
         lines.extend(self.notes().iter().map(|note| format!("\n{note}")));
         lines.join("\n")
@@ -321,7 +321,7 @@ impl Comparison {
         {
             notes.push(format!(
                 "Postgres {version} runs only Web3Signer's slashing transaction, on {connections} connections and \
-                 {history_epochs} epochs of history: its figures hold no signature, TLS, HTTP or JVM."
+                 {history_epochs} epochs of history: its figures do not include signing, TLS, HTTP or the JVM."
             ));
         }
 
@@ -394,7 +394,7 @@ impl Comparison {
         {
             notes.push(format!(
                 "{title}: {errors} requests failed, the first with {}",
-                code(first_error.as_deref().unwrap_or_default())
+                code_span(first_error.as_deref().unwrap_or_default())
             ));
         }
 
@@ -402,19 +402,20 @@ impl Comparison {
     }
 }
 
+fn table_row<'a>(label: &str, cells: impl Iterator<Item = &'a str>) -> String {
+    format!("| {label} | {} |", cells.collect::<Vec<_>>().join(" | "))
+}
+
 /// The title of a program's column.
 pub(super) fn title_of(program: &Path) -> String {
-    code(&program.file_name().unwrap_or_default().to_string_lossy())
+    code_span(&program.file_name().unwrap_or_default().to_string_lossy())
 }
 
 /// Formats untrusted text as a code span that cannot break out of the span, its cell or its line.
-fn code(text: &str) -> String {
+fn code_span(text: &str) -> String {
     format!(
         "`{}`",
-        text.replace(
-            |letter: char| letter.is_control() || "`|".contains(letter),
-            "?"
-        )
+        text.replace(|c: char| c.is_control() || "`|".contains(c), "?")
     )
 }
 
