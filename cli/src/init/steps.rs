@@ -50,7 +50,7 @@ impl Steps<'_> {
         }
 
         output::line(&format!(
-            "Nodes take connections only from {} (--allow).",
+            "Nodes accept connections only from {} (--allow).",
             plan.allow.join(", ")
         ));
         if !uses_ipv6(plan)
@@ -60,7 +60,7 @@ impl Steps<'_> {
                 .any(|node| node.host.own_address().is_none())
         {
             output::line(
-                "They listen on IPv4 only. For hosts without it, give --allow an IPv6 network, such as fc00::/7.",
+                "They listen on IPv4 only. For hosts without IPv4, give --allow an IPv6 network, such as fc00::/7.",
             );
         }
 
@@ -189,7 +189,7 @@ impl Steps<'_> {
             format!("curl --cacert {ca} --cert {cert} --key {key} {keys_url}")
         });
         step(
-            &format!("Validator clients call {url}, as this does:"),
+            &format!("Validator clients call {url}. To test that address:"),
             check,
         );
     }
@@ -240,7 +240,7 @@ impl Steps<'_> {
     fn offer_script(&self, flags: &str) {
         if !self.plan.is_trial() {
             step(
-                "This script runs those commands:",
+                "This script runs the commands above:",
                 [format!("sh {}{flags}", self.path(HAND_OUT_SCRIPT))],
             );
         }
@@ -301,7 +301,7 @@ impl Steps<'_> {
         ));
         self.hand_out_trusted_cas(ca);
         step(
-            "Go on only once all of these have the new files, or they will refuse the new certificates:",
+            "Continue only when everyone listed above has the new files, or they will refuse the new certificates:",
             [format!(
                 "{} --switch-ca {}",
                 self.renew_command(),
@@ -313,7 +313,7 @@ impl Steps<'_> {
     /// Prints what follows `--switch-ca`.
     pub fn switched_ca(&self, ca: Ca) {
         step(
-            "Go on only once all of these use the new certificates, or they will be shut out:",
+            "Continue only when everyone listed above uses the new certificates, or they will be locked out:",
             [format!("{} --drop-ca {}", self.renew_command(), ca.name())],
         );
     }
@@ -379,7 +379,7 @@ impl Steps<'_> {
     /// other nodes' allowlist.
     pub fn join(&self, node: &Node, replaces: Option<u64>, unlisted_address: Option<IpAddr>) {
         output::line(&format!(
-            "Wrote {}, with the settings of {}. It lacks what you have changed directly on the other nodes.",
+            "Wrote {}, with the settings of {}. Changes that you made directly on the other nodes are not included.",
             self.path(&node.name()),
             self.path(SETTINGS_FILE)
         ));
@@ -407,7 +407,7 @@ impl Steps<'_> {
             "With Consigner installed on its host, start the node and let it join:",
             self.join_commands(node, replaces),
         );
-        self.deploy_balancer("Tell HAProxy", "reload");
+        self.deploy_balancer("Give HAProxy its new configuration", "reload");
     }
 
     fn join_commands(&self, node: &Node, replaces: Option<u64>) -> Vec<String> {
@@ -460,7 +460,7 @@ impl Steps<'_> {
             )
         });
         step(
-            "If the cluster has a policy, this shuts them out at once:",
+            "If the cluster has a policy, this withdraws their access at once:",
             commands,
         );
     }
@@ -469,7 +469,7 @@ impl Steps<'_> {
         output::line("The folders are up to date.");
         step(
             "Give each node its folder and restart it. Stop at the first command that fails. If a node is not ready because\n\
-             of its present settings, begin with that one, and leave out the wait before it.",
+             of its current settings, begin with that node, and skip the `cluster status` before it.",
             self.restart_commands(),
         );
         self.offer_script(" --restart");
@@ -529,7 +529,7 @@ impl Steps<'_> {
         );
 
         step("Wait until it is ready:", [self.wait_command()]);
-        self.deploy_balancer("Tell HAProxy", "restart");
+        self.deploy_balancer("Give HAProxy its new configuration", "restart");
         if !others.is_empty() {
             step(
                 "Let the other nodes join:",
