@@ -47,7 +47,7 @@ impl Greeter {
             .rejoin
             .acked
             .behind(node, recorded_position, hello.term);
-        if minimum.holds(hello.last, hello.term) {
+        if minimum.is_rolled_back(hello.last, hello.term) {
             let reason = Refusal::RolledBack {
                 node,
                 last: hello.last,

@@ -124,7 +124,8 @@ fn a_membership_and_positions_that_are_not_applied_yet_count() {
 
     let acked = AckedPositions::new(rejoin_quorum.noted().clone());
     assert!(
-        acked.behind(2, None, 1).holds(at(1, 0), 1) && !acked.behind(2, None, 1).holds(at(1, 1), 1)
+        acked.behind(2, None, 1).is_rolled_back(at(1, 0), 1)
+            && !acked.behind(2, None, 1).is_rolled_back(at(1, 1), 1)
     );
 }
 

@@ -84,7 +84,7 @@ pub struct Behind {
 
 impl Behind {
     /// Whether a disk at this position and term is below the minimum.
-    pub fn holds(&self, last: Option<LogPosition>, term: u64) -> bool {
+    pub fn is_rolled_back(&self, last: Option<LogPosition>, term: u64) -> bool {
         last < self.floor || term < self.term
     }
 
@@ -115,7 +115,7 @@ impl Behind {
             return Answer::Silent(reason);
         }
 
-        if self.holds(last, term) {
+        if self.is_rolled_back(last, term) {
             Answer::Expelled
         } else {
             Answer::HeldBack(reason)
@@ -182,17 +182,17 @@ mod tests {
 
         acked.voted(3);
         assert!(
-            acked.behind(None, 3).holds(at(3, 19), 3),
+            acked.behind(None, 3).is_rolled_back(at(3, 19), 3),
             "uncommitted, but nobody else can have taken it"
         );
-        assert!(!acked.behind(None, 3).holds(at(3, 20), 3));
+        assert!(!acked.behind(None, 3).is_rolled_back(at(3, 20), 3));
 
         assert!(
-            !acked.behind(None, 4).holds(at(3, 10), 4),
+            !acked.behind(None, 4).is_rolled_back(at(3, 10), 4),
             "a later leader may have"
         );
         assert!(
-            acked.behind(None, 4).holds(at(3, 9), 4),
+            acked.behind(None, 4).is_rolled_back(at(3, 9), 4),
             "but not below what was agreed"
         );
     }
@@ -203,16 +203,20 @@ mod tests {
         acked.acknowledged(3, at(3, 20), at(3, 20));
         acked.voted(7);
 
-        assert!(acked.behind(None, 6).holds(at(3, 20), 6));
-        assert!(acked.behind(None, 3).holds(at(3, 20), 3));
-        assert!(!acked.behind(None, 7).holds(at(3, 20), 7));
+        assert!(acked.behind(None, 6).is_rolled_back(at(3, 20), 6));
+        assert!(acked.behind(None, 3).is_rolled_back(at(3, 20), 3));
+        assert!(!acked.behind(None, 7).is_rolled_back(at(3, 20), 7));
     }
 
     #[test]
     fn what_was_noted_in_the_state_is_a_floor_too() {
         let mut acked = Acked::default();
         let behind = acked.behind(at(3, 20), 5);
-        assert!(behind.holds(at(3, 19), 5) && behind.holds(None, 5) && !behind.holds(at(3, 20), 5));
+        assert!(
+            behind.is_rolled_back(at(3, 19), 5)
+                && behind.is_rolled_back(None, 5)
+                && !behind.is_rolled_back(at(3, 20), 5)
+        );
 
         acked.acknowledged(5, at(5, 25), at(5, 25));
         assert_eq!(

@@ -47,7 +47,7 @@ impl Oracle {
         let is_behind = peer
             .acked
             .behind(node.id, None, node.disk.term())
-            .holds(node.disk.last(), node.disk.term());
+            .is_rolled_back(node.disk.last(), node.disk.term());
         // A process that was reverted with its memory says no hello, so nobody tells it of newer
         // starts again.
         let has_forgotten_peer =

@@ -78,7 +78,7 @@ impl Node {
     pub fn greet(&mut self, node: u64, boot: Boot, hello: &Hello) -> Reply {
         self.entry.hear(node, hello.last);
         let behind = self.acked.behind(node, None, hello.term);
-        let welcome = if behind.holds(hello.last, hello.term) {
+        let welcome = if behind.is_rolled_back(hello.last, hello.term) {
             Err(behind)
         } else {
             Ok(self.disk.boots)
