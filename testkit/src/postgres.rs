@@ -7,6 +7,7 @@ use crate::ports::reserve_port;
 use crate::process::{Process, command, kill_with_children};
 use crate::wait::eventually;
 use rustix::process::Signal;
+use std::cmp::Reverse;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -473,17 +474,32 @@ fn installed() -> Option<PathBuf> {
         .into_iter()
         .flatten()
         .flatten();
-    let mut found: Vec<PathBuf> = versions.map(|version| version.path().join("bin")).collect();
-    found.sort();
+    let found = newest_first(versions.map(|version| version.path()).collect());
 
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let places = found.into_iter().rev().chain(std::env::split_paths(&path));
+    let places = found
+        .into_iter()
+        .map(|dir| dir.join("bin"))
+        .chain(std::env::split_paths(&path));
     let mut places = places.filter(|bin| {
         ["initdb", "postgres", "psql"]
             .iter()
             .all(|tool| bin.join(tool).is_file())
     });
     places.next()
+}
+
+/// Sorts directories that are named after a version, such as `9.6` and `15`.
+fn newest_first(mut dirs: Vec<PathBuf>) -> Vec<PathBuf> {
+    dirs.sort_by_key(|dir| {
+        let name = dir.file_name().unwrap_or_default().to_string_lossy();
+        let version: Vec<u32> = name
+            .split('.')
+            .map_while(|part| part.parse().ok())
+            .collect();
+        Reverse(version)
+    });
+    dirs
 }
 
 /// Postgres refuses to run as root, so root runs it as `postgres` or, failing that, as `nobody`.
@@ -557,4 +573,19 @@ fn configure(dir: &Path, port: u16, user: Option<(u32, u32)>) {
     let file = data.join("pg_hba.conf");
     std::fs::write(&file, access).unwrap();
     give(&file, user);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_compared_as_numbers() {
+        let dirs = |names: [&str; 5]| names.map(|name| Path::new("/lib").join(name)).to_vec();
+
+        assert_eq!(
+            newest_first(dirs(["9.6", "other", "15", "9.5", "17"])),
+            dirs(["17", "15", "9.6", "9.5", "other"])
+        );
+    }
 }
