@@ -14,6 +14,7 @@ use super::parts::Parts;
 use crate::config::{Config, SourceConfig};
 use consigner_api::audit::Auditor;
 use consigner_api::{AlreadyRunning, KeyFloor, ReloadState, ReloadStatus};
+use consigner_base::time::Ticker;
 use consigner_keys::source::KeyConfigSource;
 use consigner_keys::{DecryptPool, KeyLoader};
 use consigner_raft::Cluster;
@@ -120,8 +121,8 @@ impl Sources {
         watched: &Arc<[PathBuf]>,
         fingerprint_before: [u8; 32],
     ) -> bool {
-        let mut poll = tokio::time::interval(self.config.poll_interval);
-        poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut poll = Ticker::new(self.config.poll_interval);
+        // The first tick is due at once, but the sources have just been read.
         poll.tick().await;
 
         loop {
@@ -130,7 +131,7 @@ impl Sources {
                     sources.iter_mut().for_each(SourceState::reset);
                     return false;
                 }
-                _ = poll.tick() => sources.iter_mut().for_each(SourceState::count_poll),
+                () = poll.tick() => sources.iter_mut().for_each(SourceState::count_poll),
             }
 
             if fingerprint_of(watched).await != fingerprint_before {
