@@ -186,6 +186,15 @@ impl Keyholder {
             .map_err(|_| KeyholderError::Gone)
     }
 
+    /// Whether the keyholder presented an attestation document when it connected.
+    pub fn is_enclave(&self) -> Result<bool, KeyholderError> {
+        self.connection
+            .lock()
+            .as_ref()
+            .map(|connection| connection.identity.document.is_some())
+            .map_err(|_| KeyholderError::Gone)
+    }
+
     /// The public key that secrets for the keyholder are encrypted to.
     pub fn recipient(&self) -> Result<Recipient, KeyholderError> {
         self.connection

@@ -127,9 +127,7 @@ impl KeyLoader {
             return false;
         };
 
-        let is_enclave = keyholder
-            .identity()
-            .is_ok_and(|identity| identity.document.is_some());
+        let is_enclave = keyholder.is_enclave().unwrap_or(false);
         let plaintext_passes_through_node = !is_enclave && sealer.kind() != LOCAL_SEALER;
         plaintext_passes_through_node
             && sealer.kind() == self.sealers.in_use().kind()

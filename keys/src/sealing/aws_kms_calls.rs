@@ -35,7 +35,7 @@ pub(super) struct Enclave<'a> {
 impl<'a> Enclave<'a> {
     /// `None` if the keyholder is not in an enclave.
     pub(super) async fn of(keyholder: &'a Keyholder) -> Result<Option<Self>, KeyholderError> {
-        if keyholder.identity()?.document.is_none() {
+        if !keyholder.is_enclave()? {
             return Ok(None);
         }
 

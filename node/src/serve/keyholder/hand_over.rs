@@ -49,10 +49,9 @@ pub(in crate::serve) fn request_handler(
 }
 
 async fn give(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
-    keyholder
-        .identity()?
-        .document
-        .context("its keyholder is not an enclave")?;
+    if !keyholder.is_enclave()? {
+        bail!("its keyholder is not an enclave");
+    }
     if document.len() > DOCUMENT_BYTES_MAX {
         bail!(
             "{} bytes is too large for an attestation document",
@@ -130,10 +129,7 @@ pub(super) async fn request_missing_keys(
 /// Whether the keyholder is an enclave that needs keys from another member: either its sealer has
 /// failed to decrypt a data key, or it has no master key with which to wrap a new one.
 fn lacks_keys(key_loader: &KeyLoader, keyholder: &Keyholder) -> bool {
-    if !keyholder
-        .identity()
-        .is_ok_and(|identity| identity.document.is_some())
-    {
+    if !keyholder.is_enclave().unwrap_or(false) {
         return false;
     }
 
