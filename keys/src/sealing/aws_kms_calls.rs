@@ -131,15 +131,7 @@ impl Calls {
     }
 
     pub(super) async fn decrypt(self, ciphertext: &[u8]) -> Decrypted<Zeroizing<[u8; 32]>> {
-        let request = |client| {
-            let request = self.decrypt_request(&client, ciphertext);
-            async {
-                match request.send().await {
-                    Err(error) if is_wrong_key_or_context(&error) => Ok(None),
-                    result => result.map(Some),
-                }
-            }
-        };
+        let request = |client| send_decrypt(self.decrypt_request(&client, ciphertext));
 
         let check = |output: Option<DecryptOutput>| {
             output
@@ -187,15 +179,8 @@ impl Calls {
         ciphertext: &[u8],
     ) -> Decrypted<Result<(), KeyholderError>> {
         let request = |client| {
-            let request = self
-                .decrypt_request(&client, ciphertext)
-                .recipient(enclave.recipient.clone());
-            async {
-                match request.send().await {
-                    Err(error) if is_wrong_key_or_context(&error) => Ok(None),
-                    result => result.map(Some),
-                }
-            }
+            let request = self.decrypt_request(&client, ciphertext);
+            send_decrypt(request.recipient(enclave.recipient.clone()))
         };
 
         let check = |output: Option<DecryptOutput>| {
@@ -336,6 +321,16 @@ impl Calls {
 
 fn into_zeroizing(plaintext: Option<Blob>) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(plaintext.map(Blob::into_inner).unwrap_or_default())
+}
+
+/// Sends a `Decrypt`; `None` if the ciphertext does not belong to this key and context.
+async fn send_decrypt(
+    request: DecryptFluentBuilder,
+) -> Result<Option<DecryptOutput>, SdkError<DecryptError, HttpResponse>> {
+    match request.send().await {
+        Err(error) if is_wrong_key_or_context(&error) => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 fn is_wrong_key_or_context(error: &SdkError<DecryptError, HttpResponse>) -> bool {
