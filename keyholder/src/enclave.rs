@@ -4,7 +4,7 @@
 use crate::image::{MODULES, SETTINGS};
 use crate::nsm::Nsm;
 use crate::server::{Parts, serve};
-use crate::socket::VSOCK_PORT;
+use crate::socket::{BACKLOG, VSOCK_PORT};
 use crate::watermarks::Watermarks;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
@@ -18,7 +18,6 @@ use std::path::Path;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-const BACKLOG: i32 = 64;
 const PARENT_CID: u32 = 3;
 const HEARTBEAT_PORT: u32 = 9000;
 const HEARTBEAT: u8 = 0xb7;

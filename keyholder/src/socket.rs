@@ -10,7 +10,8 @@ use tokio::net::UnixStream;
 /// The port of a keyholder in its enclave.
 pub const VSOCK_PORT: u32 = 5000;
 
-const BACKLOG: i32 = 64;
+/// How many connections may wait to be accepted.
+pub(crate) const BACKLOG: i32 = 64;
 
 /// Listens on a path, in place of a socket that a dead keyholder has left there. The umask decides
 /// who may connect.
