@@ -3,6 +3,7 @@
 use crate::faults::{POLL, signal_pid};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
+use consigner_node::serve::preflight::is_in_memory;
 use rustix::process::{Signal, geteuid};
 use std::fs::{File, Permissions};
 use std::net::{Ipv4Addr, TcpListener};
@@ -12,9 +13,6 @@ use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
-
-/// `statfs` types of tmpfs and ramfs, where fsync does nothing.
-const IN_MEMORY: [i128; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// Enough for 100,000 validators on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(900);
@@ -215,11 +213,6 @@ fn guard(pid: u32, stop: Signal) -> Option<Child> {
         .process_group(0)
         .spawn()
         .ok()
-}
-
-/// Whether the directory is on an in-memory file system, where fsync does nothing.
-pub fn is_in_memory(dir: &Path) -> bool {
-    rustix::fs::statfs(dir).is_ok_and(|fs| IN_MEMORY.contains(&i128::from(fs.f_type)))
 }
 
 /// Whether a directory is on a disk, and the user of Postgres can reach it.
