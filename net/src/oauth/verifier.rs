@@ -249,12 +249,12 @@ impl TokenVerifier {
         if last.as_ref() != Some(&reason) {
             let issuer = &self.settings.issuer;
             let is_usable = self.current.load().is_some();
-            tracing::warn!(
-                issuer,
-                reason,
-                is_usable,
+            let message = if is_usable {
                 "could not refresh the issuer's keys; the old ones stay in use"
-            );
+            } else {
+                "could not fetch the issuer's keys; its tokens are refused until a fetch succeeds"
+            };
+            tracing::warn!(issuer, reason, is_usable, "{message}");
         }
         *last = Some(reason);
     }
