@@ -14,11 +14,10 @@ use consigner_api::router;
 use consigner_keys::development::interop_secret;
 use http::Method;
 use serde_json::{Value, json};
-use std::io;
-use std::sync::Mutex;
 use support::keystores::{
     KEYSTORES, TOKEN, delete_keys, enabled_with_token, history, keystore, statuses, with_body,
 };
+use support::log::{capture_log, log};
 use support::messages::{EPOCH, attestation, mainnet};
 use support::{Node, ask, get, post, sign_path};
 use tracing_subscriber::filter::LevelFilter;
@@ -28,25 +27,6 @@ const WRONG_PASSWORD: &str = "a password that is not the one";
 const WRONG_TOKEN: &str = "f00df00df00df00df00df00df00df00df00df00d";
 /// The first interop secret, as text.
 const SECRET: &str = "25295f0d1d592a90b333e26e85149708208e9f8e8bc18f6c77bd62f8ad7a6866";
-
-static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
-
-struct Writer;
-
-impl io::Write for Writer {
-    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        LOG.lock().unwrap().extend_from_slice(text);
-        Ok(text.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-fn log() -> String {
-    String::from_utf8(LOG.lock().unwrap().clone()).unwrap()
-}
 
 /// The one line of the audit with all of these words.
 fn line(words: &[&str]) -> String {
@@ -159,11 +139,7 @@ async fn a_run(node: &Node) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_action_is_a_line_and_no_line_holds_a_secret() {
-    tracing_subscriber::fmt()
-        .with_ansi(false)
-        .with_max_level(LevelFilter::TRACE)
-        .with_writer(|| Writer)
-        .init();
+    capture_log(LevelFilter::TRACE);
     let (network, root) = mainnet();
     let node = Node::with_keys(network, root, &[]).await;
 

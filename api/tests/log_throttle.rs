@@ -15,33 +15,18 @@ use consigner_testkit::wait::Deadline;
 use futures::future::join_all;
 use http::header::HOST;
 use metrics_exporter_prometheus::PrometheusBuilder;
-use std::io;
-use std::sync::Mutex;
+use support::log::{capture_log, log};
 use support::messages::{EPOCH, attestation, mainnet};
 use support::{Node, get, post, sign_path};
+use tracing_subscriber::filter::LevelFilter;
 
 /// Requests of each kind: far more than the lines of a second.
 const FLOOD: usize = 200;
 const AT_ONCE: usize = 50;
 
-static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
-
-struct Writer;
-
-impl io::Write for Writer {
-    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        LOG.lock().unwrap().extend_from_slice(text);
-        Ok(text.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 /// The number of lines of one kind that were written, and the number reported as suppressed.
 fn lines(written: &str, further: &str) -> (usize, usize) {
-    let log = String::from_utf8(LOG.lock().unwrap().clone()).unwrap();
+    let log = log();
     // In the log `count=7 ..`, in the audit `reason="7 further lines: .."`.
     let number = |text: &str| text.split(' ').next()?.parse::<usize>().ok();
     let suppressed_count = |line: &str| {
@@ -79,10 +64,7 @@ async fn all_told(written: &str, further: &str, expected: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refusals_write_few_lines_and_count_the_rest() {
-    tracing_subscriber::fmt()
-        .with_ansi(false)
-        .with_writer(|| Writer)
-        .init();
+    capture_log(LevelFilter::INFO);
 
     let (network, root) = mainnet();
     let secret = interop_secret(0);

@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each test file uses its part")]
 
 pub mod keystores;
+pub mod log;
 pub mod messages;
 pub mod openapi;
 pub mod pki;
