@@ -4,6 +4,7 @@ use crate::attestation::{AttestationError, Expected, Pcr, aws_root, read_unverif
 use crate::nsm::Nsm;
 use crate::test_nsm::{TestNsm, TestRoot};
 use aws_lc_rs::digest::{SHA256, digest};
+use consigner_base::time::now_ms;
 use std::io::ErrorKind;
 
 const REAL: &[u8] = include_bytes!("../../tests/data/attestation.cose");
@@ -24,15 +25,6 @@ fn document_of(device: &TestNsm) -> Vec<u8> {
     Nsm::open(&dir.path().join("nsm"))
         .unwrap()
         .attest(b"nonce", b"data", b"key")
-        .unwrap()
-}
-
-fn now_ms() -> u64 {
-    std::time::UNIX_EPOCH
-        .elapsed()
-        .unwrap()
-        .as_millis()
-        .try_into()
         .unwrap()
 }
 

@@ -189,13 +189,15 @@ impl<'p> Site<'p> {
 
         let exports = || self.exporters[&leader].archive.status().state == ExporterState::Exporting;
         self.later("the cursor", || {
-            exports() && nodes.iter().all(|id| self.is_through_with(*id, index))
+            exports() && nodes.iter().all(|id| self.has_settled_up_to(*id, index))
         })
         .await;
     }
 
-    /// Asks the outbox itself: its status is up to a second old, and may be from before these rows.
-    fn is_through_with(&self, id: u64, index: u64) -> bool {
+    /// Whether the node's cursor has reached `index`, no row waits behind it, and a node that keeps
+    /// nothing has purged the rest. Asks the outbox itself, because its status is up to a second
+    /// old.
+    fn has_settled_up_to(&self, id: u64, index: u64) -> bool {
         let cluster = self.cluster(id);
         let Some(cursor) = cluster
             .archive_cursor()
