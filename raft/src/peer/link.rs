@@ -426,8 +426,12 @@ impl Links {
         }
 
         if calls.take(sequence, now) {
-            // The peer learns this from the answer and stops itself.
-            tracing::error!(node = from, reason = %BootRefusal::PutBack { node: from }, "a peer was rolled back");
+            // Only the peer can tell the two cases apart, by the number in the answer.
+            tracing::warn!(
+                node = from,
+                "a peer's call is out of date: either the network delayed it, or the peer was \
+                 rolled back with its memory; see that peer's log"
+            );
         }
 
         let lease = headers
