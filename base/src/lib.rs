@@ -7,6 +7,7 @@ pub mod durable;
 pub mod error;
 pub mod file;
 pub mod format;
+pub mod host;
 pub mod output;
 pub mod pem;
 pub mod text;

@@ -144,11 +144,7 @@ impl KeyManager {
         last_resort: bool,
     ) -> Result<PeerChannel, String> {
         let addr = self.nodes.label(node);
-        let host = addr
-            .rsplit_once(':')
-            .map_or("", |(host, _port)| host)
-            .trim_matches(['[', ']'])
-            .to_owned();
+        let host = consigner_base::host::of(&addr).to_owned();
 
         let describe_error = |error: ChannelError| {
             let may_need_certificate =

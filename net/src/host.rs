@@ -144,13 +144,9 @@ impl Host {
 
 /// The host part; `None` if what follows the colon is not a port.
 fn without_port(authority: &str) -> Option<&str> {
-    let (host, port) = match authority.rsplit_once(':') {
-        // More colons outside of brackets: a bare IPv6 address, which has no port.
-        Some((host, _)) if host.contains(':') && !host.ends_with(']') => (authority, ""),
-        Some((host, port)) => (host, port),
-        None => (authority, ""),
-    };
-    (port.is_empty() || port.parse::<u16>().is_ok()).then_some(host)
+    let (host, port) = consigner_base::host::split_optional(authority);
+    port.is_none_or(|port| port.is_empty() || port.parse::<u16>().is_ok())
+        .then_some(host)
 }
 
 #[cfg(test)]

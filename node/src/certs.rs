@@ -398,7 +398,10 @@ impl CertificateDir {
         names: &Names<'_>,
         nodes: impl Iterator<Item = &'n str>,
     ) -> Result<()> {
-        let extra_hosts = names.hosts.iter().map(|host| host.trim_matches(['[', ']']));
+        let extra_hosts = names
+            .hosts
+            .iter()
+            .map(|host| consigner_base::host::unbracketed(host));
         let others = extra_hosts.filter(|host| !NODE_SUBJECTS.contains(host));
         let hosts: Vec<String> = NODE_SUBJECTS
             .into_iter()

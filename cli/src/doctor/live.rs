@@ -301,14 +301,7 @@ fn targets(client: &ClusterClient, status: &ClusterStatus) -> Vec<Target> {
         .into_iter()
         .filter_map(|(node, url)| {
             let authority = url.strip_prefix("https://")?.trim_end_matches('/');
-            let has_port = authority
-                .rsplit_once(':')
-                .is_some_and(|(_, port)| port.bytes().all(|c| c.is_ascii_digit()));
-            let address = if has_port {
-                authority.to_owned()
-            } else {
-                format!("{authority}:443")
-            };
+            let address = consigner_base::host::with_default_port(authority, 443);
             Some(Target {
                 node,
                 listener: "api",
@@ -331,21 +324,17 @@ async fn probe_listener(target: &Target) -> Vec<Finding> {
         listener,
         address,
     } = target;
-    let host = address
-        .rsplit_once(':')
-        .map_or(address.as_str(), |(host, _)| host);
     let name = format!("{listener} listener (from outside)");
 
-    let result =
-        match probe::look(address, host.trim_start_matches('[').trim_end_matches(']')).await {
-            Ok(result) => result,
-            Err(error) => {
-                let skipped = CheckResult::skip(format!(
-                    "{name}: {address} cannot be reached from here: {error}"
-                ));
-                return vec![skipped.on(&catalog::MUTUAL_TLS, node)];
-            }
-        };
+    let result = match probe::look(address, consigner_base::host::of(address)).await {
+        Ok(result) => result,
+        Err(error) => {
+            let skipped = CheckResult::skip(format!(
+                "{name}: {address} cannot be reached from here: {error}"
+            ));
+            return vec![skipped.on(&catalog::MUTUAL_TLS, node)];
+        }
+    };
 
     let mut findings = vec![
         judge::mutual_tls(&name, &result).on(&catalog::MUTUAL_TLS, node),

@@ -1,5 +1,6 @@
 //! Hosts as operators write them: a DNS name or an IP address, with or without a port.
 
+use consigner_base::host;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -29,7 +30,7 @@ impl Host {
         let text = text.trim().to_ascii_lowercase();
         let (authority, listen) = match text.split_once('=') {
             Some((authority, listen)) => {
-                let address = listen.trim_matches(['[', ']']).parse();
+                let address = host::unbracketed(listen).parse();
                 (
                     authority,
                     Some(address.map_err(
@@ -108,11 +109,7 @@ impl Host {
 
     /// The name as written in a URL, with brackets around an IPv6 address.
     pub fn bracketed(&self) -> String {
-        if self.name.contains(':') {
-            format!("[{}]", self.name)
-        } else {
-            self.name.clone()
-        }
+        host::bracketed(&self.name)
     }
 
     /// `HOST:PORT` of the API.
@@ -131,20 +128,17 @@ impl Host {
 }
 
 fn split_port(authority: &str) -> Result<(&str, Option<u16>), String> {
-    let (name, port) = match authority.rsplit_once(':') {
-        Some(_) if authority.ends_with(']') || authority.parse::<Ipv6Addr>().is_ok() => {
-            (authority, None)
-        }
-        Some((name, port)) if !port.contains('/') => {
-            let number = port.parse().ok().filter(|port| *port != 0);
-            (
-                name,
-                Some(number.ok_or_else(|| {
-                    format!("{port:?} is not a valid port: give a number from 1 to 65535")
-                })?),
-            )
-        }
-        Some(_) | None => (authority, None),
+    let (name, port) = match host::split(authority) {
+        Some((name, port @ 1..)) if authority.parse::<Ipv6Addr>().is_err() => (name, Some(port)),
+        _ => match host::split_optional(authority) {
+            // With a slash this is a URL, which the caller refuses as a name.
+            (_, Some(port)) if !port.contains('/') => {
+                return Err(format!(
+                    "{port:?} is not a valid port: give a number from 1 to 65535"
+                ));
+            }
+            _ => (authority, None),
+        },
     };
 
     let inner = name
@@ -183,4 +177,33 @@ fn dns_name(text: &str) -> Result<String, String> {
         return Ok(name.to_owned());
     }
     Err("neither a DNS name nor an IP address: write node1.example, 10.0.0.1:9000 or [fd00::1]:9000".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_is_split_off_unless_it_can_be_the_end_of_an_ipv6_address() {
+        for (text, name, port) in [
+            ("node1.example", "node1.example", None),
+            ("https://Node1.example:9100/", "node1.example", Some(9100)),
+            ("[fd00::1]", "fd00::1", None),
+            ("[fd00::1]:9100", "fd00::1", Some(9100)),
+            ("fd00::1:9100", "fd00::1:9100", None),
+            ("fd00::1:19100", "fd00::1", Some(19100)),
+        ] {
+            let host = Host::parse(text).unwrap();
+            assert_eq!((host.name.as_str(), host.port), (name, port), "{text}");
+        }
+
+        for text in ["a:", "a:0", "a:65536", "[fd00::1]:x"] {
+            let error = Host::parse(text).unwrap_err();
+            assert!(error.contains("is not a valid port"), "{text}: {error}");
+        }
+        for text in ["http://a", "[a]:9000", "[fd00::1"] {
+            let error = Host::parse(text).unwrap_err();
+            assert!(error.starts_with("neither a DNS name"), "{text}: {error}");
+        }
+    }
 }

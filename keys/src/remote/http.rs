@@ -145,8 +145,7 @@ pub(crate) fn join(base: &Url, segments: &[&str], query: &[(&str, &str)]) -> Url
 pub(super) fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default();
     host == "localhost"
-        || host
-            .trim_matches(['[', ']'])
+        || consigner_base::host::unbracketed(host)
             .parse()
             .is_ok_and(|address: IpAddr| address.is_loopback())
 }

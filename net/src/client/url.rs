@@ -65,10 +65,7 @@ impl Target {
 
     /// For TLS, without the brackets of an IPv6 address.
     pub(super) fn host(&self) -> &str {
-        let host = self.authority.host();
-        host.strip_prefix('[')
-            .and_then(|inner| inner.strip_suffix(']'))
-            .unwrap_or(host)
+        consigner_base::host::unbracketed(self.authority.host())
     }
 
     /// For `connect`: always with a port.

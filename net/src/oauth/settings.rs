@@ -98,11 +98,7 @@ fn check_url(url: &str) -> Result<(), &'static str> {
         return Ok(());
     }
 
-    let host = authority
-        .host()
-        .trim_start_matches('[')
-        .trim_end_matches(']');
-    let is_loopback = host
+    let is_loopback = consigner_base::host::unbracketed(authority.host())
         .parse::<std::net::IpAddr>()
         .is_ok_and(|addr| addr.is_loopback());
 

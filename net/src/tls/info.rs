@@ -74,7 +74,7 @@ impl CertificateInfo {
 }
 
 pub(super) fn is_for(leaf: &CertificateDer<'_>, host: &str) -> bool {
-    let name = ServerName::try_from(host.trim_start_matches('[').trim_end_matches(']')).ok();
+    let name = ServerName::try_from(consigner_base::host::unbracketed(host)).ok();
     ParsedCertificate::try_from(leaf)
         .ok()
         .zip(name)

@@ -112,8 +112,7 @@ pub fn listen(text: &str) -> Option<SocketAddr> {
 
 /// `HOST:PORT` with a port that is not 0.
 pub fn host_port(text: &str) -> Option<String> {
-    let (host, port) = text.rsplit_once(':')?;
-    let port: u16 = port.parse().ok()?;
+    let (host, port) = consigner_base::host::split(text)?;
     let valid = port != 0
         && HostAllowlist::parse(&[host]).is_ok()
         && !matches!(host, "*" | "all" | "none" | "");
@@ -124,15 +123,7 @@ pub fn host_port(text: &str) -> Option<String> {
 pub fn https_url(text: &str) -> Option<String> {
     let url = text.strip_suffix('/').unwrap_or(text);
     let authority = url.strip_prefix("https://")?;
-    let has_port = authority
-        .rsplit_once(':')
-        .is_some_and(|(_, port)| port.chars().all(|c| c.is_ascii_digit()));
-
-    let with_port = if has_port {
-        authority.to_owned()
-    } else {
-        format!("{authority}:443")
-    };
+    let with_port = consigner_base::host::with_default_port(authority, 443);
     host_port(&with_port).map(|_| url.to_owned())
 }
 
@@ -144,13 +135,10 @@ pub fn service_url(text: &str) -> Option<String> {
         return https_url(url);
     };
 
-    let as_https = https_url(&format!("https://{authority}"))?;
-    let host = as_https
-        .strip_prefix("https://")
-        .map(|rest| rest.rsplit_once(':').map_or(rest, |(host, _)| host))?;
-    let inner = host.trim_start_matches('[').trim_end_matches(']');
-    let is_loopback = inner == "localhost"
-        || inner
+    https_url(&format!("https://{authority}"))?;
+    let host = consigner_base::host::of(authority);
+    let is_loopback = host == "localhost"
+        || host
             .parse::<IpAddr>()
             .is_ok_and(|address| address.is_loopback());
 
@@ -347,5 +335,18 @@ mod tests {
                 .unwrap_err()
                 .contains("hunter2")
         );
+    }
+
+    #[test]
+    fn plain_http_goes_to_this_machine_only_with_or_without_a_port() {
+        for host in ["localhost", "127.0.0.1", "[::1]"] {
+            for url in [format!("http://{host}"), format!("http://{host}:8200")] {
+                assert_eq!(service_url(&url), Some(url));
+            }
+        }
+
+        for url in ["http://vault", "http://[fd00::1]", "http://[::1]:0"] {
+            assert_eq!(service_url(url), None, "{url}");
+        }
     }
 }

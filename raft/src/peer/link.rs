@@ -36,11 +36,7 @@ use std::time::{Duration, Instant};
 
 /// A channel to `host:port`, whose certificate must name that host.
 pub fn channel_to(address: &str, tls: &Arc<ClientConfig>) -> Result<PeerChannel, ChannelError> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let host = host
-        .trim_start_matches('[')
-        .trim_end_matches(']')
-        .to_owned();
+    let host = consigner_base::host::of(address).to_owned();
     PeerChannel::new(address.to_owned(), host, Arc::clone(tls))
 }
 

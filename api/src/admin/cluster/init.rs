@@ -110,9 +110,8 @@ pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64,
 }
 
 pub(super) fn is_host_and_port(text: &str) -> bool {
-    text.rsplit_once(':').is_some_and(|(host, port)| {
-        let port = port.parse::<u16>().is_ok_and(|port| port != 0);
-        port && !host.is_empty() && format!("{host}:1").parse::<http::uri::Authority>().is_ok()
+    consigner_base::host::split(text).is_some_and(|(host, port)| {
+        port != 0 && !host.is_empty() && format!("{host}:1").parse::<http::uri::Authority>().is_ok()
     })
 }
 

@@ -143,10 +143,7 @@ impl<'s> Translation<'s> {
         let (host, port) = address.rsplit_once(':').unwrap_or((&address, ""));
         let text = match part {
             Part::Whole => self.located(key, text),
-            Part::Host if text.contains(':') && !text.starts_with('[') => {
-                format!("[{text}]:{port}")
-            }
-            Part::Host => format!("{text}:{port}"),
+            Part::Host => format!("{}:{port}", consigner_base::host::bracketed(&text)),
             Part::Port => format!("{host}:{text}"),
             Part::Seconds => format!("{}s", if text == "0" { DAY_IN_SECONDS } else { &text }),
         };

@@ -246,10 +246,7 @@ pub fn usage_flaws(certificate: &OwnCertificate, is_peer: bool) -> Vec<String> {
 #[must_use]
 pub fn host_of(address: &str) -> &str {
     let authority = address.strip_prefix("https://").unwrap_or(address);
-    authority
-        .rsplit_once(':')
-        .filter(|(_, port)| port.parse::<u16>().is_ok())
-        .map_or(authority, |(host, _)| host)
+    consigner_base::host::split(authority).map_or(authority, |(host, _)| host)
 }
 
 /// Warns unless the certificate is issued for the host of `address`.
