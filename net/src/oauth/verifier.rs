@@ -212,7 +212,7 @@ impl TokenVerifier {
 
         match fetched {
             Ok(keys) => self.use_keys(Current::now(keys)),
-            Err(error) => self.failed(error.to_string()),
+            Err(error) => self.failed(error.to_string(), Instant::now()),
         }
 
         self.fetches.send_modify(|ended| *ended += 1);
@@ -244,17 +244,26 @@ impl TokenVerifier {
         *self.error.lock() = None;
     }
 
-    fn failed(&self, reason: String) {
+    /// Records a failed fetch, and logs it unless the previous one failed for the same reason.
+    fn failed(&self, reason: String, now: Instant) {
         let mut last = self.error.lock();
         if last.as_ref() != Some(&reason) {
             let issuer = &self.settings.issuer;
-            let is_usable = self.current.load().is_some();
-            let message = if is_usable {
-                "could not refresh the issuer's keys; the old ones stay in use"
+            let current = self.current.load();
+            let is_usable = current
+                .as_ref()
+                .is_some_and(|current| current.keys.len() > 0 && self.is_fresh(current, now));
+            let consequence = if is_usable {
+                "the old ones stay in use"
             } else {
-                "could not fetch the issuer's keys; its tokens are refused until a fetch succeeds"
+                "no key is usable, so all tokens are refused"
             };
-            tracing::warn!(issuer, reason, is_usable, "{message}");
+            tracing::warn!(
+                issuer,
+                reason,
+                is_usable,
+                "could not refresh the issuer's keys; {consequence}"
+            );
         }
         *last = Some(reason);
     }
@@ -282,41 +291,86 @@ impl std::fmt::Debug for TokenVerifier {
 mod tests {
     use super::*;
 
-    #[test]
-    fn keys_of_a_url_are_believed_for_a_day_without_news_and_those_of_a_file_for_ever() {
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("keys.json");
-        std::fs::write(&file, r#"{"keys":[]}"#).unwrap();
-        let oauth = |keys| OAuth {
+    /// The public key of RFC 8037, A.2.
+    const ONE_KEY: &str = r#"{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"one",
+        "x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;
+    const NO_KEY: &str = r#"{"keys":[]}"#;
+
+    fn verifier(keys: KeySet) -> Arc<TokenVerifier> {
+        TokenVerifier::new(OAuth {
             issuer: "https://idp".to_owned(),
             audiences: vec!["consigner".to_owned()],
             keys,
             leeway: Duration::ZERO,
             refresh: super::super::REFRESH_MIN,
-        };
+        })
+        .unwrap()
+    }
 
-        // A day from now, since nobody knows how long this machine has been running.
-        let later = Instant::now() + KEYS_AGE_MAX + Duration::from_secs(1);
-        let of_file = TokenVerifier::new(oauth(KeySet::File(file.clone()))).unwrap();
-        let current = of_file.current.load_full().unwrap();
-        assert!(of_file.is_fresh(&current, later));
+    fn verifier_of_file(dir: &Path, key_set: &str) -> Arc<TokenVerifier> {
+        let file = dir.join("keys.json");
+        std::fs::write(&file, key_set).unwrap();
+        verifier(KeySet::File(file))
+    }
 
-        let ca = Some(dir.path().join("ca.pem"));
+    fn verifier_of_url(dir: &Path) -> Arc<TokenVerifier> {
+        let ca = dir.join("ca.pem");
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::default();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        std::fs::write(
-            ca.as_ref().unwrap(),
-            params.self_signed(&key).unwrap().pem(),
-        )
-        .unwrap();
-        let of_url = TokenVerifier::new(oauth(KeySet::Url {
-            url: "https://idp/keys".to_owned(),
-            ca,
-        }))
-        .unwrap();
+        std::fs::write(&ca, params.self_signed(&key).unwrap().pem()).unwrap();
 
+        verifier(KeySet::Url {
+            url: "https://idp/keys".to_owned(),
+            ca: Some(ca),
+        })
+    }
+
+    fn log_of_failure(verifier: &TokenVerifier, reason: &str, now: Instant) -> String {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt()
+            .with_ansi(false)
+            .with_writer(log.reopen().unwrap())
+            .finish();
+        tracing::subscriber::with_default(subscriber, || verifier.failed(reason.to_owned(), now));
+        std::fs::read_to_string(log.path()).unwrap()
+    }
+
+    #[test]
+    fn keys_of_a_url_are_believed_for_a_day_without_news_and_those_of_a_file_for_ever() {
+        let dir = tempfile::tempdir().unwrap();
+
+        // A day from now, since nobody knows how long this machine has been running.
+        let later = Instant::now() + KEYS_AGE_MAX + Duration::from_secs(1);
+        let of_file = verifier_of_file(dir.path(), NO_KEY);
+        let current = of_file.current.load_full().unwrap();
+        assert!(of_file.is_fresh(&current, later));
+
+        let of_url = verifier_of_url(dir.path());
         assert!(of_url.is_fresh(&current, later - Duration::from_secs(2)));
         assert!(!of_url.is_fresh(&current, later));
+    }
+
+    #[test]
+    fn a_failed_fetch_logs_that_old_keys_stay_in_use_only_if_there_are_usable_ones() {
+        const REFUSED: &str = "; no key is usable, so all tokens are refused";
+        let dir = tempfile::tempdir().unwrap();
+        let now = Instant::now();
+
+        let of_url = verifier_of_url(dir.path());
+        let never_fetched = log_of_failure(&of_url, "first", now);
+        assert!(never_fetched.contains(REFUSED), "{never_fetched}");
+
+        let keys = verifier_of_file(dir.path(), ONE_KEY).current.load_full();
+        of_url.current.store(keys);
+        let fresh = log_of_failure(&of_url, "second", now);
+        assert!(fresh.contains("; the old ones stay in use"), "{fresh}");
+        assert_eq!(log_of_failure(&of_url, "second", now), "");
+
+        let expired = log_of_failure(&of_url, "third", now + 2 * KEYS_AGE_MAX);
+        assert!(expired.contains(REFUSED), "{expired}");
+
+        let empty = log_of_failure(&verifier_of_file(dir.path(), NO_KEY), "first", now);
+        assert!(empty.contains(REFUSED), "{empty}");
     }
 }
