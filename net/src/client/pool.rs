@@ -1,4 +1,12 @@
 //! Kept-alive connections, by server.
+//!
+//! hyper-util's pooling client (0.1.21) also repeats only requests that were never sent, but it
+//! lacks two things:
+//! - It cannot close the idle connections to one server. [`Pool::forget`] does, so that the next
+//!   request passes through the balancer again and may reach another node.
+//! - It spawns each connection's task itself, so [`dial::while_trusted`] could not drop a
+//!   connection whose server's certificate is no longer accepted. That would take a stream wrapper
+//!   and a connector, which together are about as long as this file.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
