@@ -29,10 +29,7 @@ mod server;
 mod service;
 mod settings;
 pub mod socket;
-#[doc(hidden)]
-pub mod test_kms;
-#[doc(hidden)]
-pub mod test_nsm;
+pub mod testing;
 pub mod tls;
 mod watermarks;
 

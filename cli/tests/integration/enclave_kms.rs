@@ -5,8 +5,8 @@
 use crate::common::{self, attestation, consigner, mainnet, output, start_dev};
 use consigner_devnet::signing::Signed;
 use consigner_keyholder::attestation::{Expected, Pcr, read_unverified};
-use consigner_keyholder::test_kms::{KEY, SECRET_ACCESS_KEY, TestKms};
-use consigner_keyholder::test_nsm::{self, Serving, TestNsm, TestRoot};
+use consigner_keyholder::testing::kms::{KEY, SECRET_ACCESS_KEY, TestKms};
+use consigner_keyholder::testing::nsm::{self, Serving, TestNsm, TestRoot};
 use consigner_keyholder::tls::TlsKey;
 use consigner_keyholder::{Settings, connection};
 use consigner_keys::development::interop_secret;
@@ -308,7 +308,7 @@ async fn a_data_key_that_the_host_may_know_opens_keys_and_seals_none() {
     let document = read_unverified(&node.keyholder.identity().unwrap().document.unwrap()).unwrap();
     let own = [7; 16];
     for id in [own, good] {
-        let envelope = test_nsm::seal(&document.public_key, &[7; 32]).unwrap();
+        let envelope = nsm::seal(&document.public_key, &[7; 32]).unwrap();
         node.keyholder
             .open_data_key(CLUSTER, id, DataKeySecret::Envelope(envelope.into()))
             .await

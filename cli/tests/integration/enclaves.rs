@@ -6,7 +6,7 @@ use bytes::Bytes;
 use consigner_devnet::deployment::{Deployment, NodeEntry};
 use consigner_devnet::faults;
 use consigner_devnet::signing::{Signed, public_keys};
-use consigner_keyholder::test_nsm::{Serving, TestNsm, TestRoot};
+use consigner_keyholder::testing::nsm::{Serving, TestNsm, TestRoot};
 use consigner_keyholder::tls::TlsKey;
 use consigner_keyholder::{Settings, connection};
 use consigner_keys::MasterKey;

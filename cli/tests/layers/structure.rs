@@ -1,5 +1,5 @@
-//! The shape of the source: no circles of files that import each other, no crate that holds most of
-//! the code, and no `Cluster` below the top layer of `raft`.
+//! The shape of the source: no import cycles between files, no test doubles in product code, no
+//! crate that holds most of the code, and no `Cluster` below the top layer of `raft`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -165,6 +165,33 @@ fn files_do_not_import_each_other() {
         circles.len() <= CIRCLES_MAX,
         "move what they share to a file of its own: {circles:#?}"
     );
+}
+
+/// The linker keeps only what is used, so this keeps test doubles out of the programs.
+#[test]
+fn only_tests_use_test_doubles() {
+    let sources = sources();
+
+    // The name, and the modules that define it or export it.
+    for (name, owners) in [
+        ("testing::", &["keyholder::testing::kms"][..]),
+        (
+            "SimDisk",
+            &[
+                "storage",
+                "storage::disk",
+                "storage::disk::sim",
+                "storage::disk::sim::file",
+            ],
+        ),
+    ] {
+        let users: Vec<String> = sources
+            .iter()
+            .filter(|(_, code)| code.contains(name))
+            .map(|(module, _)| module.join("::"))
+            .collect();
+        assert_eq!(users, owners, "{name} is for tests only");
+    }
 }
 
 #[test]

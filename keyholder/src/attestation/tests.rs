@@ -2,7 +2,7 @@
 
 use crate::attestation::{AttestationError, Expected, Pcr, aws_root, read_unverified, verify};
 use crate::nsm::Nsm;
-use crate::test_nsm::{TestNsm, TestRoot};
+use crate::testing::nsm::{TestNsm, TestRoot};
 use aws_lc_rs::digest::{SHA256, digest};
 use consigner_base::time::now_ms;
 use std::io::ErrorKind;

@@ -1,7 +1,7 @@
 //! Envelopes of KMS, and altered ones.
 
 use crate::envelope::{Envelope, RecipientKey};
-use crate::test_nsm::seal;
+use crate::testing::nsm::seal;
 
 /// With the length and first bytes of their content; the second holds 32 bytes.
 const REAL: [(&[u8], usize, &str); 3] = [

@@ -5,7 +5,7 @@ use crate::connection::{ConnectError, begin};
 use crate::identity::Distrust;
 use crate::nsm::Nsm;
 use crate::server::serve_unconfined;
-use crate::test_nsm::{Serving, TestNsm, TestRoot};
+use crate::testing::nsm::{Serving, TestNsm, TestRoot};
 use crate::tls::TlsKey;
 use crate::{Parts, Settings, Watermarks, socket};
 use consigner_keys::development::interop_secret;

@@ -4,7 +4,7 @@
 //! The kernel starts this test binary, which starts the stand-ins and then becomes the image's
 //! unchanged `/init`.
 
-use consigner_keyholder::test_nsm::{TestNsm, TestRoot};
+use consigner_keyholder::testing::nsm::{TestNsm, TestRoot};
 use rustix::mount::{MountFlags, mount};
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::fs::File;

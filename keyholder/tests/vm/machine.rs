@@ -2,7 +2,7 @@
 
 use crate::guest;
 use consigner_keyholder::image::{Contents, Measurements, Part, Ramdisk};
-use consigner_keyholder::test_nsm::TestRoot;
+use consigner_keyholder::testing::nsm::TestRoot;
 use consigner_testkit::need;
 use consigner_testkit::process::command;
 use std::collections::BTreeSet;

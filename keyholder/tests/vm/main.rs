@@ -19,7 +19,7 @@ mod guest;
 mod machine;
 
 use consigner_keyholder::attestation::Expected;
-use consigner_keyholder::test_nsm::TestRoot;
+use consigner_keyholder::testing::nsm::TestRoot;
 use consigner_keyholder::tls::TlsKey;
 use consigner_keyholder::{Settings, connection};
 use consigner_keys::development::interop_secret;

@@ -5,7 +5,7 @@ use consigner_api::client::{ClusterClient, keyholder};
 use consigner_base::durable;
 use consigner_devnet::deployment::{Deployment, NodeEntry};
 use consigner_keyholder::attestation::Pcr;
-use consigner_keyholder::test_nsm::{Serving, TestNsm, TestRoot};
+use consigner_keyholder::testing::nsm::{Serving, TestNsm, TestRoot};
 use consigner_keys::{LocalSealer, MasterKey, SecretKey};
 use consigner_node::certs::{ADMIN_NAME, CertificateDir};
 use consigner_testkit::ports::reserve_nodes;

@@ -9,6 +9,10 @@
 //! - On a full disk, a write that needs new blocks writes what fits and fails.
 //!
 //! Permissions, links and concurrency (there is one mutex) are not modelled.
+//!
+//! The tests of this crate and of `raft` share it. A crate of its own would be a dev-dependency
+//! cycle, because it implements this crate's trait. `cli/tests/layers/structure.rs` checks that
+//! only tests name it, so the linker leaves it out of the programs.
 
 mod file;
 mod world;

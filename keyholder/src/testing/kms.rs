@@ -2,7 +2,7 @@
 //! documents as KMS does.
 
 use crate::attestation::{self, Expected};
-use crate::test_nsm::seal;
+use crate::testing::nsm::seal;
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
