@@ -50,8 +50,10 @@ pub mod nsm_ioctl;
 mod random;
 pub mod remote;
 mod root_cache;
+pub mod sealer;
 pub mod sealing;
 pub mod secret_file;
+mod sign_queue;
 pub mod source;
 #[cfg(test)]
 mod vectors;
@@ -59,18 +61,17 @@ mod vectors;
 pub use bls::{BadSecret, HashedRoot, SecretKey, verify};
 pub use file_user::FileUser;
 pub use keyholder::Keyholder;
-pub use keyring::{Keyring, KeyringOptions, SignError, SignPriority};
+pub use keyring::{Keyring, KeyringOptions, SignError};
 pub use keystore::{DecryptPool, Keystore, KeystoreError, Password};
 pub use loader::{DataKeyStatus, KeyLoader, KeyLoaderError, KeyLoaderStatus};
 pub use locked::locked_bytes;
 pub use memory::harden_process;
 pub use remote::{AwsKmsConfig, VaultTransitConfig};
 #[cfg(feature = "aws")]
-pub use sealing::AwsKmsSealer;
+pub use sealer::AwsKmsSealer;
 #[cfg(feature = "vault")]
-pub use sealing::VaultTransitSealer;
-pub use sealing::{
-    KeyholderSealer, LocalSealer, MasterKey, PlainDataKey, Sealer, SealerError, Sealers, seal,
-    unseal,
-};
+pub use sealer::VaultTransitSealer;
+pub use sealer::{KeyholderSealer, LocalSealer, Sealer, SealerError, Sealers};
+pub use sealing::{MasterKey, PlainDataKey, seal, unseal};
+pub use sign_queue::SignPriority;
 pub use source::{Candidate, Material, SourceError};

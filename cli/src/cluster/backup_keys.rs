@@ -4,7 +4,7 @@ use crate::exit::{CommandResult, usage};
 use clap::Args;
 use consigner_base::error::{Context as _, one_line};
 use consigner_keys::backup::{ClusterSealers, check_keys};
-use consigner_keys::sealing::master_key_of;
+use consigner_keys::sealer::master_key_of;
 use consigner_keys::{LocalSealer, Sealers};
 use consigner_node::config;
 use consigner_node::serve::sealers;

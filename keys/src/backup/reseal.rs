@@ -1,6 +1,7 @@
 //! Decrypts the keys of a lost cluster, and seals them for the cluster that is restored from it.
 
-use crate::sealing::{PlainDataKey, Sealers, reseal, unseal};
+use crate::sealer::Sealers;
+use crate::sealing::{PlainDataKey, reseal, unseal};
 use consigner_base::error::{Context as _, Error};
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::ClusterId;

@@ -4,7 +4,7 @@
 use super::{
     Answer, DataKeySecret, Identity, Recipient, Refusal, Reply, Request, SignRequest, Status, frame,
 };
-use crate::keyring::{QUEUE_DEFAULT, SignPriority};
+use crate::sign_queue::{QUEUE_DEFAULT, SignPriority};
 use consigner_base::time::Ticker;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, Root, SignPermit, Signature};

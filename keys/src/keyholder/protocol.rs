@@ -6,8 +6,8 @@
 
 use super::kms::{Progress, SignedDecrypt};
 use super::{Parcel, Recipient, Refusal};
-use crate::keyring::SignPriority;
 use crate::sealing::Fingerprint;
+use crate::sign_queue::SignPriority;
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, Root, Signable, Signature};

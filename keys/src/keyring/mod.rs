@@ -12,6 +12,7 @@ use crate::bls::SecretKey;
 use crate::keyholder::{Keyholder, KeyholderError, Refusal};
 use crate::root_cache::{HASHED_ROOTS_DEFAULT, RootCache};
 use crate::sealing::{PlainDataKey, unseal};
+use crate::sign_queue::{QUEUE_DEFAULT, SignPriority};
 use consigner_base::error::Error;
 use consigner_base::trace::{Kind, Span};
 use consigner_rules::SignPermit;
@@ -20,19 +21,11 @@ use consigner_rules::primitives::{ClusterId, PublicKey, Signature};
 use pool::{Pool, SignJob};
 use store::KeyStore;
 
-pub use pool::SignPriority;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::thread;
 use tokio::sync::oneshot;
-
-/// The default limit of permits waiting for a signing thread.
-///
-/// A slot of 100,000 validators brings 3,125 attestations and as many selection proofs at once. If
-/// all their roots differ, two cores need two seconds for a full queue, so later requests are
-/// refused.
-pub const QUEUE_DEFAULT: usize = 8192;
 
 /// How a keyring is built.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use super::SignError;
 use super::store::KeyGuard;
 use crate::memory::erase_stack;
 use crate::root_cache::RootCache;
+use crate::sign_queue::SignPriority;
 use consigner_base::trace::{Record, Span};
 use consigner_rules::{SignPermit, Signature};
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -22,18 +23,6 @@ const GROUP_MAX: usize = 16;
 
 /// An upper bound on the stack that signing uses: blst's own table takes 18 KiB.
 const SIGNING_STACK_BYTES: usize = 32 << 10;
-
-/// The priority of a queued permit. The variants index the queues, so they must stay in this order.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum SignPriority {
-    /// Served first. Use it sparingly: lower priorities wait while any such permit is queued.
-    High,
-    /// The default.
-    #[default]
-    Middle,
-    /// When nothing else waits.
-    Low,
-}
 
 /// One signature to make.
 pub(super) struct SignJob {

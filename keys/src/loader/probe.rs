@@ -2,7 +2,8 @@
 //! notice that it has lost access to a sealer until its next restart.
 
 use super::{KeyLoader, KeyLoaderError};
-use crate::sealing::{LOCAL_SEALER, Sealer, SealerError};
+use crate::sealer::{Sealer, SealerError};
+use crate::sealing::LOCAL_SEALER;
 use consigner_base::error::one_line;
 use consigner_rules::command::DataKey;
 use futures::future::join_all;

@@ -5,7 +5,8 @@
 
 use super::index::OpenDataKey;
 use super::{KeyLoader, KeyLoaderError};
-use crate::sealing::{SealerError, unseal_with};
+use crate::sealer::SealerError;
+use crate::sealing::unseal_with;
 use consigner_base::error::one_line;
 use consigner_rules::command::DataKey;
 use futures::stream::{FuturesUnordered, StreamExt as _};

@@ -28,7 +28,7 @@ pub enum KeyFileError {
 }
 
 impl KeyFileError {
-    pub(super) fn changed(path: &Path) -> Self {
+    pub(crate) fn changed(path: &Path) -> Self {
         let path = path.display();
         Self::Unusable(format!(
             "{path} holds a different key than when this node started; keep a copy of the old one"
@@ -40,7 +40,7 @@ impl KeyFileError {
     }
 }
 
-pub(super) fn create(path: &Path) -> Result<(), KeyFileError> {
+pub(crate) fn create(path: &Path) -> Result<(), KeyFileError> {
     crate::file::create_private(path, generate()?.as_bytes()).map_err(|cause| {
         KeyFileError::Unusable(format!(
             "cannot create the key file {}: {cause}",
@@ -63,7 +63,7 @@ pub(super) fn generate() -> Result<Zeroizing<String>, KeyFileError> {
     )))
 }
 
-pub(super) fn read(path: &Path) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {
+pub(crate) fn read(path: &Path) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {
     let key = parse_key(&read_private_file(path, BYTES_MAX)?);
     let key = key.ok_or_else(|| {
         KeyFileError::invalid(path, "holds neither 32 raw bytes nor 64 hexadecimal digits")
@@ -81,7 +81,7 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {
 
 /// Reads a file that no other user may access. At most `bytes_max + 1` bytes are read, so that the
 /// caller can detect an oversized file.
-pub(super) fn read_private_file(
+pub(crate) fn read_private_file(
     path: &Path,
     bytes_max: usize,
 ) -> Result<Zeroizing<Vec<u8>>, KeyFileError> {

@@ -47,7 +47,7 @@ impl MasterKey {
         }
     }
 
-    /// Reads a key file, as [`LocalSealer::from_key_file`](super::LocalSealer::from_key_file) does.
+    /// Reads a key file, as [`LocalSealer::from_key_file`](crate::LocalSealer::from_key_file) does.
     pub fn from_key_file(path: &Path) -> Result<Self, KeyFileError> {
         scrubbed(|| Ok(Self::new(&*key_file::read(path)?)))
     }
@@ -175,7 +175,7 @@ impl Wrapped {
 }
 
 /// The first eight bytes of a hash of the key. They reveal nothing about a random 32-byte key.
-pub(super) fn fingerprint(key: &[u8; 32]) -> Fingerprint {
+pub(crate) fn fingerprint(key: &[u8; 32]) -> Fingerprint {
     let mut hash: [u8; 32] = Sha256::new()
         .chain_update(b"consigner key file fingerprint")
         .chain_update(key)

@@ -3,45 +3,30 @@
 //! ```text
 //! key file (or KMS, Vault) --wraps--> data key --seals--> validator keys
 //! ```
+//!
+//! This module holds the formats and the encryption. [`crate::sealer`] holds what wraps data keys.
 
-#[cfg(feature = "aws")]
-mod aws_kms;
-#[cfg(feature = "aws")]
-mod aws_kms_calls;
-mod cipher;
-mod key_file;
-mod keyholder;
-mod local;
-mod master_key;
-mod passphrase;
-mod record;
-mod sealer;
+pub(crate) mod cipher;
+pub(crate) mod key_file;
+pub(crate) mod master_key;
+pub(crate) mod record;
 #[cfg(test)]
 pub(crate) mod tests;
-#[cfg(feature = "vault")]
-mod vault_transit;
 
 use crate::bls::SecretKey;
 use crate::locked::{Arena, Slot};
-#[cfg(feature = "aws")]
-pub use aws_kms::{AWS_KMS_SEALER, AwsKmsSealer};
-pub(crate) use cipher::Cipher;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
-use consigner_rules::command::{DataKey, SealedKey};
+use consigner_rules::command::SealedKey;
 use consigner_rules::primitives::{ClusterId, PublicKey};
-pub use key_file::KeyFileError;
-pub use keyholder::{KeyholderSealer, ReadLocalSealer};
-pub use local::LocalSealer;
-pub use master_key::{Fingerprint, LOCAL_SEALER, MasterKey};
-pub use passphrase::PASSPHRASE_MEMORY_BYTES;
-pub use record::UnwrapError;
-pub use sealer::{Sealer, SealerError, Sealers};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-#[cfg(feature = "vault")]
-pub use vault_transit::{VAULT_TRANSIT_SEALER, VaultTransitSealer};
 use zeroize::Zeroizing;
+
+pub(crate) use cipher::Cipher;
+pub use key_file::KeyFileError;
+pub use master_key::{Fingerprint, LOCAL_SEALER, MasterKey};
+pub use record::UnwrapError;
 
 /// The version of the layout of associated data and ciphertext. This release writes and reads only
 /// this version.
@@ -227,22 +212,6 @@ pub fn reseal(
     }
 
     Ok(resealed)
-}
-
-/// The master key needed to unwrap a data key: a fingerprint, a KMS key or a key in Vault. `None`
-/// if this build cannot parse the record.
-#[must_use]
-pub fn master_key_of(data_key: &DataKey) -> Option<String> {
-    #[cfg(feature = "aws")]
-    if let Ok(record) = record::RemoteRecord::parse(data_key, AWS_KMS_SEALER) {
-        return Some(record.master_key.to_owned());
-    }
-    #[cfg(feature = "vault")]
-    if let Ok(record) = record::RemoteRecord::parse(data_key, VAULT_TRANSIT_SEALER) {
-        return Some(record.master_key.to_owned());
-    }
-
-    MasterKey::fingerprint_in(data_key).ok().map(hex::encode)
 }
 
 /// The associated data of a sealed key. All parts have fixed lengths, so different inputs never

@@ -83,7 +83,7 @@ pub enum UnwrapError {
 
 /// Checks that the record has the expected sealer kind and version, and returns the bytes after the
 /// version.
-pub(super) fn body<'a>(
+pub(crate) fn body<'a>(
     data_key: &'a DataKey,
     expected_sealer: &'static str,
     version: u8,
@@ -115,10 +115,10 @@ pub(super) fn body<'a>(
 /// The name identifies the master key that can unwrap the record, even if the configuration has
 /// changed since. The cluster id distinguishes another cluster's record from a damaged one.
 #[cfg(any(feature = "aws", feature = "vault"))]
-pub(super) struct RemoteRecord<'a> {
-    pub(super) cluster_id: ClusterId,
-    pub(super) master_key: &'a str,
-    pub(super) ciphertext: &'a [u8],
+pub(crate) struct RemoteRecord<'a> {
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) master_key: &'a str,
+    pub(crate) ciphertext: &'a [u8],
 }
 
 #[cfg(any(feature = "aws", feature = "vault"))]
@@ -126,7 +126,7 @@ impl<'a> RemoteRecord<'a> {
     const VERSION: u8 = 1;
 
     /// `None` if the name of the master key is too long.
-    pub(super) fn encode(&self, id: [u8; 16], sealer: &str) -> Option<DataKey> {
+    pub(crate) fn encode(&self, id: [u8; 16], sealer: &str) -> Option<DataKey> {
         let length = u16::try_from(self.master_key.len()).ok()?.to_be_bytes();
         let header = [
             &[Self::VERSION],
@@ -143,7 +143,7 @@ impl<'a> RemoteRecord<'a> {
         })
     }
 
-    pub(super) fn parse(data_key: &'a DataKey, sealer: &'static str) -> Result<Self, UnwrapError> {
+    pub(crate) fn parse(data_key: &'a DataKey, sealer: &'static str) -> Result<Self, UnwrapError> {
         Self::split(body(data_key, sealer, Self::VERSION)?).ok_or_else(|| malformed(data_key))
     }
 
@@ -164,7 +164,7 @@ impl<'a> RemoteRecord<'a> {
     }
 }
 
-pub(super) const fn malformed(data_key: &DataKey) -> UnwrapError {
+pub(crate) const fn malformed(data_key: &DataKey) -> UnwrapError {
     UnwrapError::Length {
         data_key: data_key.id,
         got: data_key.wrapped.len(),
@@ -172,7 +172,7 @@ pub(super) const fn malformed(data_key: &DataKey) -> UnwrapError {
 }
 
 /// Refuses a record that was wrapped for another cluster.
-pub(super) fn check_cluster(
+pub(crate) fn check_cluster(
     data_key: &DataKey,
     wrapped: ClusterId,
     cluster: ClusterId,

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::development::interop_secret;
+use crate::sealer::*;
 use consigner_rules::command::DataKey;
 use std::fs;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};

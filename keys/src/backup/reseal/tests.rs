@@ -1,8 +1,9 @@
 use super::{ClusterSealers, reseal_for};
 use crate::bls::SecretKey;
 use crate::development::interop_secret;
+use crate::sealer::{LocalSealer, SealerError, Sealers};
 use crate::sealing::tests::{altered, assert_fails};
-use crate::sealing::{LocalSealer, SealerError, Sealers, UnwrapError, seal, unseal};
+use crate::sealing::{UnwrapError, seal, unseal};
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::ClusterId;
 use std::sync::Arc;

@@ -7,15 +7,15 @@
 //! Requests go to the region in the key's ARN. For a multi-Region key, this node's region is tried
 //! first.
 
-use super::PlainDataKey;
 use super::aws_kms_calls::{Calls, Decrypted, Enclave, GENERATE, Generated};
-use super::record::{self, RemoteRecord, UnwrapError};
-use super::sealer::{Sealer, SealerError, pass_on};
+use super::{Sealer, SealerError, pass_on};
 use crate::keyholder::Keyholder;
 use crate::random::random;
 use crate::remote::aws::Connection;
 use crate::remote::guard::Workload;
 use crate::remote::{AwsConfig, AwsKmsConfig, CallError, Failure, KeyArn};
+use crate::sealing::PlainDataKey;
+use crate::sealing::record::{self, RemoteRecord, UnwrapError};
 use aws_sdk_kms::Client;
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;

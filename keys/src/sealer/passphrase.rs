@@ -3,7 +3,7 @@
 //! The salt is the cluster id, because every node must derive the same key without contacting
 //! another, and no two clusters may share a salt.
 
-use super::key_file::{self, KeyFileError};
+use crate::sealing::key_file::{self, KeyFileError};
 use crate::secret_file::{SecretFile, Variants};
 use consigner_rules::primitives::ClusterId;
 use sha2::{Digest as _, Sha256};

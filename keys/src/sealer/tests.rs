@@ -1,9 +1,9 @@
 //! The local sealer as one of several, its older keys and its passphrase.
 
+use super::*;
 use crate::development::interop_secret;
 use crate::remote::{CallError, Failure};
 use crate::sealing::*;
-use consigner_rules::command::DataKey;
 use futures::future::{BoxFuture, FutureExt as _};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

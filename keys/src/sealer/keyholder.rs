@@ -5,13 +5,14 @@
 //! files, it reads them whenever the keyholder lacks a master key, forwards that key, and erases
 //! its own copy.
 
-use super::master_key::{Fingerprint, LOCAL_SEALER, MasterKey};
-use super::record::UnwrapError;
-use super::{KeyFileError, LocalSealer, PlainDataKey, Sealer, SealerError};
+use super::{LocalSealer, Sealer, SealerError};
 use crate::keyholder::{
     Answer, DataKeySecret, Keyholder, KeyholderError, Parcel, Refusal, Request,
 };
 use crate::memory::scrubbed;
+use crate::sealing::master_key::{Fingerprint, LOCAL_SEALER, MasterKey};
+use crate::sealing::record::UnwrapError;
+use crate::sealing::{KeyFileError, PlainDataKey};
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;

@@ -8,15 +8,15 @@
 //! The transit key must be of an AEAD type. The Vault policy should grant `update` but not
 //! `create`; otherwise a mistyped key name creates a new key.
 
-use super::key_file::KeyFileError;
-use super::record::{self, RemoteRecord, UnwrapError};
-use super::sealer::{Sealer, SealerError};
-use super::{PlainDataKey, cipher};
+use super::{Sealer, SealerError};
 use crate::random::random;
 use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Workload};
 use crate::remote::http::ErrorResponse;
 use crate::remote::vault::{self, Permission, Session};
 use crate::remote::{CallError, Failure, VaultTransitConfig};
+use crate::sealing::key_file::KeyFileError;
+use crate::sealing::record::{self, RemoteRecord, UnwrapError};
+use crate::sealing::{PlainDataKey, cipher};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consigner_base::error::Error;

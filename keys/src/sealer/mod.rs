@@ -1,18 +1,39 @@
-//! The interface of all sealers: wrap new data keys and unwrap existing ones.
+//! Sealers wrap new data keys and unwrap existing ones: with a key file or passphrase, AWS KMS or
+//! Vault.
 //!
 //! Any configured sealer can unwrap data keys, but only the sealer in use wraps new ones. A wrapped
 //! data key is bound to its cluster and its own id.
 
-use super::{KeyFileError, PlainDataKey, UnwrapError};
+#[cfg(feature = "aws")]
+mod aws_kms;
+#[cfg(feature = "aws")]
+mod aws_kms_calls;
+mod keyholder;
+mod local;
+mod passphrase;
+#[cfg(feature = "vault")]
+mod vault_transit;
+
 use crate::keyholder::{DataKeySecret, Keyholder, KeyholderError, Parcel};
 use crate::memory::scrubbed;
 use crate::remote::CallError;
+#[cfg(any(feature = "aws", feature = "vault"))]
+use crate::sealing::record::RemoteRecord;
+use crate::sealing::{KeyFileError, MasterKey, PlainDataKey, UnwrapError};
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
 use futures::future::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
+
+#[cfg(feature = "aws")]
+pub use aws_kms::{AWS_KMS_SEALER, AwsKmsSealer};
+pub use keyholder::{KeyholderSealer, ReadLocalSealer};
+pub use local::LocalSealer;
+pub use passphrase::PASSPHRASE_MEMORY_BYTES;
+#[cfg(feature = "vault")]
+pub use vault_transit::{VAULT_TRANSIT_SEALER, VaultTransitSealer};
 
 /// Wraps and unwraps data keys under a master key that is stored elsewhere.
 pub trait Sealer: Send + Sync {
@@ -96,7 +117,7 @@ pub trait Sealer: Send + Sync {
 }
 
 /// Sends an unwrapped data key to the keyholder, and erases this process's copy.
-pub(super) async fn pass_on(plain: PlainDataKey, keyholder: &Keyholder) -> Result<(), SealerError> {
+async fn pass_on(plain: PlainDataKey, keyholder: &Keyholder) -> Result<(), SealerError> {
     let cluster_id = *plain.cluster_id();
     let id = *plain.id();
     let recipient = keyholder.recipient()?;
@@ -188,6 +209,22 @@ impl fmt::Debug for Sealers {
             )
             .finish()
     }
+}
+
+/// The master key needed to unwrap a data key: a fingerprint, a KMS key or a key in Vault. `None`
+/// if this build cannot parse the record.
+#[must_use]
+pub fn master_key_of(data_key: &DataKey) -> Option<String> {
+    #[cfg(feature = "aws")]
+    if let Ok(record) = RemoteRecord::parse(data_key, AWS_KMS_SEALER) {
+        return Some(record.master_key.to_owned());
+    }
+    #[cfg(feature = "vault")]
+    if let Ok(record) = RemoteRecord::parse(data_key, VAULT_TRANSIT_SEALER) {
+        return Some(record.master_key.to_owned());
+    }
+
+    MasterKey::fingerprint_in(data_key).ok().map(hex::encode)
 }
 
 #[cfg(test)]

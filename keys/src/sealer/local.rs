@@ -3,15 +3,15 @@
 //!
 //! Files configured as previous are used only to unwrap existing data keys.
 
-use super::PlainDataKey;
-use super::key_file::{self, KeyFileError};
-use super::master_key::{self, Fingerprint, LOCAL_SEALER, MasterKey};
 use super::passphrase::{self, PASSPHRASE_MEMORY_BYTES, Passphrase};
-use super::record::UnwrapError;
-use super::sealer::{Sealer, SealerError};
+use super::{Sealer, SealerError};
 use crate::keystore::{MemoryLimit, SPARE_BYTES};
 use crate::locked::{Arena, Slot};
 use crate::memory::scrubbed;
+use crate::sealing::PlainDataKey;
+use crate::sealing::key_file::{self, KeyFileError};
+use crate::sealing::master_key::{self, Fingerprint, LOCAL_SEALER, MasterKey};
+use crate::sealing::record::UnwrapError;
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
