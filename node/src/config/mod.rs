@@ -15,6 +15,7 @@ pub mod keys;
 mod listener;
 mod node;
 pub mod profile;
+mod profile_variables;
 mod resolve;
 pub mod sealer;
 pub mod settings;

@@ -3,23 +3,12 @@
 
 use super::error::{Origin, Problem};
 use super::keyholder::Measurements;
+use super::profile_variables::{CA, CERT, ENDPOINT, KEY, PCR0, PCR8, PROFILE, ROOT_CA};
 use super::tree::{FILE_BYTES_MAX, Tree, Value};
 use consigner_api::wire::InitMember;
 use consigner_keyholder::attestation::Pcr;
 use consigner_rules::nearest::nearest;
 use std::path::{Path, PathBuf};
-
-/// The variables of the operator's commands. A node ignores them.
-pub const VARIABLES: [&str; 8] = [ENDPOINT, CA, CERT, KEY, PROFILE, PCR0, PCR8, ROOT_CA];
-
-const ENDPOINT: &str = "CONSIGNER_ENDPOINT";
-const CA: &str = "CONSIGNER_CA";
-const CERT: &str = "CONSIGNER_CERT";
-const KEY: &str = "CONSIGNER_KEY";
-const PROFILE: &str = "CONSIGNER_PROFILE";
-const PCR0: &str = "CONSIGNER_PCR0";
-const PCR8: &str = "CONSIGNER_PCR8";
-const ROOT_CA: &str = "CONSIGNER_ROOT_CA";
 
 /// The keys of a profile file.
 const KEYS: [&str; 9] = [

@@ -205,7 +205,7 @@ impl Settings {
                 continue;
             }
 
-            if super::profile::VARIABLES.contains(&name.as_str()) {
+            if super::profile_variables::ALL.contains(&name.as_str()) {
                 continue;
             }
 
