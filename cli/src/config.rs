@@ -66,7 +66,7 @@ pub fn main(args: &ConfigArgs) -> CommandResult {
             );
             Ok(check(
                 &settings,
-                &user.clone().unwrap_or_else(|| User::of_node(&settings)),
+                &user.clone().unwrap_or_else(|| settings.node_user()),
                 *strict,
                 *json,
             ))

@@ -1,7 +1,6 @@
 //! The user that a node runs as, and which files that user may read and write. This lets root check
 //! a configuration on that user's behalf.
 
-use crate::config::settings::Settings;
 use consigner_keys::FileUser;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -61,23 +60,22 @@ impl User {
     /// The user for whom a configuration is checked. When run as root, that is the user of the
     /// running node, or else the owner of the data directory. Otherwise it is the user of this
     /// process.
-    #[must_use]
-    pub fn of_node(settings: &Settings) -> Self {
+    pub(crate) fn of_node(data_dir: Option<&Path>, pid_file: Option<&Path>) -> Self {
         let this_process = Self::this_process();
         if this_process.reader.uid != 0 {
             return this_process;
         }
 
-        let data_dir = settings.path("node.data-dir");
-        Self::from_pid_file(settings)
-            .or_else(|| Self::of_process(lock_holder(&data_dir.as_ref()?.join("lock"))?))
-            .or_else(|| Self::owner_of(data_dir.as_ref()?))
+        pid_file
+            .and_then(Self::from_pid_file)
+            .or_else(|| Self::of_process(lock_holder(&data_dir?.join("lock"))?))
+            .or_else(|| Self::owner_of(data_dir?))
             .filter(|user| user.reader.uid != 0)
             .unwrap_or(this_process)
     }
 
-    fn from_pid_file(settings: &Settings) -> Option<Self> {
-        let text = fs::read_to_string(settings.path("node.pid-file")?).ok()?;
+    fn from_pid_file(path: &Path) -> Option<Self> {
+        let text = fs::read_to_string(path).ok()?;
         Self::of_process(text.trim().parse().ok()?)
     }
 

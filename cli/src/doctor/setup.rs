@@ -48,7 +48,7 @@ impl NodeSetup {
             return Err(ConfigError(vec![problem.clone()]));
         }
 
-        let user = user.unwrap_or_else(|| User::of_node(&settings));
+        let user = user.unwrap_or_else(|| settings.node_user());
         Ok(Self {
             name: settings
                 .text("node.name")

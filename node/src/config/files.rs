@@ -93,6 +93,17 @@ impl<'c> Files<'c> {
     }
 }
 
+impl Settings {
+    /// The user for whom files are checked: the node's if this process is root, else its own.
+    #[must_use]
+    pub fn node_user(&self) -> User {
+        User::of_node(
+            self.path("node.data-dir").as_deref(),
+            self.path("node.pid-file").as_deref(),
+        )
+    }
+}
+
 impl Config {
     /// [`Self::check_file_access`] for this process. Returns the warnings.
     pub fn check_files(&self, config_file: &Path) -> Result<Vec<String>, ConfigError> {
