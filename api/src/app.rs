@@ -1,6 +1,5 @@
 //! The state and the settings that handlers share.
 
-use crate::admission::listener::ListenerKind;
 use crate::admission::recent::RecentCallers;
 use crate::admission::source_rules::SourceRulesCache;
 use crate::archive::ArchiveAccess;
@@ -10,6 +9,7 @@ use crate::key_floor::KeyFloor;
 use crate::keymanager::auth::{KeyManagerAuth, KeyManagerPolicy};
 use crate::limits::concurrency::ConcurrencyLimit;
 use crate::limits::{Limiter, Limits};
+use crate::listener::ListenerKind;
 use crate::reload::Reloader;
 use consigner_keys::{DecryptPool, KeyLoader, Keyring};
 use consigner_net::oauth::TokenVerifier;

@@ -3,9 +3,8 @@
 //! There are three distinct kinds: client errors (4xx except 412), refusals to sign (412), and
 //! failures of the node (5xx). No error contains a secret.
 
-use crate::admission::path::OriginalTarget;
-use crate::audit::line::AuditError;
 use crate::json::Json;
+use crate::original_target::OriginalTarget;
 use axum::response::{IntoResponse, Response};
 use consigner_base::error::one_line;
 use consigner_base::trace::{self, Record};
@@ -299,12 +298,6 @@ impl From<SignError> for ApiError {
                 Self::Internal
             }
         }
-    }
-}
-
-impl From<AuditError> for ApiError {
-    fn from(error: AuditError) -> Self {
-        Self::Unavailable(error.to_string())
     }
 }
 

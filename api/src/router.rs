@@ -1,7 +1,6 @@
 //! The router of each listener.
 
 use crate::admission::authorize::Requirement;
-use crate::admission::listener::ListenerKind;
 use crate::admission::middleware::{self, Admission};
 use crate::app::{App, ListenerState, NodeReadiness};
 use crate::endpoints::{self, Endpoint};
@@ -9,6 +8,7 @@ use crate::error::ApiError;
 use crate::keymanager::auth::{
     KeyManagerAuth, KeyManagerListener, KeyManagerPolicy, KeyManagerProof,
 };
+use crate::listener::ListenerKind;
 use crate::page;
 use crate::wire::path::TO_STATUS_PAGE;
 use axum::Router;

@@ -3,12 +3,12 @@
 use super::authorize::{Requirement, admit, authorize_locally};
 use super::caller::Caller;
 use super::key_access::KeyAccess;
-use super::listener::ListenerKind;
 use super::permission::Authorizer;
 use crate::app::{App, ListenerState};
 use crate::audit::{Actor, AuditRateLimit, Event, Operation, Outcome};
 use crate::error::ApiError;
 use crate::keymanager::auth::KeyManagerProof;
+use crate::listener::ListenerKind;
 use crate::metrics;
 use crate::offload::run_to_completion;
 use axum::extract::FromRequestParts;

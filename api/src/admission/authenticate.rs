@@ -5,10 +5,10 @@
 
 use super::caller::Caller;
 use super::credentials::{self, Credential};
-use super::listener::ListenerKind;
 use crate::app::ListenerState;
 use crate::error::ApiError;
 use crate::keymanager::token::TokenHash;
+use crate::listener::ListenerKind;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_net::Peer;

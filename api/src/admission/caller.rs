@@ -1,7 +1,7 @@
 //! An authenticated caller, and the credentials that it has proved.
 
-use super::listener::ListenerKind;
 use crate::audit::{Actor, Proof};
+use crate::listener::ListenerKind;
 use consigner_net::{Peer, PeerCertificate};
 use consigner_rules::State;
 use consigner_rules::policy::{self, CertificateNames, Claims, TokenRecord};

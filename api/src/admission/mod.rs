@@ -15,7 +15,6 @@ mod cross_site;
 mod drain;
 pub(crate) mod instance;
 pub(crate) mod key_access;
-pub(crate) mod listener;
 mod manager;
 pub(crate) mod middleware;
 pub(crate) mod path;

@@ -4,21 +4,6 @@
 //! There is no percent-decoding and no `..`, which no client sends and no route needs.
 
 use http::Uri;
-use http::uri::PathAndQuery;
-
-/// The path and query exactly as the client sent them, for use in a redirect.
-#[derive(Debug, Clone)]
-pub(crate) struct OriginalTarget(pub(crate) PathAndQuery);
-
-impl OriginalTarget {
-    pub(super) fn of(uri: &Uri) -> Self {
-        Self(
-            uri.path_and_query()
-                .cloned()
-                .unwrap_or_else(|| PathAndQuery::from_static("/")),
-        )
-    }
-}
 
 /// The URI with repeated slashes collapsed and a trailing slash removed; `None` if it is normal
 /// already.
@@ -90,15 +75,5 @@ mod tests {
                 "{sent}"
             );
         }
-    }
-
-    #[test]
-    fn what_was_asked_keeps_its_slashes_and_query() {
-        assert_eq!(
-            OriginalTarget::of(&"https://localhost/a//b/?q=1".parse().unwrap())
-                .0
-                .as_str(),
-            "/a//b/?q=1"
-        );
     }
 }

@@ -7,8 +7,8 @@
 //! same state as the roles.
 
 use super::caller::Caller;
-use super::listener::ListenerKind;
 use crate::app::{ClientPolicy, ListenerState};
+use crate::listener::ListenerKind;
 use consigner_rules::policy::{self, Denial, Operation, Permission, Policy};
 use consigner_rules::{PublicKey, SignRequest, SigningType, Slot, State};
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! An audit record as it leaves this crate, and the sink that takes it.
 
 use super::event::{Event, Outcome};
+use crate::error::ApiError;
 use consigner_rules::{AuditEntry, Epoch, Moment, Slot};
 use futures::future::BoxFuture;
 use serde::Deserialize;
@@ -21,6 +22,12 @@ pub enum AuditError {
          repeat the call to learn the result: {0}"
     )]
     OutcomeNotRecorded(String),
+}
+
+impl From<AuditError> for ApiError {
+    fn from(error: AuditError) -> Self {
+        Self::Unavailable(error.to_string())
+    }
 }
 
 /// Stores records.

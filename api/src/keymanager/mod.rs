@@ -7,6 +7,5 @@
 
 pub(crate) mod auth;
 pub(crate) mod keystores;
-pub(crate) mod pubkeys;
 pub(crate) mod remotekeys;
 pub(crate) mod token;

@@ -2,10 +2,10 @@
 //!
 //! The specification still requires one status per item in each response.
 
-use super::pubkeys;
 use crate::admission::{BodyLimits, Manager, read_body};
 use crate::error::ApiError;
 use crate::json::Json;
+use crate::pubkeys;
 use crate::secrets;
 use axum::extract::Request;
 use serde::Deserialize;

@@ -2,8 +2,8 @@
 
 use super::back_off::{CredentialBackoff, FailedCredentialTracker};
 use super::bucket::{Buckets, RateLimit};
-use crate::admission::listener::ListenerKind;
 use crate::error::{ApiError, Exhausted};
+use crate::listener::ListenerKind;
 use crate::metrics;
 use consigner_net::Peer;
 use std::time::{Duration, Instant};
