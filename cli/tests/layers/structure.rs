@@ -4,8 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-const CIRCLES_MAX: usize = 3;
-
 /// The path of a module, with its crate's folder first.
 type Module = Vec<String>;
 
@@ -99,7 +97,7 @@ fn imports(module: &Module, sources: &BTreeMap<Module, String>) -> BTreeSet<Modu
         .collect()
 }
 
-fn circles(sources: &BTreeMap<Module, String>) -> BTreeSet<Vec<String>> {
+fn cycles(sources: &BTreeMap<Module, String>) -> BTreeSet<Vec<String>> {
     let edges: BTreeMap<_, _> = sources
         .keys()
         .map(|module| (module, imports(module, sources)))
@@ -120,7 +118,7 @@ fn circles(sources: &BTreeMap<Module, String>) -> BTreeSet<Vec<String>> {
         .keys()
         .map(|module| (module, reachable(module)))
         .collect();
-    let circle = |module: &Module| -> Vec<String> {
+    let cycle = |module: &Module| -> Vec<String> {
         reach[module]
             .iter()
             .filter(|other| reach[**other].contains(module))
@@ -130,13 +128,13 @@ fn circles(sources: &BTreeMap<Module, String>) -> BTreeSet<Vec<String>> {
 
     sources
         .keys()
-        .map(circle)
+        .map(cycle)
         .filter(|members| !members.is_empty())
         .collect()
 }
 
 #[test]
-fn a_circle_is_found_through_every_form_of_import() {
+fn a_cycle_is_found_through_every_form_of_import() {
     let files = [
         ("c", "mod a; mod b; mod d;"),
         ("c::a", "use super::{Parent, b::{Other, Thing}};"),
@@ -152,18 +150,15 @@ fn a_circle_is_found_through_every_form_of_import() {
         })
         .into();
 
-    assert_eq!(
-        Vec::from_iter(circles(&sources)),
-        [["c::a", "c::b", "c::d"]]
-    );
+    assert_eq!(Vec::from_iter(cycles(&sources)), [["c::a", "c::b", "c::d"]]);
 }
 
 #[test]
 fn files_do_not_import_each_other() {
-    let circles = circles(&sources());
+    let cycles = cycles(&sources());
     assert!(
-        circles.len() <= CIRCLES_MAX,
-        "move what they share to a file of its own: {circles:#?}"
+        cycles.is_empty(),
+        "move what they share to a file of its own: {cycles:#?}"
     );
 }
 
