@@ -190,13 +190,9 @@ pub fn verify(
     // A certificate may be only seconds older than the document. Validate the chain at the later of
     // the two times, so that a slightly slow local clock does not reject it as not yet valid.
     signed.authenticate(&expected.root, now_ms.max(document.timestamp_ms))?;
-    if nonce.is_some_and(|nonce| {
-        signed
-            .payload
-            .nonce
-            .as_ref()
-            .is_none_or(|actual| actual.as_slice() != nonce)
-    }) {
+
+    let signed_nonce = signed.payload.nonce.as_ref().map(|nonce| nonce.as_slice());
+    if nonce.is_some() && nonce != signed_nonce {
         return Err(AttestationError::OtherNonce);
     }
 

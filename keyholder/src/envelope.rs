@@ -24,8 +24,8 @@ pub(crate) const OID: u8 = 0x06;
 pub(crate) const SEQUENCE: u8 = 0x30;
 pub(crate) const SET: u8 = 0x31;
 /// The context-specific tag 0.
-pub(crate) const FIRST: u8 = 0x80;
-pub(crate) const FIRST_CONSTRUCTED: u8 = FIRST | CONSTRUCTED;
+pub(crate) const CONTEXT_0: u8 = 0x80;
+pub(crate) const CONTEXT_0_CONSTRUCTED: u8 = CONTEXT_0 | CONSTRUCTED;
 const CONSTRUCTED: u8 = 0x20;
 /// In place of a length: the element ends with two zeros.
 pub(crate) const INDEFINITE: u8 = 0x80;
@@ -71,7 +71,7 @@ impl RecipientKey {
         &self.public_der
     }
 
-    /// The 32 bytes in an envelope.
+    /// Decrypts the 32-byte secret in an envelope.
     ///
     /// Length and padding are fixed and all failures look the same, so altered envelopes do not
     /// create a padding oracle.
@@ -114,29 +114,29 @@ impl<'a> Envelope<'a> {
         }
 
         let mut data = Reader(ber)
-            .identified(ENVELOPED_DATA)?
-            .enter(FIRST_CONSTRUCTED)?
+            .enter_with_oid(ENVELOPED_DATA)?
+            .enter(CONTEXT_0_CONSTRUCTED)?
             .enter(SEQUENCE)?;
         let _version = data.take(INTEGER)?;
 
         let mut recipient = data.enter(SET)?.enter(SEQUENCE)?;
         let _version = recipient.take(INTEGER)?;
-        let _key_id = recipient.any()?;
-        // Its parameters need no check: with other hashes than SHA-256 the key does not decrypt.
-        recipient.identified(RSAES_OAEP)?;
+        let _key_id = recipient.element()?;
+        // The OAEP parameters need no check: with any hash but SHA-256, decryption fails.
+        recipient.enter_with_oid(RSAES_OAEP)?;
         let key = recipient.take(OCTETS)?;
 
-        let mut encrypted = data.identified(DATA)?;
+        let mut encrypted = data.enter_with_oid(DATA)?;
         let iv = encrypted
-            .identified(AES_256_CBC)?
+            .enter_with_oid(AES_256_CBC)?
             .take(OCTETS)?
             .try_into()
             .ok()?;
 
         // KMS sends the content whole or in pieces.
-        let content = match encrypted.any()? {
-            (FIRST, whole) => whole.to_vec(),
-            (FIRST_CONSTRUCTED, pieces) => Reader(pieces).joined()?,
+        let content = match encrypted.element()? {
+            (CONTEXT_0, whole) => whole.to_vec(),
+            (CONTEXT_0_CONSTRUCTED, pieces) => Reader(pieces).joined()?,
             _ => return None,
         };
         Some(Self { key, iv, content })
@@ -148,12 +148,12 @@ struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
     /// The tag and body of the next element.
-    fn any(&mut self) -> Option<(u8, &'a [u8])> {
-        self.nested(0)
+    fn element(&mut self) -> Option<(u8, &'a [u8])> {
+        self.element_at_depth(0)
     }
 
     fn take(&mut self, tag: u8) -> Option<&'a [u8]> {
-        self.any()
+        self.element()
             .filter(|(found, _)| *found == tag)
             .map(|(_, body)| body)
     }
@@ -163,11 +163,12 @@ impl<'a> Reader<'a> {
     }
 
     /// The rest of a sequence that begins with this object identifier.
-    fn identified(&mut self, oid: &[u8]) -> Option<Self> {
+    fn enter_with_oid(&mut self, oid: &[u8]) -> Option<Self> {
         let mut sequence = self.enter(SEQUENCE)?;
         (sequence.take(OID)? == oid).then_some(sequence)
     }
 
+    /// Concatenates the remaining octet strings.
     fn joined(mut self) -> Option<Vec<u8>> {
         let mut whole = Vec::new();
         while !self.0.is_empty() {
@@ -176,13 +177,13 @@ impl<'a> Reader<'a> {
         Some(whole)
     }
 
-    fn nested(&mut self, depth: u8) -> Option<(u8, &'a [u8])> {
+    fn element_at_depth(&mut self, depth: u8) -> Option<(u8, &'a [u8])> {
         let tag = self.byte()?;
         let length = match self.byte()? {
             INDEFINITE if tag & CONSTRUCTED != 0 && depth < NESTING_MAX => {
                 let start = self.0;
                 while !self.0.starts_with(&[0, 0]) {
-                    self.nested(depth + 1)?;
+                    self.element_at_depth(depth + 1)?;
                 }
                 let body = &start[..start.len() - self.0.len()];
                 self.0 = &self.0[2..];

@@ -15,8 +15,8 @@ use consigner_rules::primitives::decode_fixed;
 pub(crate) struct OwnKeys {
     pub(crate) tls: TlsKey,
     pub(crate) parcels: ParcelKey,
-    pub(crate) enclave: Option<Enclave>,
-    settings: Root,
+    enclave: Option<Enclave>,
+    settings_digest: Root,
 }
 
 /// The additional state of a keyholder that runs in an enclave.
@@ -35,23 +35,27 @@ impl OwnKeys {
     pub(crate) fn generate(nsm: Option<Nsm>, settings: &Settings) -> Result<Self> {
         let root = settings.root()?;
         let host_role = settings.host_role.as_deref().map(attestation::measure_role);
-        let enclave = nsm
-            .map(|nsm| {
-                RecipientKey::generate().map(|kms| Enclave {
-                    nsm,
-                    kms,
-                    root,
-                    host_role,
-                })
-            })
-            .transpose()?;
+        let enclave = match nsm {
+            Some(nsm) => Some(Enclave {
+                nsm,
+                kms: RecipientKey::generate()?,
+                root,
+                host_role,
+            }),
+            None => None,
+        };
 
         Ok(Self {
             tls: TlsKey::from_pkcs8(&TlsKey::generate_pkcs8()?)?,
             parcels: ParcelKey::generate()?,
             enclave,
-            settings: settings.digest(),
+            settings_digest: settings.digest(),
         })
+    }
+
+    /// Refuses unless this keyholder runs in an enclave.
+    pub(crate) fn enclave(&self) -> std::result::Result<&Enclave, Refusal> {
+        self.enclave.as_ref().ok_or(Refusal::NoAttestation)
     }
 
     /// Returns this keyholder's identity, with an attestation document if it is an enclave. Blocks
@@ -65,7 +69,7 @@ impl OwnKeys {
             tls_key: self.tls.name(),
             recipient: self.parcels.recipient(),
             node_key,
-            settings: self.settings,
+            settings: self.settings_digest,
             document: None,
         };
         if let Some(enclave) = &self.enclave {
@@ -90,10 +94,12 @@ impl Enclave {
 
         let own_document =
             attestation::read_unverified(&signed).map_err(|_| Refusal::NoAttestation)?;
-        match own_document.pcr0 {
-            _ if own_document.pcr3 == host_role => Ok(signed),
-            attestation::UNMEASURED => Err(Refusal::DebugEnclave),
-            _ => Err(Refusal::OtherRole),
+        if own_document.pcr3 == host_role {
+            Ok(signed)
+        } else if own_document.pcr0 == attestation::UNMEASURED {
+            Err(Refusal::DebugEnclave)
+        } else {
+            Err(Refusal::OtherRole)
         }
     }
 
@@ -111,34 +117,28 @@ impl Enclave {
     /// The other enclave must also have the same settings. Otherwise, an image that the signer
     /// built for another master key, such as a leaked one, could reseal the keys under that master
     /// key.
-    pub(crate) fn sibling(
+    pub(crate) fn verify_sibling(
         &self,
         signed: &[u8],
         settings: &Settings,
     ) -> std::result::Result<Recipient, Refusal> {
         let own = self.own_document()?;
 
-        let verify = |pcr0, pcr8| {
-            attestation::verify(
-                signed,
-                &Expected {
-                    root: self.root.clone(),
-                    pcr0,
-                    pcr8,
-                },
-                None,
-                own.timestamp_ms,
-            )
-        };
-        let document = match settings
+        let signer = settings
             .signer
             .as_deref()
-            .and_then(|signer| decode_fixed(signer).ok())
-        {
-            Some(signer) => verify(Vec::new(), Some(signer)),
-            None => verify(vec![own.pcr0], None),
+            .and_then(|signer| decode_fixed(signer).ok());
+        let expected = Expected {
+            root: self.root.clone(),
+            pcr0: if signer.is_some() {
+                Vec::new()
+            } else {
+                vec![own.pcr0]
+            },
+            pcr8: signer,
         };
-        let document = document.map_err(refusal_for)?;
+        let document =
+            attestation::verify(signed, &expected, None, own.timestamp_ms).map_err(refusal_for)?;
 
         // Require the same IAM role. Otherwise, anyone who has the image could start it in their
         // own AWS account, receive the keys, and sign there indefinitely.

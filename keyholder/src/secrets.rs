@@ -81,11 +81,11 @@ impl MasterKeys {
             return Err(Refusal::ForeignMasterKey);
         }
 
-        Ok(master
+        let (record, _plain) = master
             .key
             .new_data_key(cluster_id)
-            .map_err(|_| Refusal::Failed)?
-            .0)
+            .map_err(|_| Refusal::Failed)?;
+        Ok(record)
     }
 
     /// Returns the data key, and whether it may seal.
@@ -94,14 +94,14 @@ impl MasterKeys {
         record: &DataKey,
         cluster_id: &ClusterId,
     ) -> Result<(PlainDataKey, bool), Refusal> {
-        let master = self.find(MasterKey::fingerprint_in(record).map_err(|_| Refusal::Damaged)?)?;
-        Ok((
-            master
-                .key
-                .unwrap(record, cluster_id)
-                .map_err(|_| Refusal::Damaged)?,
-            master.may_seal,
-        ))
+        let fingerprint = MasterKey::fingerprint_in(record).map_err(|_| Refusal::Damaged)?;
+        let master = self.find(fingerprint)?;
+
+        let data_key = master
+            .key
+            .unwrap(record, cluster_id)
+            .map_err(|_| Refusal::Damaged)?;
+        Ok((data_key, master.may_seal))
     }
 
     pub(crate) fn parcels(&self, to: &Recipient) -> Result<Vec<Parcel>, Refusal> {
@@ -140,27 +140,26 @@ impl DataKeys {
         self.0.retain(|id, _| ids.contains(id));
     }
 
-    pub(crate) fn for_opening(&self, id: &[u8; 16]) -> Result<&PlainDataKey, Refusal> {
+    pub(crate) fn for_unsealing(&self, id: &[u8; 16]) -> Result<&PlainDataKey, Refusal> {
         Ok(&self.find(id)?.key)
     }
 
     pub(crate) fn for_sealing(&self, id: &[u8; 16]) -> Result<&PlainDataKey, Refusal> {
-        let open = self.find(id)?;
-        if open.may_seal {
-            Ok(&open.key)
+        let secret = self.find(id)?;
+        if secret.may_seal {
+            Ok(&secret.key)
         } else {
             Err(Refusal::ForeignMasterKey)
         }
     }
 
     pub(crate) fn parcels(&self, to: &Recipient) -> Result<Vec<([u8; 16], Parcel)>, Refusal> {
-        let parcel = |open: &Secret<PlainDataKey>| {
-            Parcel::of_data_key(&open.key, to).map_err(|_| Refusal::Failed)
-        };
-        self.0
-            .iter()
-            .map(|(id, open)| Ok((*id, parcel(open)?)))
-            .collect()
+        let mut parcels = Vec::new();
+        for (id, secret) in &self.0 {
+            let parcel = Parcel::of_data_key(&secret.key, to).map_err(|_| Refusal::Failed)?;
+            parcels.push((*id, parcel));
+        }
+        Ok(parcels)
     }
 
     fn find(&self, id: &[u8; 16]) -> Result<&Secret<PlainDataKey>, Refusal> {

@@ -11,7 +11,6 @@ use consigner_base::error::{Context as _, Result};
 use consigner_keys::keyholder::{Refusal, Reply, Request, frame};
 use consigner_keys::{KeyringOptions, MasterKey};
 use consigner_rules::Root;
-use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use socket2::Socket;
 use std::io::ErrorKind;
@@ -100,9 +99,9 @@ pub(crate) async fn serve_unconfined(
     } = parts;
 
     let mut master_keys = MasterKeys::default();
-    master_key
-        .map(|key| master_keys.add(key, &settings))
-        .transpose()?;
+    if let Some(key) = master_key {
+        master_keys.add(key, &settings)?;
+    }
 
     let own = OwnKeys::generate(nsm, &settings)?;
     let acceptor = own.tls.acceptor()?;
@@ -167,7 +166,10 @@ impl Server {
                     let Ok(Some((stream, node_key))) = admitted else { continue };
                     // A new connection means that the node has abandoned its previous one, even if
                     // that still looks open here. Abort the old task and wait for it to end.
-                    OptionFuture::from(current.take().inspect(JoinHandle::abort)).await;
+                    if let Some(previous) = current.take() {
+                        previous.abort();
+                        let _aborted = previous.await;
+                    }
                     current = Some(tokio::spawn(service::serve(Arc::clone(&self.shared), stream, node_key)));
                 }
             }
@@ -199,10 +201,8 @@ impl Server {
         }
 
         // Tell the caller why, as the reply to its first request.
-        if let Ok(Some([(id, _), ..])) = frame::read::<Request>(&mut stream)
-            .await
-            .as_ref()
-            .map(Option::as_deref)
+        if let Ok(Some(requests)) = frame::read::<Request>(&mut stream).await
+            && let Some((id, _)) = requests.first()
         {
             let _ignored =
                 frame::write(&mut stream, &[(*id, Reply::Err(Refusal::ForeignNode))]).await;

@@ -11,7 +11,7 @@ use consigner_keys::keyholder::{
     Answer, DataKeySecret, HandOver, Parcel, Refusal, Reply, Request, SignRequest, Status, frame,
 };
 use consigner_keys::memory::scrubbed;
-use consigner_keys::sealing::reseal;
+use consigner_keys::sealing::{Fingerprint, reseal};
 use consigner_keys::{Keyring, KeyringOptions, PlainDataKey, SignError, seal};
 use consigner_rules::command::SealedKey;
 use consigner_rules::primitives::ClusterId;
@@ -92,7 +92,11 @@ pub(crate) async fn serve(
 
     tokio::select! {
         () = send => {}
-        result = service.receive(reader, replies) => result.unwrap_or_else(|refusal| service.shared.record_refusal(refusal)),
+        result = service.receive(reader, replies) => {
+            if let Err(refusal) = result {
+                service.shared.record_refusal(refusal);
+            }
+        }
     }
 }
 
@@ -138,24 +142,12 @@ impl Service {
                 self.keyring.remove(&public_key).await;
                 Ok(Answer::Done)
             }
-            Request::Attest(nonce) => {
-                blocking(move || {
-                    self.shared
-                        .own
-                        .attest(&nonce, self.node_key)
-                        .map(Answer::Identity)
-                })
-                .await
-            }
+            Request::Attest(nonce) => blocking(move || self.attest(&nonce)).await,
             Request::HandOver(document) => blocking(move || self.hand_over(&document)).await,
             Request::Unlock(parcel) => scrubbed(|| self.unlock(&parcel)),
-            Request::NewDataKey(cluster_id, under) => scrubbed(|| {
-                self.shared
-                    .master_keys
-                    .lock()
-                    .new_data_key(&cluster_id, under)
-                    .map(Answer::DataKey)
-            }),
+            Request::NewDataKey(cluster_id, under) => {
+                scrubbed(|| self.new_data_key(&cluster_id, under))
+            }
             Request::OpenDataKey(cluster_id, id, secret) => {
                 scrubbed(|| self.open_data_key(cluster_id, id, &secret))
             }
@@ -175,14 +167,16 @@ impl Service {
                 self.shared.kms.as_ref().is_some_and(|kms| kms.names(&key)),
             )),
             Request::CallKms(request) => {
-                let begin = move |kms: &Kms, own: &Enclave| {
-                    Ok(kms.begin(&request, own.own_document()?.timestamp_ms)?)
+                let begin = move |kms: &Kms, enclave: &Enclave| {
+                    Ok(kms.begin(&request, enclave.own_document()?.timestamp_ms)?)
                 };
                 blocking(move || self.with_kms(begin)).await
             }
             Request::RelayKms(call, bytes) => {
-                blocking(move || self.with_kms(|kms, own| Ok(kms.relay(call, &bytes, &own.kms)?)))
-                    .await
+                blocking(move || {
+                    self.with_kms(|kms, enclave| Ok(kms.relay(call, &bytes, &enclave.kms)?))
+                })
+                .await
             }
         }
     }
@@ -248,6 +242,18 @@ impl Service {
         }
     }
 
+    fn attest(&self, nonce: &Root) -> Reply {
+        let identity = self.shared.own.attest(nonce, self.node_key)?;
+        Ok(Answer::Identity(identity))
+    }
+
+    fn new_data_key(&self, cluster_id: &ClusterId, under: Option<Fingerprint>) -> Reply {
+        let master_keys = self.shared.master_keys.lock();
+        Ok(Answer::DataKey(
+            master_keys.new_data_key(cluster_id, under)?,
+        ))
+    }
+
     fn unlock(&self, parcel: &Parcel) -> Reply {
         let key = self
             .shared
@@ -283,16 +289,9 @@ impl Service {
                 trusts_node,
             ),
             DataKeySecret::Envelope(envelope) => {
-                let secret = own
-                    .enclave
-                    .as_ref()
-                    .ok_or(Refusal::NoAttestation)?
-                    .kms
-                    .open(envelope);
-                (
-                    PlainDataKey::new(id, cluster_id, &*secret.ok_or(Refusal::OtherRecipient)?),
-                    trusts_node,
-                )
+                let secret = own.enclave()?.kms.open(envelope);
+                let secret = secret.ok_or(Refusal::OtherRecipient)?;
+                (PlainDataKey::new(id, cluster_id, &secret), trusts_node)
             }
         };
 
@@ -306,13 +305,10 @@ impl Service {
         &self,
         step: impl FnOnce(&Kms, &Enclave) -> Result<Progress<PlainDataKey>, Refusal>,
     ) -> Reply {
-        let enclave = self
-            .shared
-            .own
-            .enclave
-            .as_ref()
-            .ok_or(Refusal::NoAttestation)?;
-        let progress = step(self.shared.kms.as_ref().ok_or(KmsFault::OtherKey)?, enclave)?;
+        let enclave = self.shared.own.enclave()?;
+        let kms = self.shared.kms.as_ref().ok_or(KmsFault::OtherKey)?;
+
+        let progress = step(kms, enclave)?;
         progress
             .keeping(|data_key| self.data_keys.lock().add(data_key, true))
             .map(Answer::Kms)
@@ -321,20 +317,21 @@ impl Service {
     /// Loads the keys, and returns those that could not be loaded.
     fn hold(&self, keys: &[SealedKey]) -> Vec<PublicKey> {
         let data_keys = self.data_keys.lock();
-        let fails_to_load = |sealed: &&SealedKey| {
-            let unseals = |data_key: &PlainDataKey| {
-                self.keyring
-                    .insert(sealed, data_key, data_key.cluster_id())
-                    .is_ok()
-            };
-            !data_keys.for_opening(&sealed.data_key).is_ok_and(unseals)
-                && !self.keyring.contains(&sealed.public_key)
-        };
 
-        keys.iter()
-            .filter(fails_to_load)
-            .map(|sealed| sealed.public_key)
-            .collect()
+        let mut not_loaded = Vec::new();
+        for sealed in keys {
+            let is_inserted = data_keys
+                .for_unsealing(&sealed.data_key)
+                .is_ok_and(|data_key| {
+                    self.keyring
+                        .insert(sealed, data_key, data_key.cluster_id())
+                        .is_ok()
+                });
+            if !is_inserted && !self.keyring.contains(&sealed.public_key) {
+                not_loaded.push(sealed.public_key);
+            }
+        }
+        not_loaded
     }
 
     fn seal(&self, data_key: &[u8; 16], public_key: PublicKey, parcel: &Parcel) -> Reply {
@@ -360,25 +357,20 @@ impl Service {
         let data_keys = self.data_keys.lock();
         let resealed = reseal(
             sealed,
-            data_keys.for_opening(&sealed.data_key)?,
+            data_keys.for_unsealing(&sealed.data_key)?,
             data_keys.for_sealing(to)?,
         );
         resealed.map(Answer::Sealed).map_err(|_| Refusal::Damaged)
     }
 
     fn hand_over(&self, document: &[u8]) -> Reply {
-        let to = self
-            .shared
-            .own
-            .enclave
-            .as_ref()
-            .ok_or(Refusal::NoAttestation)?
-            .sibling(document, &self.shared.settings)?;
+        let enclave = self.shared.own.enclave()?;
+        let recipient = enclave.verify_sibling(document, &self.shared.settings)?;
 
-        let master_keys = self.shared.master_keys.lock().parcels(&to)?;
+        let master_keys = self.shared.master_keys.lock().parcels(&recipient)?;
         Ok(Answer::HandOver(HandOver {
             master_keys,
-            data_keys: self.data_keys.lock().parcels(&to)?,
+            data_keys: self.data_keys.lock().parcels(&recipient)?,
         }))
     }
 }

@@ -13,13 +13,13 @@ pub const VSOCK_PORT: u32 = 5000;
 /// How many connections may wait to be accepted.
 pub(crate) const BACKLOG: i32 = 64;
 
-/// Listens on a path, in place of a socket that a dead keyholder has left there. The umask decides
-/// who may connect.
+/// Listens on a Unix socket, replacing a stale one that nothing listens on. The umask decides who
+/// may connect.
 pub fn listen(path: &Path) -> io::Result<Socket> {
     let address = SockAddr::unix(path)?;
     let is_socket = path
         .symlink_metadata()
-        .is_ok_and(|found| found.file_type().is_socket());
+        .is_ok_and(|metadata| metadata.file_type().is_socket());
     let is_dead = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
     if is_socket && std::os::unix::net::UnixStream::connect(path).is_err_and(is_dead) {
         std::fs::remove_file(path)?;
@@ -64,7 +64,8 @@ pub async fn connect_vsock(_cid: u32, _port: u32) -> io::Result<UnixStream> {
     ))
 }
 
-/// Reading and writing are the same on every stream socket, so a vsock passes as a Unix socket.
+/// Registers a socket with Tokio. Tokio has no vsock type, but all stream sockets are read and
+/// written alike, so `UnixStream` serves for both.
 pub(crate) fn stream(socket: Socket) -> io::Result<UnixStream> {
     socket.set_nonblocking(true)?;
     UnixStream::from_std(OwnedFd::from(socket).into())

@@ -46,7 +46,9 @@ struct State {
     /// Recently signed messages, which allow a safe message that arrives out of order to be signed.
     /// They need not be persisted: any message they allow lies below the stored watermarks.
     recent: RecentSteps,
+    /// How many slots the file has, the header included.
     slots: usize,
+    /// How many writes were made; compare [`Watermarks::synced`].
     writes: u64,
     /// Nothing counts as on disk after a write has failed, until all slots are rewritten.
     failure: Option<io::Error>,
@@ -55,10 +57,10 @@ struct State {
 impl Watermarks {
     /// Opens or creates the file, and locks it against other keyholders.
     pub fn open(path: &Path) -> Result<Self> {
-        Self::read(path).with_context(|| format!("the watermarks in {}", path.display()))
+        Self::load(path).with_context(|| format!("the watermarks in {}", path.display()))
     }
 
-    fn read(path: &Path) -> Result<Self> {
+    fn load(path: &Path) -> Result<Self> {
         let mut file = OpenOptions::new()
             .read(true)
             .write(true)

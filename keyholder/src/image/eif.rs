@@ -10,7 +10,7 @@ use serde_json::json;
 
 const MAGIC: &[u8] = b".eif";
 const VERSION: u16 = 4;
-/// The format has a place for these two, and nitro-cli ignores them.
+/// The header requires a memory size and a CPU count, but nitro-cli ignores both.
 const DEFAULT_MEMORY_BYTES: u64 = 512 << 20;
 const DEFAULT_CPUS: u64 = 2;
 const TABLE_ROWS: usize = 32;
@@ -76,32 +76,22 @@ pub(super) fn write(
     for (row, (kind, data)) in sections.iter().enumerate() {
         offsets[row] = (HEADER_BYTES + body.len()) as u64;
         sizes[row] = data.len() as u64;
-        body.extend(
-            [
-                &(*kind as u16).to_be_bytes()[..],
-                &[0; 2],
-                &sizes[row].to_be_bytes(),
-            ]
-            .concat(),
-        );
+        body.extend((*kind as u16).to_be_bytes());
+        body.extend([0; 2]); // Flags.
+        body.extend(sizes[row].to_be_bytes());
         body.extend_from_slice(data);
     }
 
     let flags = u16::from(architecture == Architecture::Aarch64);
     let mut header = MAGIC.to_vec();
-    header.extend([VERSION, flags].map(u16::to_be_bytes).as_flattened());
-    header.extend(
-        [DEFAULT_MEMORY_BYTES, DEFAULT_CPUS]
-            .map(u64::to_be_bytes)
-            .as_flattened(),
-    );
-    header.extend(
-        [0, u16::try_from(sections.len())?]
-            .map(u16::to_be_bytes)
-            .as_flattened(),
-    );
+    header.extend(VERSION.to_be_bytes());
+    header.extend(flags.to_be_bytes());
+    header.extend(DEFAULT_MEMORY_BYTES.to_be_bytes());
+    header.extend(DEFAULT_CPUS.to_be_bytes());
+    header.extend([0; 2]); // Reserved.
+    header.extend(u16::try_from(sections.len())?.to_be_bytes());
     header.extend(offsets.into_iter().chain(sizes).flat_map(u64::to_be_bytes));
-    header.extend([0; 4]);
+    header.extend([0; 4]); // Reserved.
 
     let mut checksum = crc32fast::Hasher::new();
     checksum.update(&header);
@@ -130,7 +120,8 @@ fn measure(parts: &[&[u8]]) -> Pcr {
     digest(&[&[0; 48], &digest(parts)])
 }
 
-/// Required, but not measured. It says nothing of the time or the machine of the build.
+/// The metadata section, which is required but not measured. It names neither the time nor the
+/// machine of the build, so that images are reproducible.
 fn metadata() -> String {
     let version = env!("CARGO_PKG_VERSION");
     let build = json!({

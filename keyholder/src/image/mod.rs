@@ -1,5 +1,5 @@
-//! Makes the image of an enclave (EIF). The same parts give the same measurements, and unsigned the
-//! same bytes.
+//! Builds the image of an enclave (EIF). The same parts always give the same measurements and, if
+//! the image is unsigned, the same bytes.
 
 mod eif;
 mod parts;
@@ -15,11 +15,11 @@ use consigner_base::bail;
 use consigner_base::error::Result;
 use parts::Architecture;
 
-/// Where the first process finds its settings.
+/// The settings file of the enclave's init process.
 pub(crate) const SETTINGS: &str = "keyholder.json";
-/// Where it finds the kernel modules, each as `NUMBER-NAME.ko`, numbered in the order of loading.
+/// The directory of kernel modules, each named `NUMBER-NAME.ko` and numbered in loading order.
 pub(crate) const MODULES: &str = "modules";
-/// The numbers have three digits.
+/// A module's number has three digits.
 const MODULES_MAX: usize = 1000;
 
 /// The roots of Amazon Trust Services, which sign the certificates of KMS. A system's store would
@@ -28,7 +28,7 @@ pub const AMAZON_ROOTS: &str = include_str!("amazon-roots.pem");
 
 /// What an image is made of.
 pub struct Contents {
-    /// The first process, `consigner-enclave`.
+    /// The init process, `consigner-enclave`.
     pub program: Part,
     /// A `bzImage` for x86_64, an `Image` for aarch64.
     pub kernel: Part,
@@ -54,7 +54,7 @@ impl Contents {
         for directory in ["dev", "proc", "sys", MODULES] {
             system.directory(directory);
         }
-        // Both are opened before the first process can mount anything.
+        // Both devices are opened before the init process can mount /dev.
         system.device("dev/console", 5, 1);
         system.device("dev/null", 1, 3);
 
@@ -82,8 +82,8 @@ impl Contents {
     }
 }
 
-/// The kernel panics when the first process ends. Five seconds let the console of a debug enclave
-/// show why.
+/// The kernel's command line. The kernel panics when the init process exits; `panic=5` leaves five
+/// seconds for the console of a debug enclave to show why.
 fn command_line(architecture: Architecture) -> String {
     let devices = match architecture {
         Architecture::X86_64 => "i8042.noaux i8042.nomux i8042.nopnp i8042.dumbkbd",

@@ -1,5 +1,5 @@
-//! The files that go into an image, checked for mistakes that an enclave would show only by not
-//! starting.
+//! The files that go into an image. They are checked here, because an enclave with a wrong one
+//! fails to start without saying why.
 
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};

@@ -16,19 +16,19 @@ pub struct Ramdisk {
 impl Ramdisk {
     /// Adds a directory, which must come before its files.
     pub fn directory(&mut self, path: &str) {
-        self.head(path, DIRECTORY | 0o755, 0, [0, 0]);
+        self.header(path, DIRECTORY | 0o755, 0, [0, 0]);
     }
 
     /// Adds a character device.
     pub fn device(&mut self, path: &str, major: u32, minor: u32) {
-        self.head(path, CHARACTER_DEVICE | 0o600, 0, [major, minor]);
+        self.header(path, CHARACTER_DEVICE | 0o600, 0, [major, minor]);
     }
 
     /// Adds a file of less than 4 GiB.
     pub fn file(&mut self, path: &str, permissions: u32, content: &[u8]) -> Result<()> {
         let size = u32::try_from(content.len())
             .with_context(|| format!("{path} is too large for a ramdisk"))?;
-        self.head(path, FILE | permissions, size, [0, 0]);
+        self.header(path, FILE | permissions, size, [0, 0]);
         self.append(content);
         Ok(())
     }
@@ -36,13 +36,14 @@ impl Ramdisk {
     /// The archive. Another may follow it directly.
     #[must_use]
     pub fn finish(mut self) -> Vec<u8> {
-        self.head("TRAILER!!!", 0, 0, [0, 0]);
+        self.header("TRAILER!!!", 0, 0, [0, 0]);
         self.bytes
     }
 
-    fn head(&mut self, path: &str, mode: u32, size: u32, [major, minor]: [u32; 2]) {
+    fn header(&mut self, path: &str, mode: u32, size: u32, [major, minor]: [u32; 2]) {
         self.entries += 1;
-        // Inode, mode, owner, group, links, time, size, the device it lies on, the device it is.
+        // Inode, mode, uid, gid, links, mtime, size, major and minor of the file system's device,
+        // major and minor of a device node.
         let fields = [self.entries, mode, 0, 0, 1, 0, size, 0, 0, major, minor]
             .map(|field| format!("{field:08x}"));
         self.append(

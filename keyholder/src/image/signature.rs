@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 /// The format's limit.
 const SECTION_BYTES_MAX: usize = 32_768;
 
-/// The format has its bytes as arrays of numbers, here and in [`Signed`].
+/// The format encodes bytes as CBOR arrays of numbers, not as byte strings, here and in [`Signed`].
 #[derive(Serialize)]
 struct Register<'a> {
     register_index: u8,
@@ -34,7 +34,8 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// Reads two PEM files, or one twice. Of a chain, the first certificate counts.
+    /// Reads the certificate and key from PEM files, which may be the same file. Only the first
+    /// certificate of a chain is used.
     pub fn read(certificate_path: &Path, key_path: &Path) -> Result<Self> {
         let certificate = pem::certificates(certificate_path)?
             .first()
@@ -52,7 +53,8 @@ impl Signer {
             );
         };
 
-        // webpki would refuse the certificates of version 1 that `openssl x509 -req` makes.
+        // Search the certificate for the public key instead of parsing it: webpki refuses the
+        // version 1 certificates that `openssl x509 -req` makes.
         let public = key.public_key().as_ref();
         if !certificate
             .windows(public.len())
@@ -105,7 +107,8 @@ impl Signer {
     }
 }
 
-/// A certificate as PEM. No PEM file is copied into an image: it may hold a private key as well.
+/// Encodes a certificate as PEM. Images get this rather than a copy of the operator's file, which
+/// may also hold a private key.
 #[must_use]
 pub fn to_pem(certificate: &[u8]) -> String {
     let line = |bytes| base64::engine::general_purpose::STANDARD.encode(bytes) + "\n";

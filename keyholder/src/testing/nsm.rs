@@ -3,8 +3,8 @@
 
 use crate::attestation::{DIGEST, ES384, Payload, Pcr, from_cbor, to_be_signed, to_cbor};
 use crate::envelope::{
-    AES_256_CBC, DATA, ENVELOPED_DATA, FIRST, FIRST_CONSTRUCTED, INDEFINITE, INTEGER, OCTETS, OID,
-    RSAES_OAEP, SEQUENCE, SET,
+    AES_256_CBC, CONTEXT_0, CONTEXT_0_CONSTRUCTED, DATA, ENVELOPED_DATA, INDEFINITE, INTEGER,
+    OCTETS, OID, RSAES_OAEP, SEQUENCE, SET,
 };
 use crate::nsm::{ErrorCode, Request, Response, read_frame, write_frame};
 use aws_lc_rs::cipher::{AES_256, PaddedBlockEncryptingKey, UnboundCipherKey};
@@ -289,7 +289,7 @@ pub fn seal(public_der: &[u8], plaintext: &[u8]) -> Result<Vec<u8>> {
     )?;
     let recipient = [
         version.clone(),
-        definite(FIRST, &[0; 32])?,
+        definite(CONTEXT_0, &[0; 32])?,
         oaep,
         definite(OCTETS, wrapped)?,
     ]
@@ -300,7 +300,7 @@ pub fn seal(public_der: &[u8], plaintext: &[u8]) -> Result<Vec<u8>> {
         SEQUENCE,
         &[definite(OID, AES_256_CBC)?, definite(OCTETS, iv)?].concat(),
     )?;
-    let content = indefinite(FIRST_CONSTRUCTED, &[definite(OCTETS, &content)?]);
+    let content = indefinite(CONTEXT_0_CONSTRUCTED, &[definite(OCTETS, &content)?]);
     let data = indefinite(
         SEQUENCE,
         &[
@@ -313,7 +313,7 @@ pub fn seal(public_der: &[u8], plaintext: &[u8]) -> Result<Vec<u8>> {
         SEQUENCE,
         &[
             definite(OID, ENVELOPED_DATA)?,
-            indefinite(FIRST_CONSTRUCTED, &[data]),
+            indefinite(CONTEXT_0_CONSTRUCTED, &[data]),
         ],
     ))
 }
