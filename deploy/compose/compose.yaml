@@ -12,7 +12,7 @@ x-confined: &confined
 
 x-consigner: &consigner
   <<: *confined
-  image: ghcr.io/consigner/consigner:0.1.0
+  image: ghcr.io/consigner/consigner:0.2.0
 
 x-prepared: &prepared
   prepare: {condition: service_completed_successfully}
