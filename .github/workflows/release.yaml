@@ -36,6 +36,7 @@ jobs:
           build+=(--build-arg "CONSIGNER_COMMIT=$GITHUB_SHA")
           "${build[@]}" --target dist --output dist .
           "${build[@]}" --tag "consigner:$ARCHITECTURE" \
+            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" \
             --label "org.opencontainers.image.version=${GITHUB_REF_NAME#v}" \
             --label "org.opencontainers.image.revision=$GITHUB_SHA" .
       - name: Try package and image

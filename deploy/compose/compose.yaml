@@ -1,7 +1,7 @@
 # Three nodes, HAProxy, the archive in Postgres, and Prometheus, on one machine. See ../README.md.
 #   docker compose run --rm --user "$(id -u):$(id -g)" init --network hoodi
 #   docker compose up --wait
-# Unless the image below is there (deploy/package --image) or can be pulled, the first command builds it.
+# The first command builds the image below, unless you have built it already (deploy/package --image).
 name: consigner
 
 x-confined: &confined
@@ -12,7 +12,7 @@ x-confined: &confined
 
 x-consigner: &consigner
   <<: *confined
-  image: ghcr.io/consigner/consigner:0.2.0
+  image: consigner:0.2.0
 
 x-prepared: &prepared
   prepare: {condition: service_completed_successfully}

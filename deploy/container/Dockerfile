@@ -1,5 +1,5 @@
 # From the root of a checkout, with nothing but Docker:
-#   docker build -f deploy/container/Dockerfile -t ghcr.io/consigner/consigner .
+#   docker build -f deploy/container/Dockerfile -t consigner .
 #   docker build -f deploy/container/Dockerfile --target dist --output target/dist .     tarball, package and SBOM
 # `deploy/package --image TAG` builds the last stage from a binary, and pulls nothing.
 
@@ -21,7 +21,6 @@ COPY --from=build /dist/ /
 FROM scratch
 LABEL org.opencontainers.image.title="Consigner" \
     org.opencontainers.image.description="A highly available remote signer for Ethereum validators" \
-    org.opencontainers.image.source="https://github.com/consigner/consigner" \
     org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /image/root/ /
 # A new volume inherits this owner.

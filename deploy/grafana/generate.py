@@ -294,12 +294,10 @@ def layout():
 def main():
     """Prints a panel to a line, so that a diff shows which ones changed."""
     head = {
-        "uid": "consigner", "title": "Consigner", "description": "Does the cluster sign, and if not, why?",
+        "uid": "consigner", "title": "Consigner",
+        "description": "Does the cluster sign, and if not, why? See also docs/runbooks/troubleshooting.md in the manual.",
         "tags": ["consigner"], "schemaVersion": 39, "editable": True, "graphTooltip": 1, "refresh": "30s",
         "time": {"from": "now-3h", "to": "now"},
-        "links": [{"type": "link", "title": "A validator does not sign", "icon": "doc", "targetBlank": True,
-                   "asDropdown": False, "includeVars": False, "keepTime": False, "tags": [], "tooltip": "",
-                   "url": "https://github.com/consigner/consigner/blob/main/docs/runbooks/troubleshooting.md"}],
         "templating": {"list": [
             {"type": "datasource", "name": "datasource", "label": "Data source", "query": "prometheus", "refresh": 1},
             {"type": "query", "name": "cluster", "label": "Cluster", "datasource": SOURCE, "refresh": 2, "sort": 1,

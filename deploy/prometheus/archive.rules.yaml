@@ -12,7 +12,7 @@ groups:
             The leader has failed to write to Postgres for five minutes. Signing goes on, and the rows wait on each node's disk, in its
             outbox. `consigner archive status` names the class of the error and its reason, and
             docs/concepts/archive.md#when-the-database-fails says what to do for each class. The leader retries by itself.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivepaused
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerarchivepaused
       - alert: ConsignerTwoClusters
         expr: increase(consigner_archive_errors_total{class="superseded"}[15m]) > 0
         labels: {severity: critical}
@@ -23,7 +23,7 @@ groups:
             share no history, so they can get validators slashed. `consigner archive status` names the newer cluster. Stop all
             nodes of one of them now, as a rule the old one, and revoke their access to KMS or Vault. See
             docs/concepts/archive.md#after-a-restore.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignertwoclusters
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignertwoclusters
       - alert: ConsignerArchiveContradicts
         expr: increase(consigner_archive_errors_total{class=~"conflict|foreign|behind|hole"}[15m]) > 0
         labels: {severity: critical}
@@ -35,7 +35,7 @@ groups:
             depend on the archive, but do not trust the archive until you know the cause. Run `consigner archive status`, then
             `consigner archive verify`. Depending on the class, correct the URL, start the absent member or restore the database
             (docs/concepts/archive.md#when-the-database-fails).
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivecontradicts
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerarchivecontradicts
       - alert: ConsignerArchiveGap
         expr: increase(consigner_archive_gaps_total[1h]) > 0
         labels: {severity: critical}
@@ -46,7 +46,7 @@ groups:
             protection is not affected, but the rows before the gap can no longer be proved genuine. `consigner archive status` names
             the missing range. Restore a database backup that has those rows (docs/concepts/archive.md#lost-rows-and-gaps). To prevent
             this, keep `archive.postgres.keep-confirmed` above your backup interval.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivegap
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerarchivegap
       - alert: ConsignerArchiveBehind
         expr: consigner_archive_lag_seconds > 900
         for: 5m
@@ -57,7 +57,7 @@ groups:
             The oldest entry that Postgres lacks is over 15 minutes old. Signing goes on, but queries and exports from the database
             miss the newest signatures. Run `consigner archive status`. If it names an error, fix that. If the export is only slow,
             look for locks and a slow disk in the database.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivebehind
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerarchivebehind
       - alert: ConsignerArchiveFallsBehind
         expr: consigner_archive_lag_entries > 100000 and deriv(consigner_archive_lag_entries[15m]) > 0
         for: 15m
@@ -69,7 +69,7 @@ groups:
             nodes' disks. If `consigner archive status` shows no error, the database is too slow. The metric
             consigner_archive_write_seconds shows how long it takes to write a batch. Look for locks, a slow disk or a distant
             synchronous standby.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivefallsbehind
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerarchivefallsbehind
       - alert: ConsignerOutboxFillsUp
         expr: consigner_outbox_bytes > 0.5 * consigner_outbox_limit_bytes and consigner_outbox_limit_bytes > 0
         for: 5m
@@ -80,7 +80,7 @@ groups:
             Archive rows take over half of the share of this node's disk that `archive.outbox-share-percent` sets. Nothing is lost, and
             signing goes on. If you use Postgres, `consigner archive status` says why the rows are not being exported; bring the
             database back. Without Postgres, the rows stay for ever unless you set `archive.retention` or `archive.retention-bytes`.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consigneroutboxfillsup
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consigneroutboxfillsup
       - alert: ConsignerOutboxAlmostFull
         expr: consigner_outbox_bytes > 0.8 * consigner_outbox_limit_bytes and consigner_outbox_limit_bytes > 0
         labels: {severity: critical}
@@ -91,4 +91,4 @@ groups:
             until the disk is full, and the disks of all nodes fill at the same pace. If you use Postgres, run `consigner archive
             status` and bring the database back. Otherwise set `archive.retention`. You can also enlarge the disks. Never delete the
             archive's files by hand.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consigneroutboxalmostfull
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consigneroutboxalmostfull

@@ -31,7 +31,7 @@ groups:
             `consigner cluster status` says whether the nodes are down, lack a quorum, are waiting after a start or cannot open their
             keys. Start the missing nodes on their own disks, never from a snapshot, and never form a second cluster. Follow
             docs/runbooks/troubleshooting.md. If you have retired this cluster, the alert ends an hour after you removed its targets.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignersignsnothing
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersignsnothing
       - record: consigner:cluster_voters
         # A node that is not ready may not know the current members.
         expr: |
@@ -53,7 +53,7 @@ groups:
             validator. Pause upgrades and maintenance. `consigner cluster status` names the voters that are away or not ready, and says
             why. Bring them back, or replace a node whose disk is lost (docs/runbooks/members.md). This alert never fires for a cluster
             of one node.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignernonodetospare
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignernonodetospare
       - alert: ConsignerLeaderFlaps
         # Outlasts the burst of a rolling restart.
         expr: |
@@ -69,7 +69,7 @@ groups:
             and those that wait longer than `raft.leader-wait` get 503. In `consigner cluster status`, look for slow writes, long round
             trips, and a rising count under BOOT, which means that a node keeps restarting. Fix that node's link, disk or CPU limit, or
             move the leader away from it with `consigner cluster transfer-leader`.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerleaderflaps
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerleaderflaps
       - alert: ConsignerNodeDown
         expr: up == 0 and ignoring (cluster_id) consigner:node_ready
         for: 1m
@@ -81,7 +81,7 @@ groups:
             `consigner cluster status` shows the node as ready, only the scrape fails: check `metrics.listen`, `metrics.host-allowlist`
             and the firewall. Otherwise the end of the node's log says why it stopped. Start it again, or replace it if its disk is
             lost (docs/runbooks/members.md).
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignernodedown
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignernodedown
       - alert: ConsignerNodeNotReady
         expr: consigner_ready == 0
         for: 1m
@@ -93,7 +93,7 @@ groups:
             this node misses its duties. `/ready` and `consigner cluster status` give the reason: the node reaches no quorum, cannot
             open its keys, has a full disk, or is waiting after its start. docs/runbooks/troubleshooting.md says what to do in each
             case.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignernodenotready
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignernodenotready
       - alert: ConsignerDutiesUnanswered
         expr: sum without (type, outcome) (increase(consigner_sign_requests_total{outcome=~"unavailable|internal"}[5m])) > 0
         labels: {severity: critical}
@@ -104,7 +104,7 @@ groups:
             were missed. Search the node's log for `a duty is not answered`, which gives the reason, such as no leader, a key that is
             not open, or overload. A few of these during a failover need no action. If they go on, follow
             docs/runbooks/troubleshooting.md. A 500 is a bug, so please report it.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiesunanswered
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiesunanswered
       - alert: ConsignerDutiesTooSlow
         # A few are normal: `consigner connect` gives up a try when another node has answered.
         expr: |
@@ -118,7 +118,7 @@ groups:
             Over a tenth of this node's sign requests end before they are answered, because the client hangs up or the deadline passes.
             Those duties are late or missed. Look at each node's write time and round trips in `consigner cluster status`, and at the
             CPU. Fix the slow part, or move the leader to a better node with `consigner cluster transfer-leader`.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiestooslow
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiestooslow
       - alert: ConsignerSlashingProtectionRefuses
         expr: increase(consigner_refusals_total[10m]) > 0
         labels: {severity: warning}
@@ -130,7 +130,7 @@ groups:
             the log for `refused to sign`, which names the key and the client. If a second validator client uses the key, stop it. If
             the reason is `other_chain`, correct the client's network. Never move the key to another signer to get around a refusal.
             See docs/runbooks/troubleshooting.md#refused-with-412.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerslashingprotectionrefuses
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerslashingprotectionrefuses
       - alert: ConsignerDutiesDenied
         expr: sum without (type) (increase(consigner_sign_requests_total{outcome=~"forbidden|too_many"}[10m])) > 0
         labels: {severity: warning}
@@ -141,7 +141,7 @@ groups:
             its duties. `consigner audit show --outcome refused` on that node names the caller and the reason. Correct the policy,
             `api.clients`, the allowlist or the rate limit (docs/concepts/access.md#policy). If the caller is a stranger, block its
             access to the listener.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiesdenied
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiesdenied
       - alert: ConsignerDutiesNotUnderstood
         expr: sum without (type) (increase(consigner_sign_requests_total{outcome=~"unknown_key|malformed"}[10m])) > 0
         labels: {severity: warning}
@@ -152,7 +152,7 @@ groups:
             Search the log for `not signed`, which names the key and the client. If the key has moved to another signer, remove it from
             the client. If it belongs here, import it with its history (docs/concepts/keys.md#import). If the 400s began with a fork or
             an upgrade of the client, upgrade the nodes.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiesnotunderstood
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiesnotunderstood
       - alert: ConsignerUnknownFork
         expr: increase(consigner_unknown_fork_requests_total[1h]) > 0
         labels: {severity: critical}
@@ -163,7 +163,7 @@ groups:
             all validators of that client miss their duties. The log names the network and the fork version. If the client is on the
             right network, upgrade the nodes one by one, or give them a network file that has the fork
             (docs/reference/configuration.md#the-network).
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerunknownfork
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerunknownfork
       - alert: ConsignerValidatorsIdle
         # A node that is cut off sees no attestations.
         expr: min by (job, cluster_id) (consigner_validators_idle * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info) > 0
@@ -177,7 +177,7 @@ groups:
             what became of a validator's duty. If its requests do not arrive, check the validator client, its beacon node and its
             connection to the nodes. Validators that await activation or have exited also count as idle. Delete the keys of those that
             have exited.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignervalidatorsidle
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignervalidatorsidle
       - alert: ConsignerSealerDown
         expr: consigner_sealer_up == 0
         for: 5m
@@ -189,7 +189,7 @@ groups:
             Keys that are open already go on signing, but a node that restarts could not open them again, so restart no node.
             `consigner cluster status` shows the error. Unseal Vault, or restore the node's rights, credentials or key file
             (docs/concepts/keys.md#common-errors). The node retries by itself.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignersealerdown
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersealerdown
       - alert: ConsignerKeysClosed
         expr: consigner_keys_closed > 0
         for: 5m
@@ -201,7 +201,7 @@ groups:
             gets the signature there, but a load balancer may not. `consigner cluster status` names the master key or sealer that the
             node lacks. Configure it as on the other nodes (docs/concepts/keys.md#common-errors). Do not restart a node that still has
             the keys open.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerkeysclosed
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeysclosed
       - alert: ConsignerDiskRefused
         expr: |
           increase(consigner_peer_boot_refusals_total{reason=~"wiped|older|copied|put_back|rolled_back"}[15m]) > 0
@@ -214,7 +214,7 @@ groups:
             help to sign twice, so the cluster has one voter fewer. The log of the node that raised this alert names the refused node.
             Stop the refused node, and any tool that restores its disk. Then replace it, with an empty disk and a new id
             (docs/runbooks/members.md). If most disks were rolled back, see docs/concepts/backup-and-restore.md#restore.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdiskrefused
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdiskrefused
       - alert: ConsignerFloorNeedsOperator
         expr: max by (job, cluster_id) (consigner_floor_needs_operator * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info) > 0
         for: 1m
@@ -227,7 +227,7 @@ groups:
             it into the future. `consigner cluster status` says which. If your beacon nodes are synced and the chain is not justifying,
             run `consigner cluster resume --justified-epoch EPOCH`. docs/runbooks/correct-a-floor.md says how to choose the epoch, and
             what to do about wrong clocks.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerfloorneedsoperator
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerfloorneedsoperator
       - alert: ConsignerClockWrong
         # Against the clock of Prometheus, which stamps the scrape.
         expr: abs(consigner_clock_seconds - timestamp(consigner_clock_seconds)) > 2
@@ -239,7 +239,7 @@ groups:
             The clocks of this node and of Prometheus are over 2 s apart. A node stops taking part once its clock is over 4 s off those
             of its peers. If most nodes have wrong clocks, the cluster refuses good duties. Compare the nodes' clocks with `consigner
             doctor`, and repair the time synchronisation. If this alert fires for all nodes, suspect the clock of Prometheus.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerclockwrong
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerclockwrong
       - alert: ConsignerLogLinesDropped
         expr: increase(consigner_log_lines_dropped_total[15m]) > 0
         labels: {severity: warning}
@@ -249,4 +249,4 @@ groups:
             Whatever reads the node's standard error does not keep up, and the oldest lines are lost. Signing and the audit log go
             on. Look at journald, the container's log driver or the disk of the log, and set `log.level` back to `info` if it is
             `debug` or `trace`.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerloglinesdropped
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerloglinesdropped

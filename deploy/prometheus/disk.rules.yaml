@@ -13,7 +13,7 @@ groups:
             but at `disk.stop-percent` the node stops serving. The metric consigner_data_bytes shows which part of the data directory
             grew. If none did, another program is filling the disk. Enlarge the disk, bring the archive's database back, or set
             `audit.files-max` or `archive.retention`. Read docs/runbooks/disk-and-memory.md before you delete anything.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdiskfillsup
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdiskfillsup
       - alert: ConsignerDiskTooFull
         expr: consigner_disk_level == 2
         labels: {severity: critical}
@@ -24,7 +24,7 @@ groups:
             votes, and stores the leader's entries until 12 MiB are left. If this happens to all nodes, nothing is signed. Enlarge the
             disk or remove other programs' files. In the data directory, you may delete only `state/aside-*`. The node resumes by
             itself once the usage is 3 percentage points below the threshold and 64 MiB are free (docs/runbooks/disk-and-memory.md).
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdisktoofull
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdisktoofull
       - alert: ConsignerDiskFullWithinADay
         expr: consigner_disk_level < 2 and predict_linear(consigner_disk_free_bytes[6h], 86400) < 0
         for: 1h
@@ -35,7 +35,7 @@ groups:
             At the pace of the last six hours, the disk will be full within 24 hours, and the node stops serving before that. The
             metric consigner_data_bytes shows which part of the data directory is growing. If none is, another program is writing to
             the disk. Enlarge the disk. If the archive is growing, run `consigner archive status` and bring its database back.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdiskfullwithinaday
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdiskfullwithinaday
       - alert: ConsignerLogDoesNotShrink
         # Each segment has 8 MiB; the default of raft.snapshot-bytes allows about 20 of them.
         expr: consigner_log_segments > 40
@@ -48,7 +48,7 @@ groups:
             snapshots are probably failing. Signing goes on, but the disk fills and the next start takes longer. Check whether SNAPSHOT
             rises in `consigner cluster status`, and fix any disk errors that the node logs. If you have raised `raft.snapshot-bytes`,
             raise this rule's limit too.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerlogdoesnotshrink
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerlogdoesnotshrink
       - alert: ConsignerArchiveLags
         # Without Postgres the rows stay, and there is no state of an export.
         expr: consigner_outbox_rows > 1e6 and deriv(consigner_outbox_rows[1h]) > 0 and consigner_archive_state
@@ -60,4 +60,4 @@ groups:
             For an hour, over a million entries have been waiting for Postgres, and their number is growing. Signing goes on, but they
             fill this node's disk. `consigner archive status` says why they are not being exported, and
             docs/concepts/archive.md#when-the-database-fails says what to do.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivelags
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerarchivelags

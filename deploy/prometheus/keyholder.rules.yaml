@@ -12,7 +12,7 @@ groups:
           description: >-
             The keyholder is the process that holds this node's validator keys, and the node signs nothing while it is down. The node's
             log says what happened. Check that the keyholder has enough memory, and that its disk works (docs/concepts/keyholder.md).
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerkeyholderdown
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeyholderdown
       - alert: ConsignerKeyholderStoppedSignature
         # Never expected, so it stays; increase() would also miss one before the first scrape.
         expr: consigner_keyholder_refusals_total{reason=~"slashable|not_agreed|wrong_root"} > 0
@@ -25,7 +25,7 @@ groups:
             still sign the same request, so stop the validator that the node's audit log names. Do not delete the keyholder's
             watermarks, which are its own record of what it signed. The alert ends when the node restarts. See
             docs/concepts/keyholder.md#refusals.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerkeyholderstoppedsignature
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeyholderstoppedsignature
       - alert: ConsignerKeyholderRefusals
         # The second part sees a series that begins with a refusal, as at a node's start.
         expr: |
@@ -41,4 +41,4 @@ groups:
             The node or its keyholder has refused a connection or a request. The node's log names the cause and what to do, and
             docs/concepts/keyholder.md#refusals explains each reason. If you have changed nothing, find out who is connecting to the
             keyholder.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerkeyholderrefusals
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeyholderrefusals

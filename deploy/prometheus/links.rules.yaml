@@ -12,7 +12,7 @@ groups:
             The round trip between two nodes is above the 300 ms that the cluster's timers are designed for. Signatures that need this
             link are late, and may fail. `consigner cluster status` shows all round trips. An overloaded CPU lengthens them too. Fix
             the route, or move the node closer (docs/concepts/availability.md#distance).
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerpeertoofar
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerpeertoofar
       - alert: ConsignerPeerLosesProbes
         expr: avg_over_time(consigner_peer_probe_loss_ratio[2m]) > 0.25
         for: 2m
@@ -23,4 +23,4 @@ groups:
             Over a quarter of the probes between two nodes get no answer in time. Signing goes on as long as a quorum has good links.
             If all nodes report the same peer, that peer is down or overloaded: see `consigner cluster status`. If only one pair of
             nodes is affected, look for packet loss or a firewall rule on the peer port.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerpeerlosesprobes
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerpeerlosesprobes

@@ -14,7 +14,7 @@ groups:
             were issued together expire together, which stops the whole cluster. `consigner doctor` lists each one with its expiry
             date. Renew it and replace the file, which the node reloads by itself (docs/concepts/access.md#replace-certificates). If
             the alert is about `client`, the certificate is that of a recent caller, and the status page names it.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignercertificateendssoon
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignercertificateendssoon
       - alert: ConsignerCertificateEndsNow
         expr: (consigner_tls_certificate_expiry_seconds{what!="crl"} - time()) / 86400 < 2
         labels: {severity: critical}
@@ -25,7 +25,7 @@ groups:
             to it. Renew it now and replace the file. No restart is needed (docs/concepts/access.md#replace-certificates). If you have
             done that already, check whether ConsignerCertificateFilesUnusable is firing. If the alert is about `client`, the
             certificate is that of a caller, and the status page names it.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignercertificateendsnow
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignercertificateendsnow
       - alert: ConsignerRevocationListEndsNow
         # Lists live for a day or a week, so only one that is about to run out is late.
         expr: consigner_tls_certificate_expiry_seconds{what="crl"} - time() < 3600
@@ -37,7 +37,7 @@ groups:
             The job that fetches this listener's revocation lists has fallen behind. By default an overdue list stays in use, so
             newer revocations are missed; with `stale-crl: refuse` it shuts out every certificate of its CA. Fetch the CA's newest
             list and replace the file, which the node reloads by itself.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerrevocationlistendsnow
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerrevocationlistendsnow
       - alert: ConsignerCertificateFilesUnusable
         expr: consigner_tls_reload_failed == 1
         for: 5m
@@ -48,7 +48,7 @@ groups:
             The listener's TLS files have changed, and one of them cannot be used, for example a certificate without its key. The node
             goes on with all the old files, so no renewal or revocation takes effect. It would also fail to start again. Its log names
             the file and the reason. Fix the file before any restart, and test it with `consigner config check`.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignercertificatefilesunusable
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignercertificatefilesunusable
       - alert: ConsignerAuditFailing
         expr: consigner_audit_failing == 1
         for: 1m
@@ -59,7 +59,7 @@ groups:
             The node cannot write its audit log. It goes on signing without audit records, but answers 503 to changes of keys, policy
             and members. The node's log has the error. Make room in `audit.dir`, or fix its disk or permissions. Until then, make
             changes through another node. Never delete audit files by hand.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerauditfailing
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerauditfailing
       - alert: ConsignerAuditChainBroken
         # Counted at the start, before the first scrape: increase() would not see it.
         expr: consigner_audit_chain_breaks_total > 0
@@ -71,7 +71,7 @@ groups:
             goes on, but the old lines may have been tampered with. Copy `audit.dir`, run `consigner audit verify` with the
             endpoints of other nodes, and compare with the lines that you shipped elsewhere (docs/concepts/access.md#audit-log). The alert
             ends with the node's next start.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerauditchainbroken
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerauditchainbroken
       - alert: ConsignerAuditLeftOut
         expr: increase(consigner_audit_left_out_total[1h]) > 0
         labels: {severity: warning}
@@ -81,4 +81,4 @@ groups:
             The audit log's queue was full or its disk failed, so some events were counted but not written. Signing goes on. `consigner
             audit verify` shows where lines were left out. Look for write errors in the node's log, and check whether the disk of
             `audit.dir` is slow. If you have set `audit.attestation-sample`, a larger value writes fewer lines.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerauditleftout
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerauditleftout

@@ -37,7 +37,7 @@ groups:
             `consigner cluster status` names no cause, the requests are not arriving. Check the validator clients, their beacon nodes,
             the load balancer and all of their certificates. If every validator has exited or moved away, delete the keys to end the
             alert.
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignersigningstopped
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersigningstopped
       - alert: ConsignerExitOrDepositSigned
         expr: increase(consigner_sign_requests_total{type=~"VOLUNTARY_EXIT|DEPOSIT",outcome="signed"}[15m]) > 0
         labels: {severity: critical}
@@ -47,7 +47,7 @@ groups:
             A signed exit or deposit cannot be taken back, and whoever holds it can publish it at any time. `consigner audit show`
             on that node names the client and the key. If nobody planned this, shut the client out at once with `consigner policy
             apply --withdraw NAME`, and check who else may sign exits (docs/concepts/access.md#policy).
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerexitordepositsigned
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerexitordepositsigned
       - record: consigner:cluster_last_backup_seconds
         # A node forgets its last backup when it restarts.
         expr: |
@@ -65,4 +65,4 @@ groups:
             The cluster holds keys, and no backup has been taken from it for over a day. If most disks were lost now, you would have to
             import every key that was added since the last backup from its keystore again. Run `consigner cluster backup`, and repair
             the job that should do so daily (docs/runbooks/backups.md).
-          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerbackupold
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerbackupold

@@ -164,7 +164,9 @@ monitoring:
     annotations: {}
 
 image:
-  repository: ghcr.io/consigner/consigner
+  # No image is published. Build one (deploy/README.md), push it to your registry and name it here. The default works
+  # only if the image is already loaded on every Kubernetes node.
+  repository: consigner
   # The chart's appVersion if empty.
   tag: ""
   # sha256:.., instead of the tag.

@@ -35,7 +35,7 @@ class Chart(unittest.TestCase):
     def test_the_default_image_is_this_version(self):
         version = re.search(r'^version = "(.*)"', (DEPLOY.parent / "Cargo.toml").read_text(), re.MULTILINE)[1]
         [container] = Rendered({}).spec("StatefulSet")["template"]["spec"]["containers"]
-        self.assertEqual(container["image"], f"ghcr.io/consigner/consigner:{version}")
+        self.assertEqual(container["image"], f"consigner:{version}")
 
     def test_a_package_holds_all_rules_and_the_dashboard(self):
         with tempfile.TemporaryDirectory() as scratch:
