@@ -49,7 +49,7 @@ pub(crate) fn create(path: &Path) -> Result<(), KeyFileError> {
     })
 }
 
-pub(super) fn generate() -> Result<Zeroizing<String>, KeyFileError> {
+pub(crate) fn generate() -> Result<Zeroizing<String>, KeyFileError> {
     let mut key = Zeroizing::new([0_u8; 32]);
     getrandom::fill(key.as_mut_slice()).map_err(|cause| {
         KeyFileError::Unusable(format!(
