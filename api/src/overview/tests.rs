@@ -101,6 +101,26 @@ fn counts_add_up_across_wrong_clocks_and_what_is_missing_is_named() {
 }
 
 #[test]
+fn the_headline_warns_of_a_diverged_state() {
+    let mut status = ClusterStatus {
+        node: 1,
+        nodes: [1, 2, 3]
+            .map(|id| member(id, Some(signed(NOW_MS, 100))))
+            .into(),
+    };
+    for (member, digest) in status.nodes.iter_mut().zip(["aa", "aa", "bb"]) {
+        let report = member.status.as_mut().unwrap();
+        report.applied_index = Some(7);
+        report.digest = digest.to_owned();
+    }
+
+    assert_eq!(
+        headline(&status, &healthy(&status)),
+        "warning: Signing, but the nodes' states differ"
+    );
+}
+
+#[test]
 fn the_headline_names_the_worst_finding() {
     let status = ClusterStatus {
         node: 1,

@@ -1,7 +1,9 @@
 //! Answers "is everything signing?", and if not, why and what to do.
 
 use super::words::{agreeing, count, number, relative};
-use crate::cluster_health::{ClusterHealth, MemberHealth, Readiness, failed_sealers};
+use crate::cluster_health::{
+    ClusterHealth, MemberHealth, Readiness, StateComparison, failed_sealers,
+};
 use crate::wire::{Finding, Level, Minute, Overview, Refusal, Verdict};
 use consigner_raft::NodeStatus;
 use std::cmp::Reverse;
@@ -480,6 +482,15 @@ impl Facts<'_> {
                     "Run `consigner doctor`.",
                 ));
             }
+        }
+
+        if let StateComparison::Diverged { index, .. } = self.health.state {
+            findings.push(finding(
+                Level::Warning,
+                "the nodes' states differ",
+                format!("Their digests differ at log index {index}"),
+                "Run `consigner doctor`, stop the node that differs from the majority, and report it.",
+            ));
         }
 
         if let Some(cause) = &self.health.master_key_mismatch {
