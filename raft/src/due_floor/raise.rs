@@ -181,7 +181,8 @@ impl FloorKeeper {
             let slot = floor.slot;
             tracing::error!(
                 slot,
-                "rejected a member's floor because it is in the future; synchronize the clocks"
+                "rejected a member's floor because it is in the future; synchronize the clocks, and \
+                 replace that member if it stays not ready"
             );
             return false;
         }
