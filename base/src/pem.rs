@@ -197,12 +197,12 @@ fn all<T: From<Vec<u8>>>(
 
 /// Decodes the single DER item of a section.
 fn content(section: &Section) -> Result<Vec<u8>, ScanError> {
-    let fault = |reason: &str| ScanError::new(section.line, reason);
     let damaged = || {
-        fault(&format!(
+        let reason = format!(
             "the section of {} is damaged: copy it again from its source",
             section.label
-        ))
+        );
+        ScanError::new(section.line, reason.as_str())
     };
 
     let bytes = section.decode().ok_or_else(damaged)?;
@@ -210,12 +210,13 @@ fn content(section: &Section) -> Result<Vec<u8>, ScanError> {
 
     // Windows puts PKCS#7 under the label of a certificate.
     if der::is_pkcs7(item) {
-        return Err(fault(IS_PKCS7));
+        return Err(ScanError::new(section.line, IS_PKCS7));
     }
 
     if section.label == TRUSTED {
         if der::is_restricted(rest) {
-            return Err(fault(
+            return Err(ScanError::new(
+                section.line,
                 "this certificate is marked as rejected or not for TLS: remove it, or the mark (openssl x509)",
             ));
         }

@@ -52,7 +52,6 @@ impl HostAllowlist {
         let mut hosts = Vec::with_capacity(entries.len());
         for entry in entries.iter().map(|entry| entry.as_ref().trim()) {
             let invalid = |reason| Invalid(format!("\"{entry}\" in a host allowlist {reason}"));
-            let not_a_host = || invalid("is not a host name or address (no port, no scheme)");
             let word = entry.to_ascii_lowercase();
             match word.as_str() {
                 "*" | "all" | "none" if entries.len() > 1 => {
@@ -60,7 +59,14 @@ impl HostAllowlist {
                 }
                 "*" | "all" => return Ok(Self(None)),
                 "none" => {}
-                _ => hosts.push(Host::parse(entry).ok_or_else(not_a_host)?),
+                _ => {
+                    let Some(host) = Host::parse(entry) else {
+                        return Err(invalid(
+                            "is not a host name or address (no port, no scheme)",
+                        ));
+                    };
+                    hosts.push(host);
+                }
             }
         }
 

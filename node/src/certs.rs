@@ -287,19 +287,22 @@ impl Authority {
     pub fn revocation_list(&self, revoked: &[CertificateInfo]) -> Result<String> {
         let date = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
         let issued = date(time::now_secs().saturating_sub(BACKDATING));
-        let entry = |certificate: &CertificateInfo| RevokedCertParams {
-            serial_number: certificate.serial.clone().into(),
-            revocation_time: issued,
-            reason_code: None,
-            invalidity_date: None,
-        };
+        let revoked_certs = revoked
+            .iter()
+            .map(|certificate| RevokedCertParams {
+                serial_number: certificate.serial.clone().into(),
+                revocation_time: issued,
+                reason_code: None,
+                invalidity_date: None,
+            })
+            .collect();
 
         let params = CertificateRevocationListParams {
             this_update: issued,
             next_update: date(self.until),
             crl_number: time::now_ms().into(),
             issuing_distribution_point: None,
-            revoked_certs: revoked.iter().map(entry).collect(),
+            revoked_certs,
             key_identifier_method: self.key_id.clone(),
         };
 

@@ -4,17 +4,14 @@
 /// not treat as spaces.
 #[must_use]
 pub fn no_break_space_hint(yaml: &str) -> String {
-    let has_one = |line: &str| {
-        line.split('#')
-            .next()
-            .unwrap_or_default()
-            .contains('\u{a0}')
-    };
-    let hint = |index| {
-        format!(
-            "; line {} has a no-break space (U+00A0): type a plain one",
-            index + 1
-        )
-    };
-    yaml.lines().position(has_one).map(hint).unwrap_or_default()
+    for (index, line) in yaml.lines().enumerate() {
+        let before_comment = line.split('#').next().unwrap_or_default();
+        if before_comment.contains('\u{a0}') {
+            return format!(
+                "; line {} has a no-break space (U+00A0): type a plain one",
+                index + 1
+            );
+        }
+    }
+    String::new()
 }

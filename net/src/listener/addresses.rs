@@ -180,12 +180,13 @@ fn format_networks(networks: &[IpNet]) -> String {
 
 fn network(entry: &str) -> Result<IpNet, Invalid> {
     let invalid = |reason: &str| Invalid(format!("\"{entry}\" is {reason}"));
-    let unparsable = || invalid("neither an IP address nor a network like 10.0.0.0/8");
-    let network = if entry.contains('/') {
-        entry.parse::<IpNet>().map_err(|_| unparsable())?
+    let parsed = if entry.contains('/') {
+        entry.parse::<IpNet>().ok()
     } else {
-        IpNet::from(entry.parse::<IpAddr>().map_err(|_| unparsable())?)
+        entry.parse::<IpAddr>().ok().map(IpNet::from)
     };
+    let network =
+        parsed.ok_or_else(|| invalid("neither an IP address nor a network like 10.0.0.0/8"))?;
 
     if network.trunc() != network {
         let containing_network = network.trunc();

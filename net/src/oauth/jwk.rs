@@ -100,9 +100,11 @@ impl Keys {
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), JwtError> {
-        let is_selected =
-            |key: &&Key| key.algorithm == algorithm && (id.is_none() || key.id.as_deref() == id);
-        let candidates: Vec<&Key> = self.keys.iter().filter(is_selected).collect();
+        let candidates: Vec<&Key> = self
+            .keys
+            .iter()
+            .filter(|key| key.algorithm == algorithm && (id.is_none() || key.id.as_deref() == id))
+            .collect();
         if candidates.is_empty() {
             return Err(JwtError::UnknownKey);
         }
@@ -110,10 +112,9 @@ impl Keys {
             return Err(JwtError::AmbiguousKey);
         }
 
-        let verifies = |key: &&Key| key.public.verify_sig(message, signature).is_ok();
         candidates
             .iter()
-            .any(verifies)
+            .any(|key| key.public.verify_sig(message, signature).is_ok())
             .then_some(())
             .ok_or(JwtError::Signature)
     }
@@ -122,19 +123,18 @@ impl Keys {
 impl Key {
     /// `None` for a key that is not for signing, or whose algorithm is unsupported.
     fn parse(key: &Object) -> Option<Self> {
-        let text = |name: &str| key.get(name).and_then(Value::as_str);
-        // A field of the wrong JSON type counts as present and invalid, not as absent.
-        let is_absent_or =
-            |name: &str, good: &dyn Fn(&Value) -> bool| key.get(name).is_none_or(good);
-        let verifies = |operation: &Value| operation.as_str() == Some("verify");
-        let is_verify = |operations: &Value| matches!(operations, Value::Array(all) if all.iter().any(verifies));
-
-        if !is_absent_or("use", &|usage| usage.as_str() == Some("sig"))
-            || !is_absent_or("key_ops", &is_verify)
+        // In all optional fields, a value of the wrong JSON type counts as invalid, not as absent.
+        if key
+            .get("use")
+            .is_some_and(|usage| usage.as_str() != Some("sig"))
+            || key
+                .get("key_ops")
+                .is_some_and(|operations| !includes_verify(operations))
         {
             return None;
         }
 
+        let text = |name: &str| key.get(name).and_then(Value::as_str);
         let (algorithm, public) = match (text("kty")?, text("crv")) {
             ("RSA", _) => (Algorithm::Rs256, rsa(text("n")?, text("e")?)?),
             ("EC", Some("P-256")) => (Algorithm::Es256, p256(text("x")?, text("y")?)?),
@@ -142,12 +142,10 @@ impl Key {
             _other => return None,
         };
 
-        if !is_absent_or("alg", &|named| {
-            named.as_str().and_then(Algorithm::named) == Some(algorithm)
-        }) {
+        if key.contains_key("alg") && text("alg").and_then(Algorithm::named) != Some(algorithm) {
             return None;
         }
-        if !is_absent_or("kid", &|id| id.as_str().is_some()) {
+        if key.contains_key("kid") && text("kid").is_none() {
             return None;
         }
 
@@ -157,6 +155,15 @@ impl Key {
             public,
         })
     }
+}
+
+/// Whether the value of `key_ops` is a list that contains `verify`.
+fn includes_verify(operations: &Value) -> bool {
+    operations.as_array().is_some_and(|operations| {
+        operations
+            .iter()
+            .any(|operation| operation.as_str() == Some("verify"))
+    })
 }
 
 fn rsa(modulus: &str, exponent: &str) -> Option<ParsedPublicKey> {

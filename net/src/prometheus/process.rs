@@ -90,14 +90,16 @@ pub(super) fn render() -> String {
         ),
     ];
 
-    let lines = |(series, kind, help, value): (&str, &str, &str, Option<f64>)| {
-        let name = series.split('{').next()?;
-        Some(format!(
-            "# HELP {name} {help}\n# TYPE {name} {kind}\n{series} {}\n",
-            value?
-        ))
-    };
-    all.into_iter().filter_map(lines).collect()
+    all.into_iter()
+        .filter_map(|(series, kind, help, value)| render_series(series, kind, help, value?))
+        .collect()
+}
+
+fn render_series(series: &str, kind: &str, help: &str, value: f64) -> Option<String> {
+    let name = series.split('{').next()?;
+    Some(format!(
+        "# HELP {name} {help}\n# TYPE {name} {kind}\n{series} {value}\n"
+    ))
 }
 
 /// Fields 14 and 15 of `stat`. Field 2, the program's name in parentheses, may hold any character.

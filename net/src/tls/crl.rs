@@ -197,41 +197,56 @@ fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
 /// match may omit a certificate that another list revokes. Lists of trusted and of intermediate CAs
 /// are combined in every pairing, because a chain may need one of each.
 fn choices(lists: &[Crl]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
-    let is_trusted = |list: &Crl| !matches!(list.signer, Signer::Intermediate(_));
-    let group_count = |of_trusted: bool| {
-        let matching = lists.iter().filter(|list| is_trusted(list) == of_trusted);
-        matching
-            .map(|list| groups(lists, &list.issuer).len())
-            .max()
-            .unwrap_or(1)
-    };
+    let trusted_groups = max_group_count(lists, Crl::is_from_trusted_ca);
+    let intermediate_groups = max_group_count(lists, |list| !list.is_from_trusted_ca());
 
     let mut choices = Vec::new();
-    for trusted in 0..group_count(true) {
-        for intermediate in 0..group_count(false) {
-            let is_selected = |list: &&Crl| {
-                let groups = groups(lists, &list.issuer);
-                let group_index = if is_trusted(list) {
-                    trusted
-                } else {
-                    intermediate
-                };
-                groups.get(group_index % groups.len()) == Some(&list.group())
-            };
-            choices.push(
-                lists
-                    .iter()
-                    .filter(is_selected)
-                    .map(|list| list.der.clone())
-                    .collect(),
-            );
+    for trusted in 0..trusted_groups {
+        for intermediate in 0..intermediate_groups {
+            choices.push(select_groups(lists, trusted, intermediate));
         }
     }
 
     choices
 }
 
+/// The largest number of groups of any issuer whose lists pass `filter`; 1 if there is none.
+fn max_group_count(lists: &[Crl], filter: impl Fn(&Crl) -> bool) -> usize {
+    lists
+        .iter()
+        .filter(|&list| filter(list))
+        .map(|list| groups(lists, &list.issuer).len())
+        .max()
+        .unwrap_or(1)
+}
+
+/// One group of lists per issuer: group number `trusted` of each trusted CA, and group number
+/// `intermediate` of each intermediate CA. The numbers wrap around for issuers with fewer groups.
+fn select_groups(
+    lists: &[Crl],
+    trusted: usize,
+    intermediate: usize,
+) -> Vec<CertificateRevocationListDer<'static>> {
+    let mut selected = Vec::new();
+    for list in lists {
+        let groups = groups(lists, &list.issuer);
+        let group_index = if list.is_from_trusted_ca() {
+            trusted
+        } else {
+            intermediate
+        };
+        if groups.get(group_index % groups.len()) == Some(&list.group()) {
+            selected.push(list.der.clone());
+        }
+    }
+    selected
+}
+
 impl Crl {
+    const fn is_from_trusted_ca(&self) -> bool {
+        !matches!(self.signer, Signer::Intermediate(_))
+    }
+
     /// Lists with different values of this key need separate verifiers.
     const fn group(&self) -> (&Signer, bool, bool) {
         (&self.signer, self.scope.is_some(), self.is_early)

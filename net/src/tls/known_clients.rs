@@ -69,16 +69,8 @@ impl KnownClients {
                 continue;
             }
 
-            // A name may contain `#`, so the line is first tried as a whole, then without its
-            // comment.
-            let parse_without_comment = |reason| {
-                line.split_once(" #")
-                    .map_or(Err(reason), |(line, _)| Pinned::parse(line.trim_end()))
-            };
             pinned.push(
-                Pinned::parse(line)
-                    .or_else(parse_without_comment)
-                    .map_err(|reason| line_error(number, reason))?,
+                Pinned::parse_with_comment(line).map_err(|reason| line_error(number, reason))?,
             );
         }
 
@@ -114,6 +106,15 @@ impl KnownClients {
 }
 
 impl Pinned {
+    /// Parses a line that may end in a comment. A name may contain `#`, so the line is first tried
+    /// as a whole, then without its comment.
+    fn parse_with_comment(line: &str) -> Result<Self, &'static str> {
+        Self::parse(line).or_else(|reason| match line.split_once(" #") {
+            Some((entry, _comment)) => Self::parse(entry.trim_end()),
+            None => Err(reason),
+        })
+    }
+
     /// The last word is the fingerprint, so that a common name may have spaces.
     fn parse(line: &str) -> Result<Self, &'static str> {
         let (name, fingerprint) = line

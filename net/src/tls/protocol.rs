@@ -112,22 +112,9 @@ pub(super) fn provider(
     let _fails_again_in_the_handshake = provider.secure_random.fill(&mut [0]);
 
     if let Some(chosen) = &suites.chosen {
-        let has_suite_for = |version| {
-            chosen
-                .iter()
-                .any(|suite| suite.version().version == version)
-        };
-        let no_suite = |version| {
-            Invalid(format!(
-                "TLS {version} is allowed, but no cipher suite for it is listed"
-            ))
-        };
-
-        if !has_suite_for(ProtocolVersion::TLSv1_3) {
-            return Err(no_suite("1.3"));
-        }
-        if versions.min == TlsVersion::Tls12 && !has_suite_for(ProtocolVersion::TLSv1_2) {
-            return Err(no_suite("1.2"));
+        require_suite_for(chosen, ProtocolVersion::TLSv1_3, "1.3")?;
+        if versions.min == TlsVersion::Tls12 {
+            require_suite_for(chosen, ProtocolVersion::TLSv1_2, "1.2")?;
         }
 
         let tls12_suite = chosen
@@ -144,6 +131,23 @@ pub(super) fn provider(
     }
 
     Ok(Arc::new(provider))
+}
+
+/// Fails unless one of the `suites` belongs to `protocol`, which the error calls `version`.
+fn require_suite_for(
+    suites: &[SupportedCipherSuite],
+    protocol: ProtocolVersion,
+    version: &str,
+) -> Result<(), Invalid> {
+    if suites
+        .iter()
+        .any(|suite| suite.version().version == protocol)
+    {
+        return Ok(());
+    }
+    Err(Invalid(format!(
+        "TLS {version} is allowed, but no cipher suite for it is listed"
+    )))
 }
 
 impl TlsVersions {

@@ -52,9 +52,8 @@ impl Profile {
         use_default: bool,
         env: Environment<'_>,
     ) -> Result<Self, Problem> {
-        let flag = |name: &str| Origin::Flag(format!("--{name}"));
         self.endpoints = endpoints(&self.endpoints.join(","))
-            .map_err(|message| Problem::new(flag("endpoint"), "", message))?;
+            .map_err(|message| Problem::new(Origin::Flag("--endpoint".to_owned()), "", message))?;
 
         // Ignore the environment if a profile is named, because the variables may belong to another
         // cluster.

@@ -15,7 +15,6 @@ use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::source::LoosePermissions;
 use consigner_raft::Leadership;
-use consigner_rules::state::Validator;
 use sha2::{Digest as _, Sha256};
 use std::path::Path;
 use std::time::Duration;
@@ -62,15 +61,10 @@ pub(super) async fn import(config: &ImportConfig, app: &App, data_dir: &Path) ->
 /// Waits until the cluster has the keys, or imports them if this node leads before then.
 async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()> {
     let cluster = &app.cluster;
-    // A deleted key counts as imported: it must not be imported again.
-    let is_done = |validator: &Validator| validator.key.is_some() || validator.deletions > 0;
-    let is_held = |key: &ImportCandidate| {
-        cluster.read(|state| state.validator(&key.public_key).is_some_and(is_done))
-    };
 
     loop {
         // Keys arrive in order, so each poll only needs to check the last one.
-        while keys.pop_if(|key| is_held(key)).is_some() {}
+        while keys.pop_if(|key| is_imported(app, key)).is_some() {}
         if keys.is_empty() {
             return Ok(());
         }
@@ -86,7 +80,7 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
         tokio::time::sleep(POLL).await;
     }
 
-    keys.retain(|key| !is_held(key));
+    keys.retain(|key| !is_imported(app, key));
     let results = import_keys(
         cluster,
         &app.key_loader,
@@ -107,6 +101,15 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
     // Leadership may have moved, in which case the new leader may have answered before this node
     // applied the keys.
     Ok(cluster.barrier(BARRIER_DEADLINE).await?)
+}
+
+/// Whether the cluster has the key. A deleted key counts too: it must not be imported again.
+fn is_imported(app: &App, key: &ImportCandidate) -> bool {
+    app.cluster.read(|state| {
+        state
+            .validator(&key.public_key)
+            .is_some_and(|validator| validator.key.is_some() || validator.deletions > 0)
+    })
 }
 
 /// Derives the keys on a blocking thread, because each public key takes 100 us.

@@ -202,28 +202,14 @@ pub(super) async fn open_listeners(
 
 /// The limits of each configured listener.
 fn limits(config: &Config) -> Vec<(ListenerName, ListenerLimits)> {
-    let limited_to = |connections_max| ListenerLimits {
-        connections_max,
-        ..ListenerLimits::default()
-    };
-    let limits_of = |name| match name {
-        ListenerName::Api => ListenerLimits {
-            idle_timeout: config.api.idle_timeout,
-            ..limited_to(config.api.connections_max)
-        },
-        ListenerName::Token => limited_to(config.api.connections_max),
-        ListenerName::Peer => ListenerLimits::peer(),
-        ListenerName::KeyManager | ListenerName::Admin => limited_to(OPERATOR_CONNECTIONS_MAX),
-        ListenerName::Metrics => limited_to(METRICS_CONNECTIONS_MAX),
-    };
-
     let metrics = config.metrics.as_ref().map(|_| ListenerName::Metrics);
     let names = config
         .listeners()
         .into_iter()
         .map(|listener| listener.section)
         .chain(metrics);
-    let mut limits_by_listener: Vec<_> = names.map(|name| (name, limits_of(name))).collect();
+    let mut limits_by_listener: Vec<_> =
+        names.map(|name| (name, limits_of(config, name))).collect();
 
     ListenerLimits::fit_open_files(
         &mut limits_by_listener
@@ -232,6 +218,27 @@ fn limits(config: &Config) -> Vec<(ListenerName, ListenerLimits)> {
             .collect::<Vec<_>>(),
     );
     limits_by_listener
+}
+
+/// The limits of one listener, before they are reduced to fit the limit on open files.
+fn limits_of(config: &Config, name: ListenerName) -> ListenerLimits {
+    match name {
+        ListenerName::Api => ListenerLimits {
+            idle_timeout: config.api.idle_timeout,
+            ..limited_to(config.api.connections_max)
+        },
+        ListenerName::Token => limited_to(config.api.connections_max),
+        ListenerName::Peer => ListenerLimits::peer(),
+        ListenerName::KeyManager | ListenerName::Admin => limited_to(OPERATOR_CONNECTIONS_MAX),
+        ListenerName::Metrics => limited_to(METRICS_CONNECTIONS_MAX),
+    }
+}
+
+fn limited_to(connections_max: usize) -> ListenerLimits {
+    ListenerLimits {
+        connections_max,
+        ..ListenerLimits::default()
+    }
 }
 
 /// Binds listeners, and collects their counters for the metrics.

@@ -86,6 +86,11 @@ fn is_command(word: &str) -> bool {
     word == MODE || word == "help" || COMMANDS.iter().any(|(name, _)| *name == word)
 }
 
+/// Whether a word is neither a flag nor a command.
+fn is_plain_value(word: &str) -> bool {
+    !word.starts_with('-') && !is_command(word)
+}
+
 impl CommandLine {
     /// Splits a command line into Web3Signer's part and our own arguments. For each of our flags,
     /// `ours` returns whether it takes a value.
@@ -121,14 +126,13 @@ impl CommandLine {
             );
             let mut next_if =
                 |fits: &dyn Fn(&str) -> bool| words.next_if(|next| fits(&next.to_string_lossy()));
-            let is_plain = |next: &str| !next.starts_with('-') && !is_command(next);
 
             if name.is_empty() && value.is_none() {
                 continue;
             } else if let Some(option) = options::find(name) {
                 let following = match (value, option.shape) {
                     (Some(_), _) => None,
-                    (None, Shape::Switch) => next_if(&is_plain),
+                    (None, Shape::Switch) => next_if(&is_plain_value),
                     // Error messages quote the invalid value of a setting, so that value must not
                     // swallow the next flag, which may hold a password. Other options take any word
                     // that is not a known flag, because a password may begin with dashes.
@@ -142,7 +146,7 @@ impl CommandLine {
                 let following = following.map(|next| next.to_string_lossy());
                 line.take(option, value.or(following.as_deref()), &flag_text);
                 // The only option that takes several words.
-                while name.starts_with("metrics-categor") && next_if(&is_plain).is_some() {}
+                while name.starts_with("metrics-categor") && next_if(&is_plain_value).is_some() {}
             } else if let Some(takes_value) = ours(name) {
                 our_words.push(original.clone());
                 if takes_value && value.is_none() {
@@ -150,7 +154,7 @@ impl CommandLine {
                 }
             } else {
                 if value.is_none() {
-                    next_if(&is_plain);
+                    next_if(&is_plain_value);
                 }
                 line.problems.push(Problem::new(
                     Origin::Flag(flag_text.clone()),

@@ -196,26 +196,20 @@ impl Launch {
     /// Drops what precedes Web3Signer's arguments: variables, `exec`, `docker run` with its flags,
     /// the program.
     fn take_command(&mut self, mut words: Vec<String>) {
-        let is_image = |word: &String| {
-            word.contains("/web3signer")
-                && !word.starts_with(['/', '.', '-'])
-                && !word.contains(":/")
-                && !word.contains('=')
-        };
-        let is_runner = |word: &String| word.ends_with("docker") || word.ends_with("podman");
-
         let leading = words
             .iter()
             .take_while(|word| !word.starts_with('-') && *word != MODE && *word != "eth1")
             .count();
-        let is_run = words[..leading].iter().any(is_runner);
+        let runs_container = words[..leading]
+            .iter()
+            .any(|word| word.ends_with("docker") || word.ends_with("podman"));
         let program = words
             .iter()
-            .position(is_image)
-            .filter(|_| is_run)
+            .position(|word| is_web3signer_image(word))
+            .filter(|_| runs_container)
             .or_else(|| program(&words));
 
-        if is_run && program.is_some() {
+        if runs_container && program.is_some() {
             self.in_container();
         }
 
@@ -344,23 +338,38 @@ fn service_lines(text: &str) -> Option<String> {
 /// The position of the program, after any wrapper with flags of its own: `sudo -u web3signer`,
 /// `java -Xmx2g`.
 fn program(words: &[String]) -> Option<usize> {
-    let is_option = |word: &String| {
-        let name = word
-            .strip_prefix("--")
-            .and_then(|rest| rest.split('=').next());
-        word == MODE || name.and_then(super::options::find).is_some()
-    };
-    let is_program = |word: &String| {
-        let name = word
-            .rsplit('/')
-            .next()
-            .and_then(|name| name.split([':', '@']).next());
-        !word.starts_with('-') && (name == Some("web3signer") || word.ends_with("Web3SignerApp"))
-    };
-
-    words[..words.iter().position(is_option).unwrap_or(words.len())]
+    let first_argument = words
         .iter()
-        .rposition(is_program)
+        .position(|word| is_web3signer_argument(word))
+        .unwrap_or(words.len());
+    words[..first_argument]
+        .iter()
+        .rposition(|word| is_web3signer_program(word))
+}
+
+/// Whether a word is `eth2` or one of Web3Signer's options.
+fn is_web3signer_argument(word: &str) -> bool {
+    let name = word
+        .strip_prefix("--")
+        .and_then(|rest| rest.split('=').next());
+    word == MODE || name.and_then(super::options::find).is_some()
+}
+
+/// Whether a word is Web3Signer's executable, image or main class.
+fn is_web3signer_program(word: &str) -> bool {
+    let name = word
+        .rsplit('/')
+        .next()
+        .and_then(|name| name.split([':', '@']).next());
+    !word.starts_with('-') && (name == Some("web3signer") || word.ends_with("Web3SignerApp"))
+}
+
+/// Whether a word is a container image of Web3Signer, rather than a path, a mount or a flag.
+fn is_web3signer_image(word: &str) -> bool {
+    word.contains("/web3signer")
+        && !word.starts_with(['/', '.', '-'])
+        && !word.contains(":/")
+        && !word.contains('=')
 }
 
 /// Whether a command runs the signer, rather than one of its tools or something that only mentions

@@ -65,13 +65,12 @@ pub fn gather(
     settings.problems.extend(line.problems.iter().cloned());
 
     if !line.is_eth2 && web3signer_file.is_none() {
-        let unread = |given: &OptionValue| {
-            format!(
+        for variable in &variables {
+            settings.remarks.push(format!(
                 "{} is not read: only a command line with `eth2` reads it",
-                given.origin
-            )
-        };
-        settings.remarks.extend(variables.iter().map(unread));
+                variable.origin
+            ));
+        }
         translate::apply(&mut settings, &line.given, Purpose::Flags);
         return settings;
     }

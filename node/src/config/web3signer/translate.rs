@@ -52,7 +52,7 @@ pub(super) fn apply(settings: &mut Settings, given: &[OptionValue], purpose: Pur
     };
 
     given.iter().for_each(|given| translation.take(given));
-    translation.log_in();
+    translation.apply_credentials();
     if purpose != Purpose::Flags {
         translation.keep_metrics_port();
     }
@@ -227,13 +227,18 @@ impl<'s> Translation<'s> {
         self.warn(given, &what);
     }
 
-    fn credential(&self, login: Login) -> Option<&'s OptionValue> {
+    /// The first given option with this meaning.
+    fn find_option(&self, meaning: Meaning) -> Option<&'s OptionValue> {
         self.given
             .iter()
-            .find(|given| given.option.meaning == Meaning::Credential(login))
+            .find(|given| given.option.meaning == meaning)
     }
 
-    fn log_in(&mut self) {
+    fn credential(&self, login: Login) -> Option<&'s OptionValue> {
+        self.find_option(Meaning::Credential(login))
+    }
+
+    fn apply_credentials(&mut self) {
         let mode = self.credential(Login::AwsMode);
         let is_mode =
             |word: &str| mode.is_some_and(|mode| mode.text.trim().eq_ignore_ascii_case(word));
@@ -241,14 +246,13 @@ impl<'s> Translation<'s> {
             self.complain(mode, "must be SPECIFIED or ENVIRONMENT");
         }
 
-        let secret = |given: &OptionValue| SecretText::from(given.text.as_str().to_owned());
         match (
             self.credential(Login::AwsKeyId),
             self.credential(Login::AwsSecret),
         ) {
             _ if is_mode("environment") => {}
             (Some(id), Some(key)) => {
-                self.settings.logins.aws = Some((secret(id), secret(key)));
+                self.settings.logins.aws = Some((secret_text(id), secret_text(key)));
                 self.note_secret(
                     key,
                     "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or keys.source.aws-secrets.profile",
@@ -265,7 +269,7 @@ impl<'s> Translation<'s> {
         }
 
         if let Some(given) = self.credential(Login::AzureSecret) {
-            self.settings.logins.azure = Some(secret(given));
+            self.settings.logins.azure = Some(secret_text(given));
             self.note_secret(
                 given,
                 "AZURE_CLIENT_SECRET or keys.source.azure-vault.client-secret-file",
@@ -290,18 +294,12 @@ impl<'s> Translation<'s> {
     /// If metrics are enabled without a port, the scrape job expects Web3Signer's default.
     fn keep_metrics_port(&mut self) {
         let key: &Key = &TABLE.metrics.listen;
-        let sets = |meaning| {
-            self.given
-                .iter()
-                .find(|given| given.option.meaning == meaning)
-        };
-
-        let enabled = sets(Meaning::Key(&TABLE.metrics.enabled, Part::Whole));
+        let enabled = self.find_option(Meaning::Key(&TABLE.metrics.enabled, Part::Whole));
         let Some(enabled) = enabled.filter(|enabled| given::switch(&enabled.text) == Some(true))
         else {
             return;
         };
-        if sets(Meaning::Key(key, Part::Port)).is_some() || self.own.is_set(key.path) {
+        if self.find_option(Meaning::Key(key, Part::Port)).is_some() || self.own.is_set(key.path) {
             return;
         }
 
@@ -397,29 +395,6 @@ pub(super) fn import_url(given: &[OptionValue]) -> Option<String> {
         .iter()
         .find(|given| given.option.meaning == Meaning::Database)?;
 
-    let is_plain = |text: &&str| {
-        !text.is_empty()
-            && text
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
-    };
-
-    let location = || {
-        let rest = url
-            .text
-            .trim()
-            .strip_prefix("jdbc:postgresql://")?
-            .split(['?', ';'])
-            .next()?;
-        let (authority, database) = rest.rsplit('@').next()?.split_once('/')?;
-        let (host, port) = authority.split_once(':').unwrap_or((authority, "5432"));
-        let port: u16 = port.parse().ok()?;
-        [host, database]
-            .iter()
-            .all(is_plain)
-            .then(|| format!("{host}:{port}/{database}"))
-    };
-
     let user = given.iter().find(|given| {
         given
             .option
@@ -428,11 +403,37 @@ pub(super) fn import_url(given: &[OptionValue]) -> Option<String> {
     });
     let user = user
         .map(|user| user.text.as_str())
-        .filter(is_plain)
+        .filter(|user| is_plain_name(user))
         .unwrap_or("USER");
 
     Some(format!(
         "postgres://{user}@{}",
-        location().as_deref().unwrap_or("HOST:PORT/DATABASE")
+        database_location(&url.text)
+            .as_deref()
+            .unwrap_or("HOST:PORT/DATABASE")
     ))
+}
+
+/// `HOST:PORT/DATABASE` of a JDBC URL, if the host and the database have plain names.
+fn database_location(jdbc_url: &str) -> Option<String> {
+    let rest = jdbc_url
+        .trim()
+        .strip_prefix("jdbc:postgresql://")?
+        .split(['?', ';'])
+        .next()?;
+    let (authority, database) = rest.rsplit('@').next()?.split_once('/')?;
+    let (host, port) = authority.split_once(':').unwrap_or((authority, "5432"));
+    let port: u16 = port.parse().ok()?;
+    (is_plain_name(host) && is_plain_name(database)).then(|| format!("{host}:{port}/{database}"))
+}
+
+fn is_plain_name(text: &str) -> bool {
+    !text.is_empty()
+        && text
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+}
+
+fn secret_text(given: &OptionValue) -> SecretText {
+    SecretText::from(given.text.as_str().to_owned())
 }

@@ -22,22 +22,7 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
         cluster_id: config.cluster_id.0,
     };
 
-    let unwritable_content = || {
-        WRITTEN_PATHS
-            .iter()
-            .map(|name| data_dir.join(name))
-            .find_map(|path| unwritable(&path, user))
-    };
-    let ownership_problem = || {
-        DataDir::inspect(data_dir, identity)
-            .err()
-            .map(|error| error.to_string())
-    };
-
-    if let Some(problem) = unusable(data_dir, user)
-        .or_else(unwritable_content)
-        .or_else(ownership_problem)
-    {
+    if let Some(problem) = data_dir_problem(data_dir, identity, user) {
         refuse("node.data-dir", data_dir, problem, diagnostics);
         if !diagnostics.problems.is_empty() {
             return;
@@ -98,6 +83,22 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
     if let Some(problem) = problem {
         refuse("node.pid-file", dir, problem, diagnostics);
     }
+}
+
+/// Why the node cannot use its data directory: the directory or its content is not writable, or it
+/// fails the inspection for this node's identity.
+fn data_dir_problem(data_dir: &Path, identity: NodeIdentity, user: &User) -> Option<String> {
+    if let Some(problem) = unusable(data_dir, user) {
+        return Some(problem);
+    }
+    for name in WRITTEN_PATHS {
+        if let Some(problem) = unwritable(&data_dir.join(name), user) {
+            return Some(problem);
+        }
+    }
+    DataDir::inspect(data_dir, identity)
+        .err()
+        .map(|error| error.to_string())
 }
 
 /// Reports a problem with `dir`. It is only a warning if the directory may be missing just because

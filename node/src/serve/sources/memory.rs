@@ -48,30 +48,32 @@ fn of_sources(sources: &SourceConfig, memory_limit: &MemoryLimit) -> Vec<(&'stat
         .clone()
         .map(|directory| KeyConfigSource { directory }.read());
 
-    let shortage = |candidates: Vec<Candidate>| {
-        let refused = || {
-            candidates.iter().filter_map(|candidate| {
-                memory_limit
-                    .clone()
-                    .admits(needed(candidate), SPARE_BYTES)
-                    .err()
-            })
-        };
-        let refused = || refused().filter(|error| error.needed > 0);
-        let largest = refused().max_by_key(|error| error.needed)?;
-        Some(format!(
-            "{} keystore(s) would not be imported: {largest}",
-            refused().count()
-        ))
-    };
-
     [
         ("keys.source.keystores-path", keystores),
         ("keys.source.key-config-path", configured),
     ]
     .into_iter()
-    .filter_map(|(key, read)| Some((key, shortage(read?.ok()?)?)))
+    .filter_map(|(key, read)| Some((key, describe_shortage(&read?.ok()?, &memory_limit)?)))
     .collect()
+}
+
+/// Reports how many of the keystores need more memory than the limit allows; `None` if all fit.
+fn describe_shortage(candidates: &[Candidate], memory_limit: &MemoryLimit) -> Option<String> {
+    let refused: Vec<_> = candidates
+        .iter()
+        .filter_map(|candidate| {
+            memory_limit
+                .clone()
+                .admits(needed(candidate), SPARE_BYTES)
+                .err()
+        })
+        .filter(|error| error.needed > 0)
+        .collect();
+    let largest = refused.iter().max_by_key(|error| error.needed)?;
+    Some(format!(
+        "{} keystore(s) would not be imported: {largest}",
+        refused.len()
+    ))
 }
 
 /// The limit with at least `node_bytes` counted as in use.

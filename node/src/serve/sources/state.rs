@@ -57,6 +57,14 @@ impl Reading {
         self.unreadable.iter().chain(&self.keys)
     }
 
+    fn bulk_load(&self) -> Option<BulkLoad> {
+        Some(BulkLoad {
+            id: self.check_id?,
+            loaded: self.loaded(),
+            errors: self.failures().count(),
+        })
+    }
+
     fn loaded(&self) -> usize {
         self.keys.iter().filter(|key| key.failure.is_none()).count()
     }
@@ -216,14 +224,7 @@ pub(super) fn status(sources: &[SourceState]) -> ReloadStatus {
         },
     );
 
-    let bulk_load = |reading: &Reading| {
-        Some(BulkLoad {
-            id: reading.check_id?,
-            loaded: reading.loaded(),
-            errors: reading.failures().count(),
-        })
-    };
-    let bulk_loads = readings().filter_map(bulk_load).collect();
+    let bulk_loads = readings().filter_map(Reading::bulk_load).collect();
     ReloadStatus {
         state,
         last_operation: Some(SystemTime::now()),
