@@ -174,24 +174,20 @@ impl Protection {
 
         Ok(admin.app.cluster.read(|state| {
             let highest_vote = floor.highest_vote(state);
-            let needs_justified = |key: &PublicKey| {
-                self.lacks_justified
+            let mut objections = Objections::new();
+            for key in keys {
+                if !allowed.contains(key) {
+                    objections.insert(*key, access.denial(state, key));
+                } else if let Some(objection) = self.objection(floor, state, key) {
+                    objections.insert(*key, objection);
+                } else if self.lacks_justified
                     && !state.holds(key)
                     && floor.needs_justified(highest_vote, self.histories.get(key))
-            };
-
-            let objection = |key: &PublicKey| {
-                if allowed.contains(key) {
-                    self.objection(floor, state, key)
-                        .or_else(|| needs_justified(key).then(|| NEEDS_JUSTIFIED.to_owned()))
-                } else {
-                    Some(access.denial(state, key))
+                {
+                    objections.insert(*key, NEEDS_JUSTIFIED.to_owned());
                 }
-            };
-
-            keys.iter()
-                .filter_map(|key| Some((*key, objection(key)?)))
-                .collect()
+            }
+            objections
         }))
     }
 

@@ -186,16 +186,6 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
     let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?
         .with_justified(justified_epoch);
 
-    let plain_item = |PlainKey::<SecretText> { secret }| match secret.expose().parse::<SecretKey>()
-    {
-        Ok(secret) => Item::Secret(secret.public_key(), secret.into()),
-        Err(reason) => Item::Unreadable(None, reason.to_string()),
-    };
-    let encrypted_item = |EncryptedKey { pubkey, parcel }| match parcel.parse() {
-        Ok(parcel) => Item::Secret(pubkey, ImportSecret::Encrypted(parcel)),
-        Err(reason) => Item::Unreadable(Some(pubkey), reason),
-    };
-
     let (items, recipient) = match encrypted {
         Some(encrypted) => (
             encrypted.keys.into_iter().map(encrypted_item).collect(),
@@ -209,4 +199,19 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
         protection,
         to_check: check,
     })
+}
+
+fn plain_item(key: PlainKey<SecretText>) -> Item {
+    match key.secret.expose().parse::<SecretKey>() {
+        Ok(secret) => Item::Secret(secret.public_key(), secret.into()),
+        Err(reason) => Item::Unreadable(None, reason.to_string()),
+    }
+}
+
+fn encrypted_item(key: EncryptedKey) -> Item {
+    let EncryptedKey { pubkey, parcel } = key;
+    match parcel.parse() {
+        Ok(parcel) => Item::Secret(pubkey, ImportSecret::Encrypted(parcel)),
+        Err(reason) => Item::Unreadable(Some(pubkey), reason),
+    }
 }

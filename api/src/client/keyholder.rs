@@ -109,10 +109,11 @@ pub async fn visit_all<T>(
         .unwrap_or_default();
     let seen = RefCell::new(BTreeSet::new());
 
-    let ask = async |url: String, member: Option<u64>| {
-        let at = client.at(&url);
-        let shown = match show(&at).await {
-            Ok(shown) => shown,
+    // Returns `None` if the node at `url` has been visited already.
+    let visit_url = async |url: String, member: Option<u64>| {
+        let node_client = client.at(&url);
+        let evidence = match show(&node_client).await {
+            Ok(evidence) => evidence,
             Err(error) => {
                 return Some(Visit {
                     node: member,
@@ -122,7 +123,11 @@ pub async fn visit_all<T>(
             }
         };
 
-        let node = shown.report.as_ref().map(|report| report.node).or(member);
+        let node = evidence
+            .report
+            .as_ref()
+            .map(|report| report.node)
+            .or(member);
         if node.is_some_and(|node| !seen.borrow_mut().insert(node)) {
             return None;
         }
@@ -130,21 +135,15 @@ pub async fn visit_all<T>(
         Some(Visit {
             node,
             url: Some(url),
-            outcome: Ok(visit(&at, shown).await),
+            outcome: Ok(visit(&node_client, evidence).await),
         })
     };
 
-    let unseen = || -> Vec<&MemberStatus> {
-        members
-            .iter()
-            .filter(|member_status| !seen.borrow().contains(&member_status.id))
-            .collect()
-    };
+    let endpoints = client.endpoints();
+    let mut visits: Vec<_> =
+        join_all(endpoints.iter().map(|url| visit_url(url.clone(), None))).await;
 
-    let named = client.endpoints();
-    let mut visits: Vec<_> = join_all(named.iter().map(|url| ask(url.clone(), None))).await;
-
-    let answering: Vec<&String> = named
+    let answering: Vec<&String> = endpoints
         .iter()
         .zip(&visits)
         .filter_map(|(url, visit)| {
@@ -155,17 +154,30 @@ pub async fn visit_all<T>(
         })
         .collect();
 
-    let advertised = unseen()
+    // Visit the remaining members at their advertised URLs, unless those were tried as endpoints.
+    let advertised = unseen_members(&members, &seen)
         .into_iter()
         .filter_map(|member| Some((url_of(member)?, member.id)));
-    let (known, others): (Vec<_>, Vec<_>) = advertised.partition(|(url, _)| named.contains(url));
-    visits.extend(join_all(others.into_iter().map(|(url, id)| ask(url, Some(id)))).await);
+    let (tried, untried): (Vec<_>, Vec<_>) =
+        advertised.partition(|(url, _)| endpoints.contains(url));
+    visits.extend(
+        join_all(
+            untried
+                .into_iter()
+                .map(|(url, id)| visit_url(url, Some(id))),
+        )
+        .await,
+    );
 
+    // An endpoint may be a load balancer, so a new connection may reach another member.
     for url in answering.into_iter().flat_map(|url| [url; BALANCER_TRIES]) {
-        if unseen().iter().any(|member| member.status.is_some()) {
+        if unseen_members(&members, &seen)
+            .iter()
+            .any(|member| member.status.is_some())
+        {
             client.at(url).reconnect();
             visits.push(
-                ask(url.clone(), None)
+                visit_url(url.clone(), None)
                     .await
                     .filter(|visit| visit.node.is_some()),
             );
@@ -174,9 +186,19 @@ pub async fn visit_all<T>(
 
     summarise(
         visits.into_iter().flatten().collect(),
-        &unseen(),
-        known.into_iter().collect(),
+        &unseen_members(&members, &seen),
+        tried.into_iter().collect(),
     )
+}
+
+fn unseen_members<'a>(
+    members: &'a [MemberStatus],
+    seen: &RefCell<BTreeSet<u64>>,
+) -> Vec<&'a MemberStatus> {
+    members
+        .iter()
+        .filter(|member| !seen.borrow().contains(&member.id))
+        .collect()
 }
 
 /// Reduces the visits to one per node. Failed attempts at a node that was reached in the end are

@@ -25,37 +25,38 @@ pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
 
     // A node that was wiped or removed has an outdated member list, so use the list of the node
     // with the highest applied index.
-    let applied = |status: &ClusterStatus| {
-        status
-            .nodes
-            .iter()
-            .find(|node| node.id == status.node)?
-            .status
-            .as_ref()?
-            .applied_index
-    };
-    let status = statuses.into_iter().max_by_key(applied).ok_or(failure)?;
-
-    let url_of = |node: &MemberStatus| {
-        if let Some(url) = endpoints.get(&node.id) {
-            return Ok(url.clone());
-        }
-        let Some(status) = &node.status else {
-            return Err(node.error.clone().unwrap_or_else(|| "no answer".into()));
-        };
-        match status.member.api_url.as_str() {
-            "" => Err(
-                "it advertises no API; name it with --endpoint or set api.advertise-url".to_owned(),
-            ),
-            url => Ok(url.to_owned()),
-        }
-    };
+    let status = statuses
+        .into_iter()
+        .max_by_key(applied_index)
+        .ok_or(failure)?;
 
     Ok(status
         .nodes
         .iter()
-        .map(|node| (node.id, url_of(node)))
+        .map(|node| (node.id, api_url(node, &endpoints)))
         .collect())
+}
+
+/// The applied index of the node that reported `status`.
+fn applied_index(status: &ClusterStatus) -> Option<u64> {
+    let reporter = status.nodes.iter().find(|node| node.id == status.node)?;
+    reporter.status.as_ref()?.applied_index
+}
+
+/// The endpoint at which `node` answered, or else the URL that it advertises.
+fn api_url(node: &MemberStatus, endpoints: &BTreeMap<u64, String>) -> Result<String, String> {
+    if let Some(url) = endpoints.get(&node.id) {
+        return Ok(url.clone());
+    }
+    let Some(status) = &node.status else {
+        return Err(node.error.clone().unwrap_or_else(|| "no answer".into()));
+    };
+    match status.member.api_url.as_str() {
+        "" => {
+            Err("it advertises no API; name it with --endpoint or set api.advertise-url".to_owned())
+        }
+        url => Ok(url.to_owned()),
+    }
 }
 
 /// Of several endpoints, the one that answers as this node.

@@ -72,31 +72,42 @@ impl MemberViews {
     /// unsealing it.
     pub(super) fn is_pending(&self) -> bool {
         let best = self.best();
-        let is_better =
-            |data_key| best.is_none_or(|best| self.is_current(data_key) && !self.is_current(best));
-        let is_opening = |data_key| {
-            self.blockers(data_key)
-                .all(|(_, obstacle)| matches!(obstacle, Obstacle::Opening))
-        };
-
         self.held.iter().any(|data_key| {
-            is_better(data_key) && !self.is_usable(data_key) && is_opening(data_key)
+            let is_better =
+                best.is_none_or(|best| self.is_current(data_key) && !self.is_current(best));
+            is_better && !self.is_usable(data_key) && self.is_being_opened(data_key)
         })
+    }
+
+    /// Whether every member that cannot use the data key is still unsealing it.
+    fn is_being_opened(&self, data_key: &DataKeyUsage) -> bool {
+        self.blockers(data_key)
+            .all(|(_, obstacle)| matches!(obstacle, Obstacle::Opening))
     }
 
     /// Whether a new data key is wanted, and every member can be expected to open it.
     pub(super) fn wants_new(&self) -> bool {
-        let is_healthy_on_a_member = |data_key| {
-            self.healths(data_key)
-                .any(|health| health.open && health.error.is_none())
-        };
-
         let has_current = self.held.iter().any(|data_key| {
             self.is_current(data_key)
-                && (self.is_usable(data_key) || is_healthy_on_a_member(data_key))
+                && (self.is_usable(data_key) || self.is_healthy_on_a_member(data_key))
         });
 
-        let may_open = |member: &Result<Description, String>| match member {
+        !has_current
+            && self.disagreement().is_none()
+            && self
+                .members
+                .values()
+                .all(|report| self.can_open_new(report))
+    }
+
+    fn is_healthy_on_a_member(&self, data_key: &DataKeyUsage) -> bool {
+        self.healths(data_key)
+            .any(|health| health.open && health.error.is_none())
+    }
+
+    /// Whether the member that sent `report` can be expected to open a new data key.
+    fn can_open_new(&self, report: &Result<Description, String>) -> bool {
+        match report {
             Ok(Description {
                 sealing: Some(sealing),
                 ..
@@ -105,9 +116,7 @@ impl MemberViews {
             // only if no existing one is usable.
             Ok(_) => self.best().is_none(),
             Err(_) => !self.has_keys(),
-        };
-
-        !has_current && self.disagreement().is_none() && self.members.values().all(may_open)
+        }
     }
 
     /// Explains why there is no [`Self::best`], and what to do. `failure` is the error from

@@ -28,34 +28,23 @@ pub fn describe_keys(key_loader: &KeyLoader) -> Description {
     let status = key_loader.status();
     let in_use = key_loader.sealers().in_use();
 
-    let sealer = |(kind, error): (&String, &Option<String>)| {
+    let mut sealers = Vec::new();
+    for (kind, error) in &status.sealers {
         let is_opening = status
             .data_keys
             .iter()
             .any(|data_key| data_key.sealer == *kind && !data_key.open);
-        SealerHealth {
+        sealers.push(SealerHealth {
             kind: kind.clone(),
             error: error
                 .clone()
                 .or_else(|| is_opening.then(|| BEING_OPENED.to_owned())),
-        }
-    };
-
-    let data_key = |key_status: &DataKeyStatus| {
-        let current = key_status.current && key_status.sealer == in_use.kind();
-        (
-            hex::encode(key_status.id),
-            DataKeyHealth {
-                open: key_status.open,
-                current,
-                error: key_status.error.clone(),
-            },
-        )
-    };
+        });
+    }
 
     Description {
         not_ready: key_loader.not_ready(),
-        sealers: status.sealers.iter().map(sealer).collect(),
+        sealers,
         keys_open: key_loader.keyring().len() as u64,
         keys_waiting: status.closed_keys() as u64,
         sealing: Some(Sealing {
@@ -63,9 +52,26 @@ pub fn describe_keys(key_loader: &KeyLoader) -> Description {
             master: in_use.master_id(),
             error: key_loader.sealer_error(),
             keyholder_error: key_loader.keyholder_trouble(),
-            data_keys: status.data_keys.iter().map(data_key).collect(),
+            data_keys: status
+                .data_keys
+                .iter()
+                .map(|data_key| {
+                    (
+                        hex::encode(data_key.id),
+                        data_key_health(data_key, in_use.kind()),
+                    )
+                })
+                .collect(),
         }),
         ..Description::default()
+    }
+}
+
+fn data_key_health(data_key: &DataKeyStatus, sealer_in_use: &str) -> DataKeyHealth {
+    DataKeyHealth {
+        open: data_key.open,
+        current: data_key.current && data_key.sealer == sealer_in_use,
+        error: data_key.error.clone(),
     }
 }
 

@@ -149,6 +149,25 @@ fn is_block(request: &Request) -> bool {
         .any(|block| block.name() == request.operation)
 }
 
+/// The outcome of a duty whose request got no signature.
+fn unsigned_outcome(request: &Request) -> DutyOutcome {
+    if request.ended(Outcome::Refused) {
+        DutyOutcome::Refused
+    } else {
+        DutyOutcome::Failed
+    }
+}
+
+/// Whether `request` falls within `due`, or at most `lead_ms` before it. True if `due` is unknown.
+fn is_in_time(request: &Request, due: Option<Period>, lead_ms: u64) -> bool {
+    due.is_none_or(|due| {
+        request.reaches_into(Period {
+            from_ms: due.from_ms.saturating_sub(lead_ms),
+            ..due
+        })
+    })
+}
+
 impl<'a> Evidence<'a> {
     fn new(question: &'a Question, archive: &'a ArchiveEvidence, members: &'a Members) -> Self {
         let nodes: Vec<_> = members
@@ -363,44 +382,29 @@ impl<'a> Evidence<'a> {
             .iter()
             .copied()
             .filter(|entry| !entry.request.ended(Outcome::Done));
-        let outcome_of = |entry: NodeRequest<'_>| {
-            if entry.request.ended(Outcome::Refused) {
-                DutyOutcome::Refused
-            } else {
-                DutyOutcome::Failed
-            }
-        };
 
         // Every validator attests, so that is the likely type.
         if duty == Duty::Attestation {
             let entry = unsigned.find(|entry| entry.request.is_unread())?;
             let summary = format!("{} Its type is not known.", request_sentence(entry));
-            return Some(duty.verdict_by_request(outcome_of(entry), entry, summary));
+            return Some(duty.verdict_by_request(unsigned_outcome(entry.request), entry, summary));
         }
 
         let due = self.question.due;
-        let is_in_time = |entry: &NodeRequest<'_>, lead_ms: u64| {
-            due.is_none_or(|due| {
-                entry.request.reaches_into(Period {
-                    from_ms: due.from_ms.saturating_sub(lead_ms),
-                    ..due
-                })
-            })
-        };
-        let is_reveal =
-            |entry: &NodeRequest<'_>| entry.request.operation == SigningType::RandaoReveal.name();
-        if let Some(entry) = unsigned
-            .clone()
-            .find(|entry| is_reveal(entry) && is_in_time(entry, RANDAO_LEAD_MS))
-        {
+        let randao_reveal = unsigned.clone().find(|entry| {
+            entry.request.operation == SigningType::RandaoReveal.name()
+                && is_in_time(entry.request, due, RANDAO_LEAD_MS)
+        });
+        if let Some(entry) = randao_reveal {
             let summary = format!(
                 "{} A client needs that signature before it can ask for a block.",
                 request_sentence(entry)
             );
-            return Some(duty.verdict_by_request(outcome_of(entry), entry, summary));
+            return Some(duty.verdict_by_request(unsigned_outcome(entry.request), entry, summary));
         }
 
-        let entry = unsigned.find(|entry| entry.request.is_unread() && is_in_time(entry, 0))?;
+        let entry = unsigned
+            .find(|entry| entry.request.is_unread() && is_in_time(entry.request, due, 0))?;
         let summary = format!(
             "{} That may have been for a block.",
             request_sentence(entry)
@@ -514,6 +518,15 @@ impl<'a> Evidence<'a> {
         }
     }
 
+    /// Whether the archive already lists `request`: a block, or a refusal by slashing protection.
+    fn is_archived(&self, request: &Request) -> bool {
+        !request.ended(Outcome::Failed)
+            && self.archive.records.iter().any(|record| {
+                Some(record.log_index) == request.log_index
+                    && record.violation.is_some() == request.ended(Outcome::Refused)
+            })
+    }
+
     fn events(&self) -> Vec<DutyEvent> {
         let mut events = self.archive.events.clone();
         events.extend(self.archive.records.iter().map(|record| DutyEvent {
@@ -521,20 +534,10 @@ impl<'a> Evidence<'a> {
             text: describe_record(record),
         }));
 
-        // Skip requests that the archive already lists: blocks, and refusals by slashing
-        // protection.
-        let is_archived = |request: &Request| {
-            let is_decision =
-                |record: &Record| record.violation.is_some() == request.ended(Outcome::Refused);
-            !request.ended(Outcome::Failed)
-                && self.archive.records.iter().any(|record| {
-                    Some(record.log_index) == request.log_index && is_decision(record)
-                })
-        };
         let requests = self
             .requests
             .iter()
-            .filter(|entry| !is_archived(entry.request));
+            .filter(|entry| !self.is_archived(entry.request));
         events.extend(requests.map(|entry| DutyEvent {
             time_ms: entry.request.time_ms,
             text: describe_request(*entry),

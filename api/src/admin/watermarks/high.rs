@@ -12,6 +12,7 @@ use crate::wire::{ClearHighWatermark, HighMark, HighWatermarkChanged, SetHighWat
 use axum::extract::Request;
 use consigner_raft::ProposeError;
 use consigner_rules::command::{HighWatermark, Rejection, proposal};
+use consigner_rules::{PublicKey, State};
 
 const HIGH: &str = "{\"epoch\": \"N\", \"slot\": \"N\", \"dry_run\": true or absent}";
 
@@ -49,20 +50,8 @@ async fn change(
     admin.key_access()?.every_key()?;
 
     let (before, conflicting_key) = admin.app.cluster.read(|state| {
-        let first_key_at_or_above = |limit: &HighWatermark| {
-            let reaches_limit = |marks: Marks| {
-                marks.slot >= Some(limit.slot)
-                    || marks.source.max(marks.target) >= Some(limit.epoch)
-            };
-            state
-                .validators()
-                .find(|(_, validator)| reaches_limit(Marks::of(&validator.history)))
-                .map(|(key, _)| *key)
-        };
-        (
-            state.cluster().high_watermark,
-            limit.as_ref().and_then(first_key_at_or_above),
-        )
+        let conflicting_key = limit.and_then(|limit| first_key_at_or_above(state, limit));
+        (state.cluster().high_watermark, conflicting_key)
     });
 
     // The state machine refuses this too; it is checked here so that a dry run reports it.
@@ -100,6 +89,17 @@ async fn change(
         before: before.map(high_mark),
         after: limit.map(high_mark),
     }))
+}
+
+/// The first validator whose low watermarks are at or above `limit`.
+fn first_key_at_or_above(state: &State, limit: HighWatermark) -> Option<PublicKey> {
+    for (key, validator) in state.validators() {
+        let marks = Marks::of(&validator.history);
+        if marks.slot >= Some(limit.slot) || marks.source.max(marks.target) >= Some(limit.epoch) {
+            return Some(*key);
+        }
+    }
+    None
 }
 
 pub(super) fn high_mark(limit: HighWatermark) -> HighMark {

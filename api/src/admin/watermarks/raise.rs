@@ -89,6 +89,15 @@ struct RaisePlan {
 }
 
 impl RaisePlan {
+    fn new(public_key: PublicKey, history: &History, to: Marks) -> Self {
+        let before = Marks::of(history);
+        Self {
+            public_key,
+            before,
+            after: before.raised(to),
+        }
+    }
+
     /// The history to merge. It holds only the watermarks that rise, because importing an unchanged
     /// watermark would prevent the last message from being signed again.
     fn import(&self) -> Option<HistoryImport> {
@@ -212,25 +221,19 @@ fn plans(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
             ));
         }
 
-        let plan = |public_key: PublicKey, history: &History| {
-            let before = Marks::of(history);
-            RaisePlan {
-                public_key,
-                before,
-                after: before.raised(raise.to),
-            }
-        };
-        let known = |key: &PublicKey| {
-            state
-                .validator(key)
-                .map_or_else(History::default, |known| known.history)
-        };
-
         Ok(match &raise.only {
-            Some(keys) => keys.iter().map(|key| plan(*key, &known(key))).collect(),
+            Some(keys) => keys
+                .iter()
+                .map(|key| {
+                    let history = state
+                        .validator(key)
+                        .map_or_else(History::default, |validator| validator.history);
+                    RaisePlan::new(*key, &history, raise.to)
+                })
+                .collect(),
             None => state
                 .validators()
-                .map(|(key, known)| plan(*key, &known.history))
+                .map(|(key, validator)| RaisePlan::new(*key, &validator.history, raise.to))
                 .collect(),
         })
     })
