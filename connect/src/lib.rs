@@ -145,19 +145,19 @@ impl Sidecar {
 
         let stop = CancellationToken::new();
         let mut listeners = JoinSet::new();
-        let mut serve = |listener: Bound, signing, key_manager| {
+        let mut spawn_listener = |listener: Bound, signing, key_manager| {
             let hosts = matches!(listener, Bound::Tcp(_)).then(|| hosts.clone());
             let service = service::new(dispatcher.clone(), signing, key_manager, hosts, deadline);
             listeners.spawn(listener.serve(service, stop.clone()));
         };
 
-        serve(
+        spawn_listener(
             signing_listener,
             true,
             key_manager.clone().filter(|_| is_shared),
         );
         if let Some(listener) = key_manager_listener {
-            serve(listener, false, key_manager.clone());
+            spawn_listener(listener, false, key_manager.clone());
         }
 
         let mut loops = JoinSet::new();
@@ -167,12 +167,16 @@ impl Sidecar {
             telemetry::describe();
             loops.spawn(prometheus::upkeep());
             let dispatcher = dispatcher.clone();
-            let probed = dispatcher.clone();
-            let probe = move || probed.nodes.check_any_up();
-            let service = prometheus::service(hosts, options.log_lines_dropped, probe, move || {
-                telemetry::record(&dispatcher.nodes);
-                String::new()
-            });
+            let health_dispatcher = dispatcher.clone();
+            let service = prometheus::service(
+                hosts,
+                options.log_lines_dropped,
+                move || health_dispatcher.nodes.check_any_up(),
+                move || {
+                    telemetry::record(&dispatcher.nodes);
+                    String::new()
+                },
+            );
             listeners.spawn(listener.serve(service, stop.clone()));
         }
 
