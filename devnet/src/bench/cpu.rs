@@ -196,15 +196,19 @@ impl CoreTime {
 /// that the thread spends descheduled is not counted.
 pub fn plain_signatures(slot: u64) -> Vec<f64> {
     let reference = ReferenceSigner::new();
-    let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
-    let time = |number| {
+    let mut times_us = Vec::new();
+    for number in 0..BASELINES_PER_SLOT {
         let mut root = Root([number; 32]);
         root.0[..8].copy_from_slice(&slot.to_le_bytes());
-        let started = now();
+        let started = thread_cpu_time();
         std::hint::black_box(reference.sign_plain(std::hint::black_box(&root)));
-        now().saturating_sub(started).as_secs_f64() * 1e6
-    };
-    (0..BASELINES_PER_SLOT).map(time).collect()
+        times_us.push(thread_cpu_time().saturating_sub(started).as_secs_f64() * 1e6);
+    }
+    times_us
+}
+
+fn thread_cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
 /// Time on a CPU, user and system, by thread id. Skips threads that exit meanwhile.

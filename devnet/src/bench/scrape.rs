@@ -63,27 +63,36 @@ pub fn samples(text: &str) -> BTreeMap<String, f64> {
 /// `None` if a node did not respond or lacks these counters.
 #[must_use]
 pub fn difference(before: &Scraped, after: &Scraped, leader: u64) -> Option<Counters> {
-    let increase = |node: u64, matches: &dyn Fn(&str) -> bool| -> Option<f64> {
-        let before = before.get(&node)?;
-        let after = after.get(&node)?;
-        let mut total = 0.0;
-        let mut found = false;
-        for (name, value) in after.iter().filter(|(name, _)| matches(name)) {
-            found = true;
-            total += value - before.get(name).copied().unwrap_or(0.0);
-        }
-        found.then_some(total)
-    };
-
-    let with_entries = |name: &str| name.starts_with(APPENDS) && !name.contains("heartbeat");
     let append_rpcs = after
         .keys()
-        .filter_map(|node| increase(*node, &with_entries))
+        .filter_map(|node| increase(before, after, *node, is_append_with_entries))
         .sum();
 
     Some(Counters {
-        leader_fsyncs: increase(leader, &|name| name == FSYNCS)?,
-        leader_entries: increase(leader, &|name| name == ENTRIES)?,
+        leader_fsyncs: increase(before, after, leader, |name| name == FSYNCS)?,
+        leader_entries: increase(before, after, leader, |name| name == ENTRIES)?,
         append_rpcs,
     })
+}
+
+/// The total increase of the counters of `node` whose names match, or `None` if it has none.
+fn increase(
+    before: &Scraped,
+    after: &Scraped,
+    node: u64,
+    matches: fn(&str) -> bool,
+) -> Option<f64> {
+    let before = before.get(&node)?;
+    let after = after.get(&node)?;
+    let mut total = 0.0;
+    let mut found = false;
+    for (name, value) in after.iter().filter(|(name, _)| matches(name)) {
+        found = true;
+        total += value - before.get(name).copied().unwrap_or(0.0);
+    }
+    found.then_some(total)
+}
+
+fn is_append_with_entries(name: &str) -> bool {
+    name.starts_with(APPENDS) && !name.contains("heartbeat")
 }

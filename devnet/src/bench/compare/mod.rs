@@ -262,26 +262,32 @@ async fn compare(
         batch: None,
         ..options.clone()
     };
-    let report = |side: &Side, kills| {
+    let report_of = |side: &Side, kills| {
         report::build_report(&single, validators, &side.measured, &plain_us, None, kills)
-    };
-    let column = |side: &Side| {
-        let column = Column::new(&side.name, &side.title, &report(side, None), &side.measured);
-        column.with_slot_cost(side.slot_cost.as_ref(), report::median(&plain_us))
     };
 
     let in_memory =
         is_in_memory(setup.scratch.path()) || (running.is_some() && is_in_memory(&options.dir));
+    let mut columns = Vec::new();
+    for side in &sides {
+        let column = Column::new(
+            &side.name,
+            &side.title,
+            &report_of(side, None),
+            &side.measured,
+        );
+        columns.push(column.with_slot_cost(side.slot_cost.as_ref(), report::median(&plain_us)));
+    }
     let comparison = Sides::new(
         setup.nodes,
-        sides.iter().map(column).collect(),
+        columns,
         paired_columns,
         postgres,
         in_memory,
         steal_percent,
     );
     Ok(Comparison {
-        report: report(&sides[0], kills),
+        report: report_of(&sides[0], kills),
         comparison,
     })
 }

@@ -90,17 +90,15 @@ impl Database {
     pub async fn play(&mut self, measured: &mut Measured) -> Result<()> {
         let target = HISTORY.end + i64::try_from(self.played / SLOTS_PER_ROUND)?;
         let root = [self.played.to_le_bytes()[0]; 32];
-        let vote = |position| {
-            Ok(Attestation {
+        let mut votes = Vec::new();
+        for position in share(self.validators, self.played, SLOTS_PER_ROUND) {
+            votes.push(Attestation {
                 validator: i32::try_from(position)?,
                 source: target - 1,
                 target,
                 root,
-            })
-        };
-        let votes = share(self.validators, self.played, SLOTS_PER_ROUND)
-            .map(vote)
-            .collect::<Result<Vec<_>>>()?;
+            });
+        }
         self.played += 1;
 
         let count = votes.len();
