@@ -254,14 +254,15 @@ async fn verify_database(
 }
 
 async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<ClusterReport> {
-    let verify = || {
-        verify_segments(
+    let mut report = if archive.dir.is_dir() {
+        Some(verify_segments(
             &archive.dir,
             &archive.cluster_id,
             &mut verify_progress("KiB", 1024),
-        )
+        )?)
+    } else {
+        None
     };
-    let mut report = archive.dir.is_dir().then(verify).transpose()?;
 
     let mut maxima = Maxima::default();
     let summary = read_rows(archive, |row| {
@@ -291,13 +292,10 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Clu
 
         // Reading the rows finds some of the faults that segment verification already reported;
         // drop those duplicates.
-        let names_damaged_file = |fault: &str| {
-            report
-                .damaged
-                .iter()
-                .any(|damaged| fault.contains(&damaged.name))
-        };
-        read_faults.retain(|fault| !result.faults.contains(fault) && !names_damaged_file(fault));
+        read_faults.retain(|fault| {
+            !result.faults.contains(fault)
+                && !report.damaged.iter().any(|file| fault.contains(&file.name))
+        });
 
         if report.floor > 0 {
             let floor = report.floor;

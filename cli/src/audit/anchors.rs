@@ -68,25 +68,23 @@ async fn fetch_anchors(client: &ClusterClient) -> Result<Vec<AuditAnchor>, CallE
     let response = client.get_json(path::AUDIT_ANCHORS, QUICK_TIMEOUT).await?;
     let list: Data<AnchorEntry> = response.json()?;
 
-    let parse = |entry: AnchorEntry| {
-        let public_key = bytes(&entry.public_key)?;
-        let hash = bytes(&entry.hash)?;
-        Some(AuditAnchor {
-            node: entry.node,
-            public_key,
-            sequence: entry.sequence,
-            hash,
-        })
-    };
-    let malformed = || CallError::Answer {
-        url: response.url.clone(),
-        reason: "malformed audit anchor".to_owned(),
-    };
-
     list.data
-        .into_iter()
-        .map(|entry| parse(entry).ok_or_else(malformed))
-        .collect()
+        .iter()
+        .map(parse_anchor)
+        .collect::<Option<Vec<AuditAnchor>>>()
+        .ok_or_else(|| CallError::Answer {
+            url: response.url.clone(),
+            reason: "malformed audit anchor".to_owned(),
+        })
+}
+
+fn parse_anchor(entry: &AnchorEntry) -> Option<AuditAnchor> {
+    Some(AuditAnchor {
+        node: entry.node,
+        public_key: bytes(&entry.public_key)?,
+        sequence: entry.sequence,
+        hash: bytes(&entry.hash)?,
+    })
 }
 
 fn bytes(hex: &str) -> Option<[u8; 32]> {

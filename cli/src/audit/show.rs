@@ -162,29 +162,34 @@ pub(super) fn format_line(text: &str) -> String {
         return escaped(text);
     };
 
-    let field = |name: &str| escaped(line[name].as_str().unwrap_or_default());
-    let value = |value: &Value| escaped_json(&value.to_string());
     let head = format!(
         "{} node {} seq {}",
-        field("time"),
-        value(&line["node"]),
-        value(&line["seq"])
+        text_field(&line, "time"),
+        json_field(&line, "node"),
+        json_field(&line, "seq")
     );
 
-    let kind = field("kind");
+    let kind = text_field(&line, "kind");
     if kind != "event" {
-        let rest = ["why", "reason", "count", "file", "upto", "bytes", "kept"];
-        let rest = rest
-            .iter()
-            .filter(|name| !line[**name].is_null() && line[**name] != "");
-        let rest: Vec<String> = rest
-            .map(|name| format!("{name}={}", value(&line[*name])))
-            .collect();
-        return format!("{head} [{kind}] {}", rest.join(" "));
+        let mut details = Vec::new();
+        for name in ["why", "reason", "count", "file", "upto", "bytes", "kept"] {
+            if !line[name].is_null() && line[name] != "" {
+                details.push(format!("{name}={}", json_field(&line, name)));
+            }
+        }
+        return format!("{head} [{kind}] {}", details.join(" "));
     }
 
-    let mut parts = vec![head, field("operation"), field("outcome").to_uppercase()];
-    let mut caller = format!("by {} ({})", field("identity"), field("proof"));
+    let mut parts = vec![
+        head,
+        text_field(&line, "operation"),
+        text_field(&line, "outcome").to_uppercase(),
+    ];
+    let mut caller = format!(
+        "by {} ({})",
+        text_field(&line, "identity"),
+        text_field(&line, "proof")
+    );
     if let Some(address) = line["address"].as_str() {
         caller.push_str(&format!(" from {}", escaped(address)));
     }
@@ -209,13 +214,23 @@ pub(super) fn format_line(text: &str) -> String {
             .map(|index| format!("log {index}")),
     );
 
-    let reason = field("reason");
+    let reason = text_field(&line, "reason");
     let reason = if reason.is_empty() {
         reason
     } else {
         format!(": {reason}")
     };
     format!("{}{reason}", parts.join(" "))
+}
+
+/// A string field, escaped for the terminal. Empty if the field is missing or not a string.
+fn text_field(line: &Value, name: &str) -> String {
+    escaped(line[name].as_str().unwrap_or_default())
+}
+
+/// A field of any type as JSON, escaped for the terminal.
+fn json_field(line: &Value, name: &str) -> String {
+    escaped_json(&line[name].to_string())
 }
 
 /// Normalises a public key to the form used in audit lines: `0x` and lowercase hex.

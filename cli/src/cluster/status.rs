@@ -363,24 +363,28 @@ fn timing_row(status: &NodeStatus) -> Vec<String> {
         timeouts_us,
         ..
     } = &status.description;
-    let ms = |micros: u64| format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100);
-    let by_node = |times: &BTreeMap<u64, u64>| {
-        let each: Vec<String> = times
-            .iter()
-            .map(|(node, time)| format!("{node}: {}", ms(*time)))
-            .collect();
-        (!each.is_empty()).then(|| each.join(", "))
-    };
 
     let id = Some(status.id.to_string());
     let cells = [
         id,
-        lease_us.map(ms),
-        disk_write_us.map(ms),
-        by_node(round_trips_us),
-        by_node(timeouts_us),
+        lease_us.map(format_millis),
+        disk_write_us.map(format_millis),
+        format_times_by_node(round_trips_us),
+        format_times_by_node(timeouts_us),
     ];
     cells.map(cell).into()
+}
+
+fn format_millis(micros: u64) -> String {
+    format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100)
+}
+
+fn format_times_by_node(times_us: &BTreeMap<u64, u64>) -> Option<String> {
+    let entries: Vec<String> = times_us
+        .iter()
+        .map(|(node, micros)| format!("{node}: {}", format_millis(*micros)))
+        .collect();
+    (!entries.is_empty()).then(|| entries.join(", "))
 }
 
 fn warnings(health: &ClusterHealth<'_>) -> Vec<String> {

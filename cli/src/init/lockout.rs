@@ -4,7 +4,7 @@
 use super::plan::Plan;
 use super::shared::{self, SETTINGS_FILE};
 use super::texts;
-use crate::exit::{CommandResult, usage};
+use crate::exit::{CommandError, CommandResult, usage};
 use crate::output;
 use consigner_api::ClientPolicy;
 use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT};
@@ -19,35 +19,29 @@ use std::path::Path;
 /// administrator. Such a list replaces the derived one instead of extending it.
 pub(super) fn check_shared_lists(plan: &Plan) -> CommandResult<()> {
     let settings = shared::settings(plan)?;
-    let list = |key: &str| settings.is_set(key).then(|| settings.texts(key));
-    let lacks = |key: &str, entry: &str| {
-        Err(usage(format!(
-            "{key} in {SETTINGS_FILE} replaces the list that `consigner init` derives, and lacks {entry}. Add that, or \
-             take the setting out"
-        )))
-    };
+    let shared_list = |key: &str| settings.is_set(key).then(|| settings.texts(key));
 
-    if let Some(clients) = list("api.clients").map(ClientPolicy::from_setting)
+    if let Some(clients) = shared_list("api.clients").map(ClientPolicy::from_setting)
         && let Some(name) = plan
             .active_clients()
             .find(|name| !clients.allows(Some(name)))
     {
-        return lacks("api.clients", &format!("the client {name}"));
+        return Err(missing_entry("api.clients", &format!("the client {name}")));
     }
 
-    if let Some(admins) = list("api.admins").map(ClientPolicy::from_setting)
+    if let Some(admins) = shared_list("api.admins").map(ClientPolicy::from_setting)
         && !shared::admits_by_policy(plan)
         && !plan
             .active_operators()
             .any(|name| admins.allows(Some(name)))
     {
-        return lacks(
+        return Err(missing_entry(
             "api.admins",
             &format!("the administrator {}", plan.first_admin()),
-        );
+        ));
     }
 
-    if let Some(entries) = list("api.host-allowlist") {
+    if let Some(entries) = shared_list("api.host-allowlist") {
         let allowlist = HostAllowlist::parse(&entries).map_err(usage)?;
         let mut hosts = plan
             .nodes
@@ -55,10 +49,21 @@ pub(super) fn check_shared_lists(plan: &Plan) -> CommandResult<()> {
             .map(|node| &node.host)
             .chain([&plan.balancer]);
         if let Some(host) = hosts.find(|host| !allowlist.allows(&host.authority())) {
-            return lacks("api.host-allowlist", &format!("the host {}", host.name));
+            return Err(missing_entry(
+                "api.host-allowlist",
+                &format!("the host {}", host.name),
+            ));
         }
     }
     Ok(())
+}
+
+/// The error for a shared list `key` that lacks a required `entry`.
+fn missing_entry(key: &str, entry: &str) -> CommandError {
+    usage(format!(
+        "{key} in {SETTINGS_FILE} replaces the list that `consigner init` derives, and lacks \
+         {entry}. Add that, or take the setting out"
+    ))
 }
 
 /// Checks that the cluster has a policy. Without one, nodes that delegate client access to the

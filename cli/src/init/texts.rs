@@ -32,29 +32,11 @@ pub(super) fn config_file(node: &Node) -> String {
 pub(super) fn config(plan: &Plan, node: &Node) -> String {
     let Node { id, host, .. } = node;
     let name = node.name();
-    let listen = |port_offset: u16| {
-        SocketAddr::new(
-            listen_address(plan, node),
-            host.port().saturating_add(port_offset),
-        )
-    };
-    let optional = |key: &str, value: Option<String>| {
-        value
-            .map(|value| format!("\n{key}: {value}"))
-            .unwrap_or_default()
-    };
 
     let data_dir = if node.runs_in_folder {
         "data  # nodes on one machine; under systemd it must be /var/lib/consigner"
     } else {
         "/var/lib/consigner  # on a local disk; never copy or restore it"
-    };
-    let crl = |file: &str| {
-        if plan.has_revocation_lists {
-            format!(", crl: [tls/{file}]")
-        } else {
-            String::new()
-        }
     };
 
     let (clients, admins) = if plan.has_policy {
@@ -105,22 +87,46 @@ keys:
         cluster_id = quoted(&plan.cluster_id),
         join = if node.joins { ", join-token-file: join-token" } else { "" },
         network = plan.network,
-        root = optional("genesis-validators-root", plan.genesis_validators_root.as_ref().map(quoted)),
-        genesis = optional("genesis-time", plan.genesis_time.map(|time| time.to_string())),
-        api_listen = quoted(listen(0)),
+        root = optional_line("genesis-validators-root", plan.genesis_validators_root.as_ref().map(quoted)),
+        genesis = optional_line("genesis-time", plan.genesis_time.map(|time| time.to_string())),
+        api_listen = quoted(listen_socket(plan, node, 0)),
         url = quoted(host.url()),
         hosts = list(&plan.api_hosts(node)),
         allow = list(&plan.allow),
-        balancers = optional("  balancers", plan.proxy_from.map(|address| list(&[address]))),
+        balancers = optional_line("  balancers", plan.proxy_from.map(|address| list(&[address]))),
         admins = list(&admins),
-        peer_listen = quoted(listen(1)),
+        peer_listen = quoted(listen_socket(plan, node, 1)),
         peer_addr = quoted(host.peer_addr()),
-        metrics = metrics(plan, node, listen(2)),
-        callers = "client-ca: tls/clients-ca.pem, admin-ca: tls/admins-ca.pem".to_owned() + &crl(API_CRL),
-        peer_crl = crl(PEER_CRL),
+        metrics = metrics(plan, node, listen_socket(plan, node, 2)),
+        callers = "client-ca: tls/clients-ca.pem, admin-ca: tls/admins-ca.pem".to_owned() + &crl_entry(plan, API_CRL),
+        peer_crl = crl_entry(plan, PEER_CRL),
         sealer = sealer(plan),
         keyholder =
-            optional("  keyholder", plan.has_keyholder.then(|| "{address: child}  # a sandboxed process".to_owned())),
+            optional_line("  keyholder", plan.has_keyholder.then(|| "{address: child}  # a sandboxed process".to_owned())),
+    )
+}
+
+/// A YAML line `key: value` preceded by a newline, or nothing if there is no value.
+fn optional_line(key: &str, value: Option<String>) -> String {
+    value
+        .map(|value| format!("\n{key}: {value}"))
+        .unwrap_or_default()
+}
+
+/// The `crl` entry of a `tls` mapping, or nothing if the cluster has no revocation lists.
+fn crl_entry(plan: &Plan, file: &str) -> String {
+    if plan.has_revocation_lists {
+        format!(", crl: [tls/{file}]")
+    } else {
+        String::new()
+    }
+}
+
+/// The socket address of the listener whose port is `port_offset` above the node's API port.
+fn listen_socket(plan: &Plan, node: &Node, port_offset: u16) -> SocketAddr {
+    SocketAddr::new(
+        listen_address(plan, node),
+        node.host.port().saturating_add(port_offset),
     )
 }
 

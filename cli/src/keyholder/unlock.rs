@@ -85,22 +85,30 @@ pub(super) async fn main(args: UnlockArgs) -> CommandResult {
     })
     .await;
 
-    let line = |Visit { node, url, outcome }| NodeReport {
-        node,
-        url,
-        ..Result::unwrap_or_else(outcome, error)
-    };
-    let lines: Vec<NodeReport> = visits.into_iter().map(line).collect();
-    if !args.access.printed_json(&json!({ "data": lines })) {
-        lines.iter().for_each(NodeReport::print);
+    let reports: Vec<NodeReport> = visits
+        .into_iter()
+        .map(|Visit { node, url, outcome }| NodeReport {
+            node,
+            url,
+            ..outcome.unwrap_or_else(error)
+        })
+        .collect();
+    if !args.access.printed_json(&json!({ "data": reports })) {
+        reports.iter().for_each(NodeReport::print);
     }
 
-    let count = |status| lines.iter().filter(|line| line.status == status).count();
-    match count(Status::Unlocked) + count(Status::Error) {
+    let count = |status| {
+        reports
+            .iter()
+            .filter(|report| report.status == status)
+            .count()
+    };
+    let errors = count(Status::Error);
+    match count(Status::Unlocked) + errors {
         0 => Err(failed(
             "no node has a keyholder; set keys.keyholder.address",
         )),
-        total => Ok(Exit::from_failures(count(Status::Error), total)),
+        total => Ok(Exit::from_failures(errors, total)),
     }
 }
 

@@ -56,7 +56,7 @@ async fn records(
 ) -> Result<Records> {
     use consigner_base::error::Error;
     use consigner_raft::restore::{RecordsKind, Removal};
-    use consigner_storage::archive::{ArchiveError, ArchivedCluster, check_network};
+    use consigner_storage::archive::{ArchiveError, check_network};
     let name = database.address();
     let with_hint = |source: ArchiveError| {
         let hint = "if you have another source, you can restore without --archive; the floor then \
@@ -85,11 +85,11 @@ async fn records(
         bail!("{}", same_cluster(new));
     }
 
-    let is_old = |archived: &&ArchivedCluster| match old {
+    let old_cluster = clusters.iter().rfind(|archived| match old {
         Some(old) => archived.cluster_id == old.cluster_id,
         None => archived.cluster_id != new.cluster_id,
-    };
-    let Some(archived) = clusters.iter().rfind(is_old) else {
+    });
+    let Some(archived) = old_cluster else {
         let wanted = old.map_or_else(
             || "any cluster".to_owned(),
             |old| format!("cluster {}", old.cluster_id),

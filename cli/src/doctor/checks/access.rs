@@ -81,43 +81,46 @@ pub fn key_manager(config: &Config) -> CheckResult {
     let no_token = keymanager.token_file.is_none() && config.oauth.is_none();
     let needs_no_credential = no_token && listener.tls.client_auth == ClientAuth::Optional;
 
-    let warn = |applies: bool, reason, fix| applies.then(|| CheckResult::warn(reason, fix));
-    let fail = |applies: bool, reason, fix| applies.then(|| CheckResult::fail(reason, fix));
-    let results = [
-        warn(
-            keymanager.listener.is_none(),
+    let mut results = Vec::new();
+    if keymanager.listener.is_none() {
+        results.push(CheckResult::warn(
             "on, on the API port",
             "keymanager.listen: a separate listener, or off",
-        ),
-        warn(
-            is_open_to_all,
+        ));
+    }
+    if is_open_to_all {
+        results.push(CheckResult::warn(
             "from any address",
             "keymanager.ip-allowlist, or api.ip-allowlist on the API port",
-        ),
-        warn(
-            no_token,
+        ));
+    }
+    if no_token {
+        results.push(CheckResult::warn(
             "without a token beside the certificate",
             "keymanager.token-file: 32 random bytes",
-        ),
-        warn(
-            keymanager.rate.is_none(),
+        ));
+    }
+    if keymanager.rate.is_none() {
+        results.push(CheckResult::warn(
             "without a rate limit",
             "keymanager.rate.per-second",
-        ),
-        fail(
-            needs_no_credential,
+        ));
+    }
+    if needs_no_credential {
+        results.push(CheckResult::fail(
             "neither a certificate nor a token is required",
             "keymanager.tls.client-certificate",
-        ),
-        fail(
-            config.audit.is_none(),
+        ));
+    }
+    if config.audit.is_none() {
+        results.push(CheckResult::fail(
             "its calls are not recorded",
             "audit.enabled: true",
-        ),
-    ];
+        ));
+    }
 
     CheckResult::worst(
-        results.into_iter().flatten(),
+        results,
         "enabled on a separate, restricted listener that requires a certificate and a token",
     )
 }

@@ -353,31 +353,42 @@ fn missing_lists(Listener { section, tls, .. }: &Listener) -> Vec<CheckResult> {
 /// The callers' intermediate CAs are not in any bundle. If `is_issued_like_callers` is set, the
 /// intermediates of the listener's own chain are used as the best guess.
 fn check_crls(section: &str, loaded: &[Expiry], is_issued_like_callers: bool) -> Vec<CheckResult> {
-    let subjects = |kind| {
-        loaded
-            .iter()
-            .filter(move |item| item.what == kind)
-            .map(|item| &item.subject)
-    };
-    let has_no_list = |ca: &&String| !subjects(ExpiryKind::Crl).any(|issuer| issuer == *ca);
-    let reason = |ca| {
-        format!("{section}: {ca} has no revocation list, so every certificate below it is refused")
-    };
     let fix = format!("{section}.tls.crl: add the list of that CA");
+    let mut results = Vec::new();
 
-    let trusted = subjects(ExpiryKind::Ca)
-        .filter(has_no_list)
-        .map(|ca| CheckResult::fail(reason(ca), &fix));
-    let intermediates = subjects(ExpiryKind::Certificate)
-        .skip(1)
-        .filter(|_| is_issued_like_callers);
-    trusted
-        .chain(
-            intermediates
-                .filter(has_no_list)
-                .map(|ca| CheckResult::warn(reason(ca), &fix)),
-        )
-        .collect()
+    for ca in subjects(loaded, ExpiryKind::Ca) {
+        if let Some(reason) = missing_crl_reason(section, loaded, ca) {
+            results.push(CheckResult::fail(reason, &fix));
+        }
+    }
+
+    if is_issued_like_callers {
+        // The first certificate is the leaf; the others are intermediate CAs.
+        for ca in subjects(loaded, ExpiryKind::Certificate).skip(1) {
+            if let Some(reason) = missing_crl_reason(section, loaded, ca) {
+                results.push(CheckResult::warn(reason, &fix));
+            }
+        }
+    }
+
+    results
+}
+
+/// Describes the problem if no revocation list issued by `ca` is loaded.
+fn missing_crl_reason(section: &str, loaded: &[Expiry], ca: &str) -> Option<String> {
+    if subjects(loaded, ExpiryKind::Crl).any(|issuer| issuer == ca) {
+        return None;
+    }
+    Some(format!(
+        "{section}: {ca} has no revocation list, so every certificate below it is refused"
+    ))
+}
+
+fn subjects(loaded: &[Expiry], kind: ExpiryKind) -> impl Iterator<Item = &str> {
+    loaded
+        .iter()
+        .filter(move |item| item.what == kind)
+        .map(|item| item.subject.as_str())
 }
 
 #[cfg(test)]

@@ -15,41 +15,17 @@ use std::path::Path;
 /// Long-lived credentials in files, in URLs and in key configuration documents.
 pub fn logins(node: &NodeSetup) -> CheckResult {
     let KeysConfig { sealer, source, .. } = &node.config.keys;
-    let setting = |key: &str| node.settings.text(key).unwrap_or_default();
-
-    let vault = |section: &str, auth: &VaultAuth| {
-        if let VaultAuth::Token { file: Some(_) } = auth {
-            let fix = format!(
-                "{section}.auth: approle, kubernetes or cert, whose logins expire and renew themselves"
-            );
-            return CheckResult::warn(format!("{section} has a token in a file"), fix);
-        }
-        CheckResult::pass(format!(
-            "{section} logs in by {}",
-            setting(&format!("{section}.auth"))
-        ))
-    };
-
-    let azure = |secret: Option<&ClientSecret>| {
-        if let Some(ClientSecret::File(_)) = secret {
-            let fix = "a managed or workload identity as auth-mode needs no secret on the disk";
-            return CheckResult::warn("keys.source.azure-vault has a client secret in a file", fix);
-        }
-        CheckResult::pass(format!(
-            "keys.source.azure-vault logs in by {}",
-            setting("keys.source.azure-vault.auth-mode")
-        ))
-    };
+    let settings = &node.settings;
 
     let services = [
         sealer
             .vault_transit
             .as_ref()
-            .map(|transit| vault("keys.sealer.vault-transit", &transit.vault.auth)),
+            .map(|transit| vault(settings, "keys.sealer.vault-transit", &transit.vault.auth)),
         source
             .vault_kv
             .as_ref()
-            .map(|kv| vault("keys.source.vault-kv", &kv.vault.auth)),
+            .map(|kv| vault(settings, "keys.source.vault-kv", &kv.vault.auth)),
         sealer
             .aws_kms
             .as_ref()
@@ -61,7 +37,7 @@ pub fn logins(node: &NodeSetup) -> CheckResult {
         source
             .azure_vault
             .as_ref()
-            .map(|source| azure(source.vault.client_secret.as_ref())),
+            .map(|source| azure(settings, source.vault.client_secret.as_ref())),
         source
             .gcp_secrets
             .as_ref()
@@ -72,7 +48,7 @@ pub fn logins(node: &NodeSetup) -> CheckResult {
     let mut results: Vec<CheckResult> = services.into_iter().flatten().collect();
     for key in KEYS.iter() {
         results.extend(
-            node.settings
+            settings
                 .texts(key.path)
                 .iter()
                 .filter_map(|text| password_in_url(key.path, text)),
@@ -84,6 +60,32 @@ pub fn logins(node: &NodeSetup) -> CheckResult {
     } else {
         CheckResult::all(results)
     }
+}
+
+fn vault(settings: &Settings, section: &str, auth: &VaultAuth) -> CheckResult {
+    if let VaultAuth::Token { file: Some(_) } = auth {
+        let fix = format!(
+            "{section}.auth: approle, kubernetes or cert, whose logins expire and renew themselves"
+        );
+        return CheckResult::warn(format!("{section} has a token in a file"), fix);
+    }
+
+    let method = settings
+        .text(&format!("{section}.auth"))
+        .unwrap_or_default();
+    CheckResult::pass(format!("{section} logs in by {method}"))
+}
+
+fn azure(settings: &Settings, secret: Option<&ClientSecret>) -> CheckResult {
+    if let Some(ClientSecret::File(_)) = secret {
+        let fix = "a managed or workload identity as auth-mode needs no secret on the disk";
+        return CheckResult::warn("keys.source.azure-vault has a client secret in a file", fix);
+    }
+
+    let method = settings
+        .text("keys.source.azure-vault.auth-mode")
+        .unwrap_or_default();
+    CheckResult::pass(format!("keys.source.azure-vault logs in by {method}"))
 }
 
 fn aws(section: &str, profile: Option<&str>) -> CheckResult {

@@ -25,32 +25,31 @@ pub struct Process {
 
 /// Parses the contents of `/proc/PID/limits` and `/proc/PID/status`.
 pub fn parse(limits: &str, status: &str) -> Process {
-    let limit = |name: &str| {
-        let line = limits.lines().find_map(|line| line.strip_prefix(name))?;
-        match line.split_whitespace().next()? {
-            "unlimited" => Some(u64::MAX),
-            number => number.parse().ok(),
-        }
-    };
-
-    let field = |name: &str| {
-        let mut lines = status
-            .lines()
-            .filter_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        lines
-            .next()
-            .map(|rest| rest.split_whitespace().collect::<Vec<_>>())
-    };
-    let kib = |name: &str| field(name)?.first()?.parse().ok();
-
     Process {
-        core_max: limit("Max core file size"),
-        memlock_max: limit("Max locked memory"),
-        locked_kib: kib("VmLck"),
+        core_max: soft_limit(limits, "Max core file size"),
+        memlock_max: soft_limit(limits, "Max locked memory"),
+        locked_kib: status_field(status, "VmLck").and_then(|words| words.first()?.parse().ok()),
         // The line lists the real, effective, saved and file system UIDs; take the effective one.
-        uid: field("Uid").and_then(|ids| ids.get(1)?.parse().ok()),
+        uid: status_field(status, "Uid").and_then(|ids| ids.get(1)?.parse().ok()),
         undumpable: None,
     }
+}
+
+/// The soft limit called `name` in `/proc/PID/limits`; `u64::MAX` if it is unlimited.
+fn soft_limit(limits: &str, name: &str) -> Option<u64> {
+    let line = limits.lines().find_map(|line| line.strip_prefix(name))?;
+    match line.split_whitespace().next()? {
+        "unlimited" => Some(u64::MAX),
+        number => number.parse().ok(),
+    }
+}
+
+/// The words after `name:` in `/proc/PID/status`.
+fn status_field<'a>(status: &'a str, name: &str) -> Option<Vec<&'a str>> {
+    let value = status
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+    Some(value.split_whitespace().collect())
 }
 
 /// Core dumps: the limit, the flag of the process, and where the kernel sends dumps.

@@ -87,17 +87,15 @@ impl Passphrase {
         }
 
         let saved = saved.filter(|saved| chosen.is_none() && *saved != text);
-        let owned = |text: &str| Zeroizing::new(text.to_owned());
-        let marked = || Zeroizing::new(["\u{feff}", text].concat());
         Ok(Self {
             path: path.to_owned(),
             text: if chosen == Some(ReadAs::Marked) {
-                marked()
+                with_byte_order_mark(text)
             } else {
-                owned(text)
+                Zeroizing::new(text.to_owned())
             },
-            saved: saved.map(owned),
-            marked: chosen.is_none().then(marked),
+            saved: saved.map(|saved| Zeroizing::new(saved.to_owned())),
+            marked: chosen.is_none().then(|| with_byte_order_mark(text)),
         })
     }
 
@@ -179,6 +177,10 @@ impl Passphrase {
             self.path.display()
         )
     }
+}
+
+fn with_byte_order_mark(text: &str) -> Zeroizing<String> {
+    Zeroizing::new(["\u{feff}", text].concat())
 }
 
 impl EarlierKeys<'_> {

@@ -199,18 +199,21 @@ fn unread_files(args: &ImportArgs, leftovers: &[Leftover]) -> Vec<String> {
         .flat_map(|path| path.canonicalize())
         .collect();
 
-    let is_given = |path: &Path| {
+    let is_in_histories = |path: &Path| {
         path.canonicalize()
             .is_ok_and(|path| histories.iter().any(|given| path.starts_with(given)))
     };
 
-    let describe = |mut leftover: Leftover| {
-        leftover
-            .paths
-            .retain(|path| leftover.kind != LeftoverKind::History || !is_given(path));
-        (!leftover.paths.is_empty()).then(|| leftover.to_string())
-    };
-    leftovers.iter().cloned().filter_map(describe).collect()
+    let mut descriptions = Vec::new();
+    for mut leftover in leftovers.iter().cloned() {
+        if leftover.kind == LeftoverKind::History {
+            leftover.paths.retain(|path| !is_in_histories(path));
+        }
+        if !leftover.paths.is_empty() {
+            descriptions.push(leftover.to_string());
+        }
+    }
+    descriptions
 }
 
 /// Merges the histories of keys that were not sent, so that a later import without the file is

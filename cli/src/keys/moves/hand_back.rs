@@ -148,21 +148,14 @@ async fn move_batch(
         .copied()
         .collect();
 
-    let not_moved = |reason| {
-        (
-            LEFT,
-            format!("not moved, because it could not be handed over: {reason}"),
-        )
-    };
-
     // Keys that left the cluster earlier are already recorded in the database.
     if !held.is_empty() {
         let signed = fetch_cluster_history(client, &held, None)
             .await
-            .map_err(|error| not_moved(error.to_string()))?;
+            .map_err(|error| not_moved(&error.to_string()))?;
         moves::leave(database, cluster, &held, &signed)
             .await
-            .map_err(|error| not_moved(one_line(&error)))?;
+            .map_err(|error| not_moved(&one_line(&error)))?;
     }
 
     output::complain(&format!(
@@ -170,12 +163,6 @@ async fn move_batch(
         keys.len()
     ));
 
-    let outcome_unknown = |reason| {
-        (
-            ERROR,
-            format!("this validator may have no signer; repeat the command: {reason}"),
-        )
-    };
     let deleted = retry(RETRY_TIMEOUT, CallError::may_pass, || {
         keys::delete(client, keys)
     })
@@ -184,9 +171,9 @@ async fn move_batch(
     let Deletion {
         data,
         slashing_protection,
-    } = deleted.map_err(|error| outcome_unknown(one_line(&error)))?;
+    } = deleted.map_err(|error| outcome_unknown(&one_line(&error)))?;
     let signed = Interchange::parse(slashing_protection)
-        .map_err(|error| outcome_unknown(one_line(&error)))?;
+        .map_err(|error| outcome_unknown(&one_line(&error)))?;
     let (failed, removed): (Vec<_>, Vec<_>) = keys
         .iter()
         .zip(data)
@@ -197,23 +184,40 @@ async fn move_batch(
         "{} validators: switching them on in Web3Signer's database",
         removed.len()
     ));
-    let switch_on = || moves::switch_on(database, &removed, &signed);
-    let gaps = retry(RETRY_TIMEOUT, Web3SignerError::may_pass, switch_on).await;
-    let gaps = gaps.map_err(|error| outcome_unknown(one_line(&error)))?;
-    let gap = |key: &PublicKey| {
-        gaps.get(key)
-            .filter(|_| !signers.can_sign_on_both_sides(key))
-            .copied()
-    };
+    let gaps = retry(RETRY_TIMEOUT, Web3SignerError::may_pass, || {
+        moves::switch_on(database, &removed, &signed)
+    })
+    .await
+    .map_err(|error| outcome_unknown(&one_line(&error)))?;
 
-    let mut lines: Vec<MoveOutcome> = removed
-        .iter()
-        .map(|key| MoveOutcome::moved(*key, gap(key), None))
-        .collect();
+    let mut lines = Vec::new();
+    for key in &removed {
+        let without_signer = gaps
+            .get(key)
+            .filter(|_| !signers.can_sign_on_both_sides(key))
+            .copied();
+        lines.push(MoveOutcome::moved(*key, without_signer, None));
+    }
     lines.extend(
         failed
             .into_iter()
             .map(|(key, result)| MoveOutcome::new(*key, ERROR, result.message)),
     );
     Ok(lines)
+}
+
+/// The status and message for a batch that failed before the cluster stopped signing.
+fn not_moved(reason: &str) -> (&'static str, String) {
+    (
+        LEFT,
+        format!("not moved, because it could not be handed over: {reason}"),
+    )
+}
+
+/// The status and message for a batch that failed after the cluster may have stopped signing.
+fn outcome_unknown(reason: &str) -> (&'static str, String) {
+    (
+        ERROR,
+        format!("this validator may have no signer; repeat the command: {reason}"),
+    )
 }

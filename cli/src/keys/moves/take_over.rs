@@ -257,24 +257,14 @@ async fn open(
     pool: DecryptPool,
     signers: &Arc<Signers>,
 ) -> (Vec<OpenedKey>, Vec<MoveOutcome>) {
-    let failed = |pubkey, origin: &str, reason: &str| {
-        let message = Some(format!("{origin}: {reason}"));
-        MoveOutcome {
-            pubkey,
-            status: LEFT,
-            message,
-            seconds_without_signer: None,
-        }
-    };
-
     let mut lines: Vec<MoveOutcome> = gathered
         .failures()
-        .map(|(source, error)| failed(None, source, &one_line(error)))
+        .map(|(source, error)| load_failure(None, source, &one_line(error)))
         .collect();
     let mut ready: Vec<OpenedKey> = Vec::new();
 
-    let known = Arc::clone(signers);
-    let stays = move |key: &PublicKey| known.to_cluster(key) != MoveDecision::Moves;
+    let shared_signers = Arc::clone(signers);
+    let stays = move |key: &PublicKey| shared_signers.to_cluster(key) != MoveDecision::Moves;
     let mut loading = Loading::new(gathered.candidates, pool, Some(fetcher()), stays);
     let mut progress = Progress::new("opened", "keys", 0);
 
@@ -291,7 +281,7 @@ async fn open(
                 }
             }
             Err(line) if line.status == ERROR => {
-                lines.push(failed(
+                lines.push(load_failure(
                     line.pubkey,
                     &line.origin,
                     line.message.as_deref().unwrap_or_default(),
@@ -299,13 +289,23 @@ async fn open(
             }
             // Not decrypted, because it does not move or is a second copy of a key that does.
             Err(line) => {
-                let stays = line
+                let outcome = line
                     .pubkey
                     .and_then(|key| MoveOutcome::from_decision(key, signers.to_cluster(&key)));
-                lines.extend(stays);
+                lines.extend(outcome);
             }
         }
     }
 
     (ready, lines)
+}
+
+/// The outcome for a key or key source that could not be read or decrypted.
+fn load_failure(pubkey: Option<PublicKey>, origin: &str, reason: &str) -> MoveOutcome {
+    MoveOutcome {
+        pubkey,
+        status: LEFT,
+        message: Some(format!("{origin}: {reason}")),
+        seconds_without_signer: None,
+    }
 }
