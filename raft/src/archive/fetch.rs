@@ -301,19 +301,15 @@ fn check(reply: &Rows, request: AskRows) -> Result<(u64, Vec<Recorded>), &'stati
 
 /// The first log index up to `upto` at which the rows differ, or only one side has a row.
 fn first_difference(left: &[Row], right: &[Row], upto: u64) -> Option<u64> {
-    let upto = |rows: &[Row]| rows.partition_point(|row| row.index <= upto);
-    let left = &left[..upto(left)];
-    let right = &right[..upto(right)];
+    let left = &left[..left.partition_point(|row| row.index <= upto)];
+    let right = &right[..right.partition_point(|row| row.index <= upto)];
 
-    let mismatch = left.iter().zip(right).find(|(a, b)| a != b);
-    let first_extra_row = || {
-        left.get(right.len())
-            .or_else(|| right.get(left.len()))
-            .map(|row| row.index)
-    };
-    mismatch
-        .map(|(a, b)| a.index.min(b.index))
-        .or_else(first_extra_row)
+    if let Some((a, b)) = left.iter().zip(right).find(|(a, b)| a != b) {
+        return Some(a.index.min(b.index));
+    }
+
+    let first_extra_row = left.get(right.len()).or_else(|| right.get(left.len()));
+    first_extra_row.map(|row| row.index)
 }
 
 #[cfg(test)]

@@ -593,29 +593,24 @@ impl Driver {
         }]
     }
 
+    /// Whether `response` comes from a voter, grants the pre-vote, and is recent enough to count.
+    fn is_recent_agreement(&self, node: u64, response: &Answered, now: Now) -> bool {
+        // The pace describes the nearest quorum, which may have included the lost leader, so also
+        // allow for this peer's own response time.
+        let round_trip = response.received.saturating_sub(response.asked);
+        let pace = self.view.pace.max(round_trip.min(ROUND_TRIP_MAX) / 2);
+
+        response.answer.agrees
+            && self.view.voters.iter().any(|set| set.contains(&node))
+            && now.saturating_sub(response.asked) <= PRE_VOTE_AGE_MAX + pace * 2
+    }
+
     /// Whether, and from when, a quorum would vote for this node under openraft's rules.
     fn candidacy(&self, now: Now) -> Option<Candidacy> {
-        let is_voter = |node: &u64| self.view.voters.iter().any(|set| set.contains(node));
-
-        let is_recent_agreement = |node: &u64, response: &Answered| {
-            // The pace describes the nearest quorum, which may have included the lost leader, so
-            // also allow for this peer's own response time.
-            let pace = self.view.pace.max(
-                response
-                    .received
-                    .saturating_sub(response.asked)
-                    .min(ROUND_TRIP_MAX)
-                    / 2,
-            );
-            response.answer.agrees
-                && is_voter(node)
-                && now.saturating_sub(response.asked) <= PRE_VOTE_AGE_MAX + pace * 2
-        };
-
         let agreeing: Vec<_> = self
             .answers
             .iter()
-            .filter(|(node, response)| is_recent_agreement(node, response))
+            .filter(|(node, response)| self.is_recent_agreement(**node, response, now))
             .collect();
 
         let own_rank = (self.view.last, self.view.term, self.settings.me);

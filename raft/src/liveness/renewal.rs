@@ -87,21 +87,30 @@ pub async fn keep_lease(keeper: LeaseKeeper) {
     }
 }
 
+/// Renews the lease under `leader` from `since`, provided that this node has applied the log up to
+/// `index` by `deadline`.
+async fn renew_once_applied(
+    keeper: &LeaseKeeper,
+    leader: u64,
+    index: Option<u64>,
+    since: clock::Instant,
+    deadline: Instant,
+) {
+    if keeper
+        .consensus
+        .await_applied(index, deadline)
+        .await
+        .is_ok()
+    {
+        keeper.liveness.lease.renew(leader, since);
+        keeper.rejoin.completeness.complete(since);
+    }
+}
+
 async fn renew_lease(keeper: &LeaseKeeper) {
     let lease = keeper.liveness.lease.length();
     let deadline = Instant::now() + lease;
     let sent_at = clock::Instant::now();
-    let renew = async |leader, index, since| {
-        if keeper
-            .consensus
-            .await_applied(index, deadline)
-            .await
-            .is_ok()
-        {
-            keeper.liveness.lease.renew(leader, since);
-            keeper.rejoin.completeness.complete(since);
-        }
-    };
 
     match keeper.liveness.leadership_in_raft(&keeper.consensus) {
         // A renewal sends appends, which would keep the voters from electing another leader.
@@ -117,7 +126,8 @@ async fn renew_lease(keeper: &LeaseKeeper) {
                     tokio::time::timeout_at(deadline, keeper.barriers.confirm_commit_index()).await;
                 if let Ok(Ok(index)) = confirmed {
                     keeper.liveness.elections.quorum_acked(sent_at);
-                    renew(keeper.consensus.node_id, index, sent_at).await;
+                    renew_once_applied(keeper, keeper.consensus.node_id, index, sent_at, deadline)
+                        .await;
                 }
                 if is_renewed() {
                     renewed_by_appends.notify_one();
@@ -139,7 +149,8 @@ async fn renew_lease(keeper: &LeaseKeeper) {
                     && let Ok(Some(index)) =
                         tokio::time::timeout_at(deadline, keeper.barriers.confirm_by_votes()).await
                 {
-                    renew(keeper.consensus.node_id, index, sent_at).await;
+                    renew_once_applied(keeper, keeper.consensus.node_id, index, sent_at, deadline)
+                        .await;
                 }
             };
 
@@ -167,7 +178,7 @@ async fn renew_lease(keeper: &LeaseKeeper) {
                     .liveness
                     .leader_lacks_keys
                     .store(pong.lacks_keys, Ordering::Relaxed);
-                renew(id, pong.commit_index, since).await;
+                renew_once_applied(keeper, id, pong.commit_index, since, deadline).await;
             }
         }
         Leadership::Unknown => {}

@@ -117,10 +117,6 @@ impl Initialiser {
         }
 
         let expected = &self.local.member;
-        let without_disk = |member: &Member| Member {
-            incarnation: String::new(),
-            ..member.clone()
-        };
         if members
             .get(&me)
             .is_none_or(|member| without_disk(member) != without_disk(expected))
@@ -132,12 +128,6 @@ impl Initialiser {
             )));
         }
 
-        let all_distinct = |values: Vec<&String>| {
-            let mut sorted = values.clone();
-            sorted.sort_unstable();
-            sorted.dedup();
-            sorted.len() == values.len()
-        };
         let names = members.values().map(|member| &member.name).collect();
         let addresses = members.values().map(|member| &member.peer_addr).collect();
         if !all_distinct(names) || !all_distinct(addresses) {
@@ -148,6 +138,21 @@ impl Initialiser {
 
         Ok(())
     }
+}
+
+/// A copy of `member` without its disk incarnation.
+fn without_disk(member: &Member) -> Member {
+    Member {
+        incarnation: String::new(),
+        ..member.clone()
+    }
+}
+
+fn all_distinct(mut values: Vec<&String>) -> bool {
+    let count = values.len();
+    values.sort_unstable();
+    values.dedup();
+    values.len() == count
 }
 
 fn founder(

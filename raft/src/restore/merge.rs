@@ -292,29 +292,26 @@ pub fn delete_keys(state: &mut State, keys: &[PublicKey]) {
         wrapped: Vec::new(),
     };
 
-    let import_placeholder = |key: &PublicKey| Command::ImportKey {
-        sealed: SealedKey {
-            format: 1,
-            public_key: *key,
-            data_key: data_key.id,
-            nonce: [0; 12],
-            ciphertext: Vec::new(),
-        },
-        history: None,
-        deletions_seen: state.deletions(key),
-    };
-    let delete = |key: &PublicKey| Command::DeleteKey {
-        public_key: *key,
-        deletions_seen: state.deletions(key),
-    };
-
     let mut commands = vec![Command::AddDataKey(data_key.clone())];
-    commands.extend(
-        keys.iter()
-            .filter(|key| !state.holds(key))
-            .map(import_placeholder),
-    );
-    commands.extend(keys.iter().map(delete));
+    for key in keys.iter().filter(|key| !state.holds(key)) {
+        commands.push(Command::ImportKey {
+            sealed: SealedKey {
+                format: 1,
+                public_key: *key,
+                data_key: data_key.id,
+                nonce: [0; 12],
+                ciphertext: Vec::new(),
+            },
+            history: None,
+            deletions_seen: state.deletions(key),
+        });
+    }
+    for key in keys {
+        commands.push(Command::DeleteKey {
+            public_key: *key,
+            deletions_seen: state.deletions(key),
+        });
+    }
     commands.push(Command::RemoveDataKey(data_key.id));
     state.apply(&CommandBatch {
         proposed_at_ms: 0,

@@ -218,17 +218,10 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
     let snapshot_position = replayed.position;
     let snapshot_index = snapshot_position.map(|position| position.index);
 
-    let gap_error = |first: u64| {
-        Error::new(format!(
-            "the log begins at index {first}, and no valid snapshot reaches that index (the \
-             newest ends at {snapshot_index:?})"
-        ))
-    };
-
     if let Some(first) = survivor.wal.first().map(|first| first.index)
         && first > snapshot_index.map_or(0, |snapshot_index| snapshot_index.saturating_add(1))
     {
-        return Err(gap_error(first));
+        return Err(gap_error(first, snapshot_index));
     }
     if survivor.wal.first().is_none()
         && let Some(purged) = survivor
@@ -236,7 +229,7 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
             .purged()
             .filter(|purged| Some(purged.index) > snapshot_index)
     {
-        return Err(gap_error(purged.index.saturating_add(1)));
+        return Err(gap_error(purged.index.saturating_add(1), snapshot_index));
     }
 
     let mut digests = RecentDigests::default();
@@ -271,6 +264,14 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
             replayed.position = Some(*at);
         }
     }
+}
+
+/// The error for entries that are missing between the snapshot and the log's `first` index.
+fn gap_error(first: u64, snapshot_index: Option<u64>) -> Error {
+    Error::new(format!(
+        "the log begins at index {first}, and no valid snapshot reaches that index (the newest \
+         ends at {snapshot_index:?})"
+    ))
 }
 
 fn addresses(membership: &Membership<u64, Member>) -> BTreeMap<u64, String> {

@@ -62,7 +62,6 @@ impl StatusReporter {
         });
 
         let latencies = &self.peers.links.latencies;
-        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let links = self.peers.link_qualities(&self.consensus);
         let reliable_links = links.iter().filter(|(_, link)| !link.is_lossy());
         let timeout = |node| micros(latencies.time_limit(node, Work::Write, CALL_TIMEOUT_MIN));
@@ -232,6 +231,10 @@ pub async fn note_elections(consensus: Consensus, activity: Arc<ActivityLog>, kn
             return;
         }
     }
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
 const fn role(metrics: &Metrics) -> Role {
