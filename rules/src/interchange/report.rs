@@ -136,6 +136,26 @@ fn known_root(root: Option<Root>) -> Option<Root> {
     root.filter(|root| *root != Root([0; 32]))
 }
 
+/// Whether `block` differs from the newest block in `history` and has the same slot. `None` if the
+/// history has no block, or if a root that the comparison needs is unknown.
+fn block_conflicts(block: &SignedBlock, history: &History) -> Option<bool> {
+    let mark = history.block?;
+    Some(block.slot == mark.max_slot && known_root(block.signing_root)? != mark.signed_root?)
+}
+
+/// Whether `vote` and the newest attestation in `history` are a double vote or a surround vote.
+/// `None` if that attestation or the root of `vote` is unknown.
+fn vote_conflicts(vote: &SignedAttestation, history: &History) -> Option<bool> {
+    let mark = history.attestation?;
+    let newest = mark.newest?;
+    let root = known_root(vote.signing_root)?;
+    Some(match vote.target_epoch.cmp(&mark.max_target) {
+        Ordering::Equal => root != newest.root,
+        Ordering::Greater => vote.source_epoch < newest.source,
+        Ordering::Less => vote.source_epoch > newest.source,
+    })
+}
+
 impl Records {
     /// Whether one of these records is slashable together with the newest block or attestation that
     /// was signed here.
@@ -144,32 +164,13 @@ impl Records {
     /// that they contradict.
     #[must_use]
     pub fn contradict(&self, history: &History) -> bool {
-        let block_conflicts = |block: &SignedBlock| {
-            let mark = history.block?;
-            Some(
-                block.slot == mark.max_slot
-                    && known_root(block.signing_root)? != mark.signed_root?,
-            )
-        };
-
-        let vote_conflicts = |vote: &SignedAttestation| {
-            let mark = history.attestation?;
-            let newest = mark.newest?;
-            let root = known_root(vote.signing_root)?;
-            Some(match vote.target_epoch.cmp(&mark.max_target) {
-                Ordering::Equal => root != newest.root,
-                Ordering::Greater => vote.source_epoch < newest.source,
-                Ordering::Less => vote.source_epoch > newest.source,
-            })
-        };
-
         self.blocks
             .iter()
-            .any(|block| block_conflicts(block) == Some(true))
+            .any(|block| block_conflicts(block, history) == Some(true))
             || self
                 .attestations
                 .iter()
-                .any(|vote| vote_conflicts(vote) == Some(true))
+                .any(|vote| vote_conflicts(vote, history) == Some(true))
     }
 }
 

@@ -75,15 +75,15 @@ impl Interchange {
 /// its watermarks; otherwise the history is returned unchanged.
 #[must_use]
 pub fn for_other_signers(mut history: HistoryImport) -> HistoryImport {
-    // A known root indicates a signature made here; a source that has reached the target indicates
-    // watermarks that were raised here.
-    let was_signed_or_raised_here = |maxima: ImportedAttestation| {
-        maxima.at_max_target.is_some() || maxima.max_source_epoch >= maxima.max_target_epoch
-    };
     let has_block_root = history
         .block
         .is_some_and(|block| block.signing_root.is_some());
-    if !has_block_root && !history.attestation.is_some_and(was_signed_or_raised_here) {
+    // A known root indicates a signature made here; a source that has reached the target indicates
+    // watermarks that were raised here.
+    let has_attested_or_raised_here = history.attestation.is_some_and(|maxima| {
+        maxima.at_max_target.is_some() || maxima.max_source_epoch >= maxima.max_target_epoch
+    });
+    if !has_block_root && !has_attested_or_raised_here {
         return history;
     }
 
@@ -91,9 +91,9 @@ pub fn for_other_signers(mut history: HistoryImport) -> HistoryImport {
         block.slot = block.slot.saturating_add(1);
     }
 
-    let lacks_root =
-        |maxima: &&mut ImportedAttestation| covering_attestation(maxima).signing_root.is_none();
-    if let Some(maxima) = history.attestation.as_mut().filter(lacks_root) {
+    if let Some(maxima) = history.attestation.as_mut()
+        && covering_attestation(maxima).signing_root.is_none()
+    {
         maxima.max_target_epoch = maxima
             .max_target_epoch
             .max(maxima.max_source_epoch)

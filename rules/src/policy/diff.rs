@@ -178,14 +178,17 @@ fn describe_scope(scope: &KeyScope) -> String {
     }
 }
 
+/// Like [`describe_scope`], for a role that may have no key scope.
+fn describe_optional_scope(scope: Option<&KeyScope>) -> String {
+    scope.map_or_else(|| "any".to_owned(), describe_scope)
+}
+
+fn operation_names(role: &Role) -> BTreeSet<&'static str> {
+    role.operations.iter().map(|grant| grant.name()).collect()
+}
+
 fn role_changes(old: &Role, new: &Role) -> Vec<String> {
-    let names = |role: &Role| {
-        role.operations
-            .iter()
-            .map(|grant| grant.name())
-            .collect::<BTreeSet<_>>()
-    };
-    let mut changes = set_changes("operations", &names(old), &names(new));
+    let mut changes = set_changes("operations", &operation_names(old), &operation_names(new));
 
     match (&old.keys, &new.keys) {
         (Some(KeyScope::Keys(old)), Some(KeyScope::Keys(new))) => {
@@ -195,12 +198,9 @@ fn role_changes(old: &Role, new: &Role) -> Vec<String> {
             changes.extend(set_changes("tags", old, new))
         }
         (old, new) if old != new => {
-            let text = |scope: &Option<KeyScope>| {
-                scope
-                    .as_ref()
-                    .map_or_else(|| "any".to_owned(), describe_scope)
-            };
-            changes.push(format!("keys {} -> {}", text(old), text(new)));
+            let old = describe_optional_scope(old.as_ref());
+            let new = describe_optional_scope(new.as_ref());
+            changes.push(format!("keys {old} -> {new}"));
         }
         (_, _) => {}
     }
@@ -270,25 +270,34 @@ fn describe_rate(rate: Rate) -> String {
     )
 }
 
-fn client_changes(old: &PolicyClient, new: &PolicyClient) -> Vec<String> {
-    let mut changes = Vec::new();
-    let mut push_change = |old: Option<String>, new: Option<String>, none: &str| {
-        if old != new {
-            let text = |value: Option<String>| value.unwrap_or_else(|| none.to_owned());
-            changes.push(format!("{} -> {}", text(old), text(new)));
-        }
-    };
+/// `old -> new` if an optional setting has changed. `unset` is shown for a missing value.
+fn setting_change(old: Option<String>, new: Option<String>, unset: &str) -> Option<String> {
+    if old == new {
+        return None;
+    }
 
-    let certificate = |client: &PolicyClient| client.certificate.as_ref().map(describe_certificate);
-    push_change(certificate(old), certificate(new), "no certificate");
-    let jwt = |client: &PolicyClient| client.jwt.as_ref().map(describe_jwt);
-    push_change(jwt(old), jwt(new), "no JWT");
-    push_change(
+    let old = old.unwrap_or_else(|| unset.to_owned());
+    let new = new.unwrap_or_else(|| unset.to_owned());
+    Some(format!("{old} -> {new}"))
+}
+
+fn client_changes(old: &PolicyClient, new: &PolicyClient) -> Vec<String> {
+    let mut changes: Vec<String> = Vec::new();
+    changes.extend(setting_change(
+        old.certificate.as_ref().map(describe_certificate),
+        new.certificate.as_ref().map(describe_certificate),
+        "no certificate",
+    ));
+    changes.extend(setting_change(
+        old.jwt.as_ref().map(describe_jwt),
+        new.jwt.as_ref().map(describe_jwt),
+        "no JWT",
+    ));
+    changes.extend(setting_change(
         old.rate.map(describe_rate),
         new.rate.map(describe_rate),
         "no rate limit of its own",
-    );
-
+    ));
     changes.extend(set_changes("roles", &old.roles, &new.roles));
     changes
 }

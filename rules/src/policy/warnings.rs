@@ -1,7 +1,7 @@
 //! Warnings about policies that are valid but probably mistaken.
 
 use super::model::{KeyScope, Policy, Role};
-use super::operation::{AdminVerb, Grant, Operation};
+use super::operation::{AdminVerb, Operation};
 use crate::message::SigningType;
 use std::collections::BTreeSet;
 
@@ -80,17 +80,14 @@ impl Policy {
         warnings
     }
 
+    /// Whether some client has a role that may change the policy.
     fn can_be_changed(&self) -> bool {
-        let grants_write = |grant: &Grant| grant.includes(Operation::Admin(AdminVerb::PolicyWrite));
-        let can_write = |role: &String| {
-            self.roles
-                .get(role)
-                .is_some_and(|role| role.operations.iter().any(grants_write))
-        };
-
         self.clients
             .iter()
-            .any(|client| client.roles.iter().any(can_write))
+            .flat_map(|client| &client.roles)
+            .filter_map(|name| self.roles.get(name))
+            .flat_map(|role| &role.operations)
+            .any(|grant| grant.includes(Operation::Admin(AdminVerb::PolicyWrite)))
     }
 }
 

@@ -49,16 +49,18 @@ impl State {
                 .filter_map(|validator| validator.history.attestation)
                 .filter(|mark| mark.max_target <= epoch)
         };
-        let highest =
-            |one: (Epoch, Epoch), other: (Epoch, Epoch)| (one.0.max(other.0), one.1.max(other.1));
 
         let signed_here = marks().filter_map(|mark| Some((mark.newest?.source, mark.max_target)));
-        signed_here.reduce(highest).or_else(|| {
-            marks()
-                .map(|mark| (mark.max_source, mark.max_target))
-                .reduce(highest)
-        })
+        let watermarks = marks().map(|mark| (mark.max_source, mark.max_target));
+        highest_epochs(signed_here).or_else(|| highest_epochs(watermarks))
     }
+}
+
+/// The highest source epoch and the highest target epoch, which may come from different votes.
+fn highest_epochs(votes: impl Iterator<Item = (Epoch, Epoch)>) -> Option<(Epoch, Epoch)> {
+    votes.reduce(|(max_source, max_target), (source, target)| {
+        (max_source.max(source), max_target.max(target))
+    })
 }
 
 impl Step<'_> {

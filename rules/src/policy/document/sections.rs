@@ -138,14 +138,16 @@ fn scope(node: &Node, tags: &Tags) -> Result<KeyScope, YamlError> {
     }
 }
 
-fn fee_recipients(node: &Node) -> Result<BTreeSet<Address>, YamlError> {
-    let address = |text: &str| {
+fn fee_recipient(node: &Node) -> Result<Address, YamlError> {
+    node.parsed("a fee recipient", |text| {
         text.parse::<Address>()
             .map_err(|error| format!("is not an address: {error}"))
-    };
-    let read = |item: &Node| item.parsed("a fee recipient", address);
+    })
+}
+
+fn fee_recipients(node: &Node) -> Result<BTreeSet<Address>, YamlError> {
     Ok(node
-        .distinct("fee-recipients", FEE_RECIPIENTS_MAX, read)?
+        .distinct("fee-recipients", FEE_RECIPIENTS_MAX, fee_recipient)?
         .into_iter()
         .collect())
 }
