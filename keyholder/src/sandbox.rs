@@ -201,21 +201,6 @@ fn filters() -> Result<[BpfProgram; 2]> {
 
 /// System calls that are allowed if one of their rules holds.
 fn allowed_by_argument() -> Result<Vec<(i64, Vec<SeccompRule>)>> {
-    let to_u64 = |value: i32| u64::from(value.cast_unsigned());
-    let compare = |index, operator, value| {
-        SeccompCondition::new(index, SeccompCmpArgLen::Dword, operator, value)
-    };
-    let arg_equals = |index, value| compare(index, SeccompCmpOp::Eq, to_u64(value));
-    let arg_masked_equals =
-        |index, mask, value| compare(index, SeccompCmpOp::MaskedEq(to_u64(mask)), to_u64(value));
-    let rule = |condition| SeccompRule::new(vec![condition]);
-    let arg_one_of = |index, values: &[i32]| -> Result<Vec<SeccompRule>> {
-        values
-            .iter()
-            .map(|value| Ok(rule(arg_equals(index, *value)?)?))
-            .collect()
-    };
-
     let namespaces = libc::CLONE_NEWNS
         | libc::CLONE_NEWNET
         | libc::CLONE_NEWIPC
@@ -229,7 +214,7 @@ fn allowed_by_argument() -> Result<Vec<(i64, Vec<SeccompRule>)>> {
     let no_new_limit = SeccompCondition::new(2, SeccompCmpArgLen::Qword, SeccompCmpOp::Eq, 0)?;
     let ioctl_rules = vec![
         rule(arg_equals(1, libc::FIONBIO as i32)?)?,
-        rule(compare(1, SeccompCmpOp::Eq, NSM_REQUEST)?)?,
+        rule(compare_arg(1, SeccompCmpOp::Eq, NSM_REQUEST)?)?,
     ];
 
     Ok(vec![
@@ -287,6 +272,38 @@ fn allowed_by_argument() -> Result<Vec<(i64, Vec<SeccompRule>)>> {
         (libc::SYS_statx, arg_one_of(2, &[libc::AT_EMPTY_PATH])?),
         (libc::SYS_newfstatat, arg_one_of(3, &[libc::AT_EMPTY_PATH])?),
     ])
+}
+
+/// A rule with a single condition.
+fn rule(condition: SeccompCondition) -> Result<SeccompRule> {
+    Ok(SeccompRule::new(vec![condition])?)
+}
+
+/// One rule for each of the `values` that the argument at `index` may have.
+fn arg_one_of(index: u8, values: &[i32]) -> Result<Vec<SeccompRule>> {
+    values
+        .iter()
+        .map(|value| rule(arg_equals(index, *value)?))
+        .collect()
+}
+
+fn arg_equals(index: u8, value: i32) -> Result<SeccompCondition> {
+    compare_arg(index, SeccompCmpOp::Eq, zero_extend(value))
+}
+
+fn arg_masked_equals(index: u8, mask: i32, value: i32) -> Result<SeccompCondition> {
+    let operator = SeccompCmpOp::MaskedEq(zero_extend(mask));
+    compare_arg(index, operator, zero_extend(value))
+}
+
+/// Compares the low 32 bits of the argument at `index` with `value`.
+fn compare_arg(index: u8, operator: SeccompCmpOp, value: u64) -> Result<SeccompCondition> {
+    let condition = SeccompCondition::new(index, SeccompCmpArgLen::Dword, operator, value)?;
+    Ok(condition)
+}
+
+fn zero_extend(value: i32) -> u64 {
+    u64::from(value.cast_unsigned())
 }
 
 #[cfg(test)]

@@ -337,19 +337,20 @@ fn marker_body(identity: NodeIdentity) -> String {
     )
 }
 
-fn read_marker(disk: &Arc<dyn Disk>, dir: &Path) -> Result<NodeIdentity, Error> {
-    let parse = |body: String| {
-        let (node, cluster) = body
-            .strip_prefix("node ")?
-            .strip_suffix('\n')?
-            .split_once("\ncluster ")?;
-        let identity = NodeIdentity {
-            node_id: node.parse().ok()?,
-            cluster_id: unhex(cluster)?,
-        };
-        (body == marker_body(identity)).then_some(identity)
+/// The inverse of `marker_body`. Accepts only the exact text that it produces.
+fn parse_marker_body(body: &str) -> Option<NodeIdentity> {
+    let (node, cluster) = body
+        .strip_prefix("node ")?
+        .strip_suffix('\n')?
+        .split_once("\ncluster ")?;
+    let identity = NodeIdentity {
+        node_id: node.parse().ok()?,
+        cluster_id: unhex(cluster)?,
     };
+    (body == marker_body(identity)).then_some(identity)
+}
 
+fn read_marker(disk: &Arc<dyn Disk>, dir: &Path) -> Result<NodeIdentity, Error> {
     let unusable = || {
         format!(
             "the `initialized` marker of {} cannot be used",
@@ -364,7 +365,7 @@ fn read_marker(disk: &Arc<dyn Disk>, dir: &Path) -> Result<NodeIdentity, Error> 
         );
     };
 
-    parse(body)
+    parse_marker_body(&body)
         .context("its content is malformed")
         .with_context(unusable)
 }

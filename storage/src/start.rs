@@ -33,8 +33,6 @@ pub fn check_start(facts: &StartFacts) -> Result<(), Error> {
     let state = index(facts.state);
     let log = index(facts.log_last);
 
-    let format_index =
-        |index: Option<u64>| index.map_or_else(|| "none".to_owned(), |index| index.to_string());
     let summary = format!(
         "last indexes: purged {}, log {}, snapshot {}, state {}",
         format_index(purged),
@@ -65,6 +63,10 @@ pub fn check_start(facts: &StartFacts) -> Result<(), Error> {
     check_agreement("the state", facts.state, facts)?;
     check_agreement("the snapshot", facts.snapshot, facts)?;
     check_agreement("the committed position", facts.committed, facts)
+}
+
+fn format_index(index: Option<u64>) -> String {
+    index.map_or_else(|| "none".to_owned(), |index| index.to_string())
 }
 
 /// Committed positions with the same index must be equal. The end of the log is exempt: after a

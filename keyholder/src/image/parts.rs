@@ -112,6 +112,11 @@ impl Part {
         self.bytes.get(offset..)?.first_chunk().copied()
     }
 
+    /// Reads a 64-bit file offset or size.
+    fn usize_field(&self, offset: usize) -> Option<usize> {
+        usize::try_from(u64::from_le_bytes(self.field(offset)?)).ok()
+    }
+
     /// The type and the machine of an ELF file.
     fn elf(&self) -> Option<(u16, Architecture)> {
         let architecture = match u16::from_le_bytes(self.field(18)?) {
@@ -126,16 +131,21 @@ impl Part {
 
     /// `None` if a segment is not within the file.
     fn segment_types(&self) -> Option<Vec<u32>> {
-        let offset = |at| usize::try_from(u64::from_le_bytes(self.field(at)?)).ok();
-        let table = offset(32)?;
-        let size = usize::from(u16::from_le_bytes(self.field(54)?));
+        let table = self.usize_field(32)?;
+        let entry_size = usize::from(u16::from_le_bytes(self.field(54)?));
         let count = usize::from(u16::from_le_bytes(self.field(56)?));
 
-        let segment = |index: usize| {
-            let at = table.checked_add(index * size)?;
-            let kind = u32::from_le_bytes(self.field(at)?);
-            (offset(at + 8)?.checked_add(offset(at + 32)?)? <= self.bytes.len()).then_some(kind)
-        };
-        (0..count).map(segment).collect()
+        let mut types = Vec::new();
+        for index in 0..count {
+            let entry = table.checked_add(index * entry_size)?;
+            let segment_type = u32::from_le_bytes(self.field(entry)?);
+            let start = self.usize_field(entry + 8)?;
+            let length = self.usize_field(entry + 32)?;
+            if start.checked_add(length)? > self.bytes.len() {
+                return None;
+            }
+            types.push(segment_type);
+        }
+        Some(types)
     }
 }

@@ -71,6 +71,29 @@ struct DataKeyEntry {
     probe_error: Option<String>,
 }
 
+impl DataKeyEntry {
+    fn status(&self, current: bool) -> DataKeyStatus {
+        DataKeyStatus {
+            id: self.record.id,
+            sealer: self.record.sealer.clone(),
+            current,
+            open: self.open.is_some(),
+            waiting_keys: self.waiting.len(),
+            error: if self.open.is_some() {
+                self.probe_error.clone()
+            } else {
+                self.error.clone()
+            },
+        }
+    }
+
+    /// Whether the data key is unwrapped, or arrived recently and has no error yet.
+    fn is_open_or_opening(&self) -> bool {
+        self.open.is_some()
+            || (self.error.is_none() && self.arrived.elapsed() < FIRST_ATTEMPT_GRACE)
+    }
+}
+
 impl DataKeyIndex {
     pub(super) fn add_data_key(&mut self, record: &DataKey, in_state: bool) {
         let entry = self
@@ -322,47 +345,31 @@ impl DataKeyIndex {
     }
 
     pub(super) fn status(&self, is_current: impl Fn(&DataKey) -> bool) -> KeyLoaderStatus {
-        let data_key_status = |entry: &DataKeyEntry| DataKeyStatus {
-            id: entry.record.id,
-            sealer: entry.record.sealer.clone(),
-            current: is_current(&entry.record),
-            open: entry.open.is_some(),
-            waiting_keys: entry.waiting.len(),
-            error: if entry.open.is_some() {
-                entry.probe_error.clone()
-            } else {
-                entry.error.clone()
-            },
-        };
         let data_keys: Vec<_> = self
             .data_keys
             .values()
             .filter(|entry| entry.in_state)
-            .map(data_key_status)
+            .map(|entry| entry.status(is_current(&entry.record)))
             .collect();
 
-        let sealer_status = |(kind, probe): (&String, &Probe)| {
-            let wrapped = data_keys.iter().filter(|data_key| data_key.sealer == *kind);
-            (
-                kind.clone(),
-                wrapped
-                    .filter_map(|data_key| data_key.error.clone())
-                    .next()
-                    .or_else(|| probe.fault.clone()),
-            )
-        };
-
-        let opens_soon = |entry: &DataKeyEntry| {
-            entry.open.is_some()
-                || (entry.error.is_none() && entry.arrived.elapsed() < FIRST_ATTEMPT_GRACE)
-        };
+        let sealers = self
+            .sealers
+            .iter()
+            .map(|(kind, probe)| {
+                let data_key_error = data_keys
+                    .iter()
+                    .filter(|data_key| data_key.sealer == *kind)
+                    .find_map(|data_key| data_key.error.clone());
+                (kind.clone(), data_key_error.or_else(|| probe.fault.clone()))
+            })
+            .collect();
 
         KeyLoaderStatus {
             is_opening: self
                 .data_keys
                 .values()
-                .any(|entry| !entry.waiting.is_empty() && opens_soon(entry)),
-            sealers: self.sealers.iter().map(sealer_status).collect(),
+                .any(|entry| !entry.waiting.is_empty() && entry.is_open_or_opening()),
+            sealers,
             waiting_keys: self
                 .data_keys
                 .values()

@@ -110,13 +110,12 @@ pub(super) async fn send<T: DeserializeOwned>(
 
     if response.status().is_success() {
         // The parser's message may quote a secret.
-        let malformed = |_| {
+        return serde_json::from_slice(&body).map(Ok).map_err(|_| {
             RequestError::new(
                 Failure::Malformed,
                 "the response does not have the expected format",
             )
-        };
-        return serde_json::from_slice(&body).map(Ok).map_err(malformed);
+        });
     }
 
     Ok(Err(ErrorResponse {

@@ -72,22 +72,9 @@ impl AwsSecretsSource {
     }
 
     fn filters(&self) -> Option<Vec<Filter>> {
-        let filter = |name: FilterNameStringType, values: Vec<String>| {
-            (!values.is_empty())
-                .then(|| Filter::builder().key(name).set_values(Some(values)).build())
-        };
-
         // The server matches any one of a filter's values. A secret must have all tags, so
         // filtering by a subset of them never hides a wanted secret. But it needs only one of the
         // prefixes, so send either all prefixes or none.
-        let usable_subset = |values: Vec<String>| {
-            values
-                .into_iter()
-                .filter(|value| is_valid_filter_value(value))
-                .take(FILTER_VALUES_MAX)
-                .collect()
-        };
-
         let (keys, values) = self.tags.iter().cloned().unzip();
         let all_fit = self.prefixes.len() <= FILTER_VALUES_MAX
             && self
@@ -100,14 +87,27 @@ impl AwsSecretsSource {
             Vec::new()
         };
 
-        let server_filters = [
-            filter(FilterNameStringType::Name, prefixes),
-            filter(FilterNameStringType::TagKey, usable_subset(keys)),
-            filter(FilterNameStringType::TagValue, usable_subset(values)),
-        ];
-        let server_filters: Vec<Filter> = server_filters.into_iter().flatten().collect();
+        let mut server_filters = Vec::new();
+        for (name, values) in [
+            (FilterNameStringType::Name, prefixes),
+            (FilterNameStringType::TagKey, usable_filter_values(keys)),
+            (FilterNameStringType::TagValue, usable_filter_values(values)),
+        ] {
+            if !values.is_empty() {
+                server_filters.push(Filter::builder().key(name).set_values(Some(values)).build());
+            }
+        }
         (!server_filters.is_empty()).then_some(server_filters)
     }
+}
+
+/// The valid values, limited to as many as fit in one filter.
+fn usable_filter_values(values: Vec<String>) -> Vec<String> {
+    values
+        .into_iter()
+        .filter(|value| is_valid_filter_value(value))
+        .take(FILTER_VALUES_MAX)
+        .collect()
 }
 
 /// Whether `value` can be sent as a filter value. `!` is excluded, because the server treats it as

@@ -193,7 +193,7 @@ impl KeyConfigSource {
                 .optional(field)
                 .map(|path| self.directory.join(path))
         };
-        let text = |field, default: &str| document.optional(field).unwrap_or(default).to_owned();
+        let text_or = |field, default: &str| document.optional(field).unwrap_or(default).to_owned();
         let timeout = document
             .number("timeout")?
             .map_or(VAULT_TIMEOUT_DEFAULT, Duration::from_millis);
@@ -211,7 +211,7 @@ impl KeyConfigSource {
             "TOKEN" => VaultSecretAuth::Token(document.secret("token")?),
             "KUBERNETES" => VaultSecretAuth::Kubernetes {
                 role: document.required("kubernetesRole")?.to_owned(),
-                auth_path: text("kubernetesAuthPath", KUBERNETES_AUTH_PATH_DEFAULT),
+                auth_path: text_or("kubernetesAuthPath", KUBERNETES_AUTH_PATH_DEFAULT),
                 token_path: path("kubernetesServiceAccountTokenPath")
                     .unwrap_or_else(|| PathBuf::from(KUBERNETES_TOKEN_PATH_DEFAULT)),
             },
@@ -222,7 +222,7 @@ impl KeyConfigSource {
             server_host: document.required("serverHost")?.to_owned(),
             server_port: server_port.ok_or_else(|| document.wrong("serverPort", "not a port"))?,
             key_path: document.required("keyPath")?.to_owned(),
-            key_name: text("keyName", VAULT_KEY_NAME_DEFAULT),
+            key_name: text_or("keyName", VAULT_KEY_NAME_DEFAULT),
             timeout,
             tls_enabled: document.flag("tlsEnabled")?.unwrap_or(false),
             tls_known_servers_path: path("tlsKnownServersPath"),
@@ -307,12 +307,6 @@ fn azure(document: &KeyDocument, directory: &Path) -> Result<RemoteSecret, Sourc
     let mode = document
         .optional("authenticationMode")
         .map_or(Some(AzureAuthMode::ClientSecret), AzureAuthMode::named);
-    let unknown = || {
-        document.wrong(
-            "authenticationMode",
-            &format!("none of {}", AzureAuthMode::NAMES.join(", ").to_uppercase()),
-        )
-    };
 
     let seconds = document
         .number("timeout")?
@@ -328,7 +322,10 @@ fn azure(document: &KeyDocument, directory: &Path) -> Result<RemoteSecret, Sourc
         ca: document
             .optional("trustCertificateOverride")
             .map(|file| directory.join(file)),
-        auth_mode: mode.ok_or_else(unknown)?,
+        auth_mode: mode.ok_or_else(|| {
+            let modes = AzureAuthMode::NAMES.join(", ").to_uppercase();
+            document.wrong("authenticationMode", &format!("none of {modes}"))
+        })?,
         tenant_id: text("tenantId"),
         client_id: text("clientId"),
         client_secret: text("clientSecret")

@@ -115,20 +115,18 @@ fn with_cause(kind: ErrorKind, message: &str, cause: &Error) -> ArchiveError {
     kind.error(format!("{message}: {}", one_line(cause)))
 }
 
-fn login_error(error: &Error, limit: Duration) -> ArchiveError {
-    let untrusted = |reason| {
-        with_cause(
-            ErrorKind::Tls,
-            &format!("the archive's database is not trusted: {reason}"),
-            error,
-        )
-    };
-    let rejected = |reason| {
-        let message =
-            format!("the archive's database does not accept this node's certificate: {reason}");
-        with_cause(ErrorKind::Tls, &message, error)
-    };
+fn untrusted_server(reason: &str, cause: &Error) -> ArchiveError {
+    let message = format!("the archive's database is not trusted: {reason}");
+    with_cause(ErrorKind::Tls, &message, cause)
+}
 
+fn certificate_rejected(reason: &str, cause: &Error) -> ArchiveError {
+    let message =
+        format!("the archive's database does not accept this node's certificate: {reason}");
+    with_cause(ErrorKind::Tls, &message, cause)
+}
+
+fn login_error(error: &Error, limit: Duration) -> ArchiveError {
     let io = error
         .source()
         .and_then(|source| source.downcast_ref::<std::io::Error>());
@@ -137,14 +135,14 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
         .and_then(|inner| inner.downcast_ref::<rustls::Error>())
     {
         if let Some(reason) = certificate_problem(error) {
-            return untrusted(reason);
+            return untrusted_server(reason, error);
         }
         if let rustls::Error::AlertReceived(alert) = tls
             && let Some(reason) = alert_reason(*alert)
         {
-            return rejected(reason);
+            return certificate_rejected(reason, error);
         }
-        return untrusted("the TLS handshake failed");
+        return untrusted_server("the TLS handshake failed", error);
     }
 
     let cause = error.source().map(ToString::to_string).unwrap_or_default();
@@ -153,7 +151,7 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
         .map(|error| (error.code(), error.message()))
     {
         Some((_, text)) if text.contains("valid client certificate") => {
-            rejected("it requires one and received none that it trusts")
+            certificate_rejected("it requires one and received none that it trusts", error)
         }
         Some((code, text))
             if code.code().starts_with("28") || text.contains("authentication failed") =>
@@ -162,7 +160,9 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
                  the name in the client certificate)";
             with_cause(ErrorKind::Auth, message, error)
         }
-        None if cause == "server does not support TLS" => untrusted("it does not speak TLS"),
+        None if cause == "server does not support TLS" => {
+            untrusted_server("it does not speak TLS", error)
+        }
         None if cause == "password missing" => {
             password_error("the server asks for one, and none is configured")
         }

@@ -134,26 +134,25 @@ fn own<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<T, ArchiveError
 fn change(table: Table, row: &Row) -> Result<Change, RowFault> {
     let public_key = public_key(row)?;
     let number = |index| own::<Uint>(row, index).map(|number| number.0);
-    let signed =
-        |duty| -> Result<SignedColumns, RowFault> { signed_columns(row, public_key, duty) };
 
     let projection = match table {
-        Table::Blocks => Projection::Signed(signed(AgreedDuty::Block { slot: number(3)? })?),
+        Table::Blocks => {
+            let duty = AgreedDuty::Block { slot: number(3)? };
+            Projection::Signed(signed_columns(row, public_key, duty)?)
+        }
         Table::Attestations => {
-            let source_epoch = number(3)?;
-            let target_epoch = number(4)?;
-            Projection::Signed(signed(AgreedDuty::Attestation {
-                source_epoch,
-                target_epoch,
-            })?)
+            let duty = AgreedDuty::Attestation {
+                source_epoch: number(3)?,
+                target_epoch: number(4)?,
+            };
+            Projection::Signed(signed_columns(row, public_key, duty)?)
         }
         Table::Exits => {
-            let epoch = number(3)?;
-            let validator_index = number(4)?;
-            Projection::Signed(signed(AgreedDuty::VoluntaryExit {
-                epoch,
-                validator_index,
-            })?)
+            let duty = AgreedDuty::VoluntaryExit {
+                epoch: number(3)?,
+                validator_index: number(4)?,
+            };
+            Projection::Signed(signed_columns(row, public_key, duty)?)
         }
         Table::Refusals => refused(row, public_key)?,
         Table::KeyEvents => event(Events::Key, row, public_key)?,

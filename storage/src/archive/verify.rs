@@ -297,25 +297,29 @@ fn baseline(row: &Row) -> Result<(i64, i32, Option<String>), ArchiveError> {
     let upto = column(row, 0)?;
     let validator = column(row, 1)?;
 
-    let compare = || -> Result<bool, ArchiveError> {
-        let key: Option<&[u8]> = column(row, 2)?;
-        let mark =
-            |index| column::<Option<Uint>>(row, index).map(|number| number.map(|number| number.0));
-        let marks = Marks {
-            slot: mark(3)?,
-            source_epoch: mark(4)?,
-            target_epoch: mark(5)?,
-        };
-        let content: &[u8] = column(row, 6)?;
-        let decoded: Result<HistoryImport, _> = codec::decode(content);
-        let history = decoded.map_err(|error| ArchiveError::content(error.to_string()))?;
-        Ok(key == Some(history.public_key.0.as_slice()) && marks == Marks::of_history(&history))
-    };
-
-    let fault = match compare() {
+    let fault = match baseline_matches_content(row) {
         Ok(true) => None,
         Ok(false) => Some("its columns do not agree with its content".to_owned()),
         Err(error) => Some(error.to_string()),
     };
     Ok((upto, validator, fault))
+}
+
+/// Whether the public key and the marks of a baseline row match its encoded history.
+fn baseline_matches_content(row: &Row) -> Result<bool, ArchiveError> {
+    let key: Option<&[u8]> = column(row, 2)?;
+    let marks = Marks {
+        slot: optional_number(row, 3)?,
+        source_epoch: optional_number(row, 4)?,
+        target_epoch: optional_number(row, 5)?,
+    };
+    let content: &[u8] = column(row, 6)?;
+    let decoded: Result<HistoryImport, _> = codec::decode(content);
+    let history = decoded.map_err(|error| ArchiveError::content(error.to_string()))?;
+    Ok(key == Some(history.public_key.0.as_slice()) && marks == Marks::of_history(&history))
+}
+
+fn optional_number(row: &Row, index: usize) -> Result<Option<u64>, ArchiveError> {
+    let number: Option<Uint> = column(row, index)?;
+    Ok(number.map(|number| number.0))
 }

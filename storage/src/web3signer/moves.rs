@@ -476,24 +476,25 @@ async fn raise(
     histories: &[HistoryImport],
 ) -> Result<(), Web3SignerError> {
     let keys: Vec<PublicKey> = histories.iter().map(|history| history.public_key).collect();
-    let blocks = || histories.iter().map(|history| history.block);
-    let votes = || histories.iter().map(|history| history.attestation);
 
-    let slots: Vec<Option<String>> = blocks()
-        .map(|block| Some(block?.slot.to_string()))
-        .collect();
-    let block_roots: Vec<Option<Vec<u8>>> = blocks()
-        .map(|block| Some(block?.signing_root?.0.to_vec()))
-        .collect();
-    let sources: Vec<Option<String>> = votes()
-        .map(|vote| Some(vote?.max_source_epoch.to_string()))
-        .collect();
-    let targets: Vec<Option<String>> = votes()
-        .map(|vote| Some(vote?.max_target_epoch.to_string()))
-        .collect();
-    let vote_roots: Vec<Option<Vec<u8>>> = votes()
-        .map(|vote| Some(vote?.at_max_target?.1.0.to_vec()))
-        .collect();
+    // The statement takes one array per column.
+    let mut slots: Vec<Option<String>> = Vec::new();
+    let mut block_roots: Vec<Option<Vec<u8>>> = Vec::new();
+    let mut sources: Vec<Option<String>> = Vec::new();
+    let mut targets: Vec<Option<String>> = Vec::new();
+    let mut vote_roots: Vec<Option<Vec<u8>>> = Vec::new();
+    for history in histories {
+        let block = history.block;
+        let block_root = block.and_then(|block| block.signing_root);
+        slots.push(block.map(|block| block.slot.to_string()));
+        block_roots.push(block_root.map(|root| root.0.to_vec()));
+
+        let vote = history.attestation;
+        let at_max_target = vote.and_then(|vote| vote.at_max_target);
+        sources.push(vote.map(|vote| vote.max_source_epoch.to_string()));
+        targets.push(vote.map(|vote| vote.max_target_epoch.to_string()));
+        vote_roots.push(at_max_target.map(|(_, root)| root.0.to_vec()));
+    }
 
     let raised = transaction
         .execute(

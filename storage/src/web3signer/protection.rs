@@ -214,7 +214,6 @@ struct Statements {
 
 impl Statements {
     async fn prepare(client: &Client) -> Result<Self, Error> {
-        let prepare = async |text: &str| client.prepare(text).await;
         let search =
             async |condition: &str| client.prepare(&format!("{HISTORY} AND {condition}")).await;
         let newest = "ORDER BY target_epoch DESC LIMIT 1";
@@ -223,13 +222,16 @@ impl Statements {
                       VALUES ($1, $2::bigint, $3::bigint, $4)";
 
         Ok(Self {
-            lock: prepare("SELECT pg_advisory_xact_lock(1, $1)").await?,
-            enabled: prepare("SELECT enabled FROM validators WHERE id = $1").await?,
-            high_watermark: prepare(
-                "SELECT high_watermark_epoch::bigint FROM metadata WHERE id = 1",
-            )
-            .await?,
-            low_watermark: prepare(low).await?,
+            lock: client
+                .prepare("SELECT pg_advisory_xact_lock(1, $1)")
+                .await?,
+            enabled: client
+                .prepare("SELECT enabled FROM validators WHERE id = $1")
+                .await?,
+            high_watermark: client
+                .prepare("SELECT high_watermark_epoch::bigint FROM metadata WHERE id = 1")
+                .await?,
+            low_watermark: client.prepare(low).await?,
             other_root: search("target_epoch = $2::bigint AND signing_root IS DISTINCT FROM $3")
                 .await?,
             wider: search(&format!(
@@ -241,7 +243,7 @@ impl Statements {
             ))
             .await?,
             same_root: search("target_epoch = $2::bigint AND signing_root = $3").await?,
-            insert: prepare(insert).await?,
+            insert: client.prepare(insert).await?,
         })
     }
 }

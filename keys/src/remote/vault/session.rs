@@ -209,12 +209,12 @@ impl Session {
                 let name = "vault:auth/approle/login";
                 let role_id = read(name, "AppRole role id", role_id_file)?;
                 let secret_id = read(name, "AppRole secret id", secret_id_file)?;
-                let request = || LoginWithApproleRequest {
+                self.request_token(name, mount, || LoginWithApproleRequest {
                     mount: mount.clone(),
                     role_id: role_id.to_string(),
                     secret_id: secret_id.to_string(),
-                };
-                self.request_token(name, mount, request).await
+                })
+                .await
             }
             VaultAuth::Kubernetes {
                 mount,
@@ -223,12 +223,12 @@ impl Session {
             } => {
                 let name = "vault:auth/kubernetes/login";
                 let jwt = read(name, "service account token", jwt_file)?;
-                let request = || LoginWithKubernetesRequest {
+                self.request_token(name, mount, || LoginWithKubernetesRequest {
                     mount: mount.clone(),
                     role: role.clone(),
                     jwt: jwt.to_string(),
-                };
-                self.request_token(name, mount, request).await
+                })
+                .await
             }
             VaultAuth::Certificate { mount, role, .. } => {
                 let role = role.as_deref().unwrap_or_default();
