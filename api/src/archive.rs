@@ -60,7 +60,7 @@ pub enum ArchiveAccessError {
     #[error("the archive's database is unavailable: {0}")]
     Away(String),
     /// Only the leader can do it.
-    #[error("this node does not lead; ask the leader: {0}")]
+    #[error("this node is not the leader; ask the leader: {0}")]
     NotLeader(String),
     /// The current state does not allow it.
     #[error("{0}")]

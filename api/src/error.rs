@@ -49,7 +49,7 @@ pub(crate) enum ApiError {
     UnknownKey(PublicKey),
     #[error("method not allowed on this path; see the Allow header")]
     MethodNotAllowed,
-    #[error("this endpoint answers application/json only; allow it in Accept")]
+    #[error("this endpoint returns only application/json; allow that type in the Accept header")]
     NotAcceptable,
     #[error(transparent)]
     Body(#[from] BodyError),
@@ -76,7 +76,7 @@ pub(crate) enum ApiError {
     #[error("{0}")]
     OtherKeyholder(String),
     /// A redirect to `target` at the leader.
-    #[error("this node does not lead; ask {api_url}")]
+    #[error("this node is not the leader; ask {api_url}")]
     NotLeader {
         api_url: String,
         target: Option<OriginalTarget>,
@@ -87,7 +87,7 @@ pub(crate) enum ApiError {
     #[error("{0}; try again")]
     Unavailable(String),
     /// A health endpoint's negative answer, in that endpoint's own format.
-    #[error("this node does not serve")]
+    #[error("this node is not serving requests")]
     NotServing(Value),
     #[error("internal error; the log of this node has the reason")]
     Internal,
@@ -100,7 +100,9 @@ pub(crate) enum Exhausted {
     Identity,
     #[error("too many calls on this listener")]
     Listener,
-    #[error("too many failed credentials from this address without a client certificate")]
+    #[error(
+        "too many failed authentication attempts from this address without a client certificate"
+    )]
     FailedCredentials,
     #[error("too many calls")]
     KeyManager,

@@ -53,7 +53,7 @@ pub(crate) async fn leader(
             readiness(&shared, query.as_deref()).err(),
         ),
         Leadership::Other { id, member } => {
-            let problem = Some("this node does not lead".to_owned());
+            let problem = Some("this node is not the leader".to_owned());
             (
                 json!({"id": id, "name": member.name, "api_url": member.api_url}),
                 problem,
@@ -148,7 +148,7 @@ pub fn check_ready(app: &App, node_ready: &NodeReadiness) -> Result<(), String> 
             .key_loader
             .status()
             .trouble()
-            .unwrap_or_else(|| "they are being opened".to_owned());
+            .unwrap_or_else(|| "the keys are still being unsealed".to_owned());
         return Err(format!(
             "none of the {key_count} keys is open on this node: {reason}"
         ));

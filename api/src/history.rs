@@ -79,7 +79,8 @@ pub(crate) fn contradicted(cluster: &Cluster, file: &Interchange) -> BTreeSet<Pu
     // Log the conflict, because the merge erases the evidence and the response may never reach the
     // caller.
     if let Some(first) = keys.first() {
-        tracing::warn!(validators = keys.len(), %first, "a history contradicts what was signed here: two signers ran");
+        tracing::warn!(validators = keys.len(), %first, "an imported history conflicts with what this cluster signed: two signers ran with \
+             the same key");
     }
     keys
 }

@@ -211,8 +211,8 @@ impl Protection {
                 continue;
             }
             if let Err(reason) = check_future(&admin.app, [history]) {
-                let advice =
-                    "if this is intended, merge it first: consigner history import --allow-future";
+                let advice = "if this is intended, import the history first: consigner history import \
+                     --allow-future";
                 not_merged.insert(history.public_key, format!("{reason}; {advice}"));
             } else {
                 with_newer_history.insert(history.public_key);
@@ -263,20 +263,22 @@ impl Protection {
             .is_some_and(|validator| validator.deletions > 0 && !is_up_to_date(validator))
         {
             return Some(
-                "it was deleted here and may sign elsewhere by now: import it with what it has signed since \
-                 (slashing_protection); if no other signer has it, name it in \"accept\" (--accept)"
+                "the key was deleted here and may have signed elsewhere since: import it with \
+                 its up-to-date signing history (slashing_protection); if no other signer has the \
+                 key, list it in \"accept\" (--accept)"
                     .to_owned(),
             );
         }
 
         self.second_signer(key)
-            .map(|warning| format!("{warning}, then name the key in \"accept\" (--accept)"))
+            .map(|warning| format!("{warning}, then list the key in \"accept\" (--accept)"))
     }
 
     fn second_signer(&self, key: &PublicKey) -> Option<String> {
         let is_proved = self.two_signers.contains(key) && !self.accepted.contains(key);
         is_proved.then(|| {
-            "its slashing protection proves that two signers ran with it: stop the other one"
+            "the key's slashing protection data proves that two signers ran with it: stop the \
+             other signer"
                 .to_owned()
         })
     }
@@ -344,7 +346,7 @@ impl ImportRequest {
             early_results.push(match (item, objection) {
                 (Item::Unreadable(_, reason), _) => {
                     let suffix = merge_error
-                        .map(|reason| format!("; what it has signed was not merged: {reason}"));
+                        .map(|reason| format!("; its signing history was not merged: {reason}"));
                     Some(KeyResult::error(None, reason + &suffix.unwrap_or_default()))
                 }
                 (_, Some(reason)) => Some(KeyResult::error(key, reason.clone())),
@@ -448,7 +450,7 @@ impl ImportRequest {
         let is_missing =
             self.protection.file.is_some() && !self.protection.histories.contains_key(&public_key);
         let no_record =
-            is_missing.then(|| "the slashing protection has no record of it".to_owned());
+            is_missing.then(|| "the slashing protection data has no record of this key".to_owned());
 
         let (status, message) = match status {
             ImportStatus::Imported => (Status::Imported, note.or(no_record)),
@@ -503,12 +505,14 @@ impl ImportRequest {
             return Ok(());
         }
 
-        wait_until_applied(&app.cluster, "import").await.map_err(|reason| {
-            ApiError::Unavailable(format!(
-                "{count} keys are held by the cluster, but not every member in contact has opened them yet; repeat the \
-                 call: {reason}"
-            ))
-        })?;
+        wait_until_applied(&app.cluster, "import")
+            .await
+            .map_err(|reason| {
+                ApiError::Unavailable(format!(
+                    "{count} keys are stored in the cluster, but not every reachable member has \
+                 unsealed them yet; repeat the call: {reason}"
+                ))
+            })?;
 
         let Some(trouble) = app.key_loader.status().trouble() else {
             return Ok(());
@@ -520,7 +524,8 @@ impl ImportRequest {
         {
             if result.pubkey.is_some_and(|key| !app.keyring.contains(&key)) {
                 result.message = Some(format!(
-                    "the cluster holds it, but this node has not opened it: {trouble}"
+                    "the key is stored in the cluster, but this node has not unsealed it: \
+                     {trouble}"
                 ));
             }
         }

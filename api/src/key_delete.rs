@@ -145,7 +145,7 @@ async fn disable_and_export(
     // once present.
     if let Some(reason) = cluster.lacks_records() {
         return Err(ApiError::Conflict(format!(
-            "the keys are disabled on all nodes, but what they have signed is not known: \
+            "the keys are disabled on all nodes, but their signing history is not known: \
              {reason}; then repeat the call, and do not sign with them anywhere until it succeeds"
         )));
     }

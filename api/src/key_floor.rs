@@ -195,7 +195,7 @@ impl KeyFloor {
             tracing::warn!(
                 keys = starts.len(),
                 first = first.note,
-                "keys came without a history"
+                "keys were imported without a signing history"
             );
         }
 
@@ -242,8 +242,9 @@ impl KeyFloor {
             && justified > current
         {
             return Err(ApiError::BadRequest(format!(
-                "epoch {justified} cannot be justified yet: the clock shows epoch {current}. A beacon node reports it as \
-                 current_justified in /eth/v1/beacon/states/head/finality_checkpoints"
+                "epoch {justified} cannot be justified yet: the clock shows epoch {current}. A \
+                 beacon node reports the justified epoch as current_justified in \
+                 /eth/v1/beacon/states/head/finality_checkpoints"
             )));
         }
 
@@ -296,7 +297,8 @@ impl KeyFloor {
         tracing::warn!(
             keys = keys.len(),
             why = reason,
-            "could not read the archive; importing keys that lack a history without its records"
+            "could not read the archive; keys that lack a signing history are imported without \
+             the archive's records"
         );
         Vec::new()
     }

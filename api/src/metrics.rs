@@ -67,12 +67,12 @@ pub fn describe() {
     describe_histogram!(
         SIGNING_DURATION,
         Unit::Seconds,
-        "Time of a whole sign request, agreement included"
+        "Total duration of a sign request, including the Raft commit"
     );
     describe_histogram!(
         AGREEMENT_DURATION,
         Unit::Seconds,
-        "Time until the cluster agreed on a block or attestation"
+        "Time until the cluster committed a block or attestation"
     );
     describe_counter!(
         MISSING_IDENTIFIER,
@@ -82,14 +82,14 @@ pub fn describe() {
     describe_counter!(MALFORMED, "Sign requests answered 400, 408 or 413");
     describe_counter!(
         PERMITTED,
-        "Signatures that left this node, of slashable and other types"
+        "Signatures returned by this node, for slashable and other message types"
     );
     describe_counter!(PREVENTED, "Sign requests refused by slashing protection");
     describe_counter!(SIGN_REQUESTS, "Sign requests by type and outcome");
     describe_histogram!(
         SIGN_DURATION,
         Unit::Seconds,
-        "Time from the request head to the answer, by type"
+        "Time from receiving the request headers to the response, by type"
     );
     describe_counter!(REFUSALS, "Sign requests refused permanently, by reason");
     describe_counter!(

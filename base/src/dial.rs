@@ -157,7 +157,7 @@ impl Name {
 
         if self.lock().addresses.is_empty() {
             let answer = deadline::uncounted(LOOKUP_TIMEOUT, timeout(LOOKUP_TIMEOUT, done)).await;
-            let result = answer.unwrap_or_else(|_| Err("no name server answers".into()));
+            let result = answer.unwrap_or_else(|_| Err("no DNS server responded".into()));
             result.map_err(|reason| lookup_error(&reason))?;
         } else {
             let _slow_or_failed = timeout_at(started + LOOKUP_HEAD_START, done).await;
@@ -243,7 +243,7 @@ where
 {
     let mut untried = addresses.iter();
     let mut attempts = FuturesUnordered::new();
-    let mut failure = io::Error::other("the name has no address");
+    let mut failure = io::Error::other("the host name resolves to no address");
 
     loop {
         if let Some(&address) = untried.next() {

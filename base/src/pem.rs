@@ -217,7 +217,8 @@ fn content(section: &Section) -> Result<Vec<u8>, ScanError> {
         if der::is_restricted(rest) {
             return Err(ScanError::new(
                 section.line,
-                "this certificate is marked as rejected or not for TLS: remove it, or the mark (openssl x509)",
+                "this certificate is marked as rejected or not for TLS: remove the certificate, \
+                 or clear its trust settings (openssl x509)",
             ));
         }
     } else if !rest.is_empty() && !KEYS.contains(&section.label.as_str()) {

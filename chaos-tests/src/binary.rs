@@ -13,7 +13,7 @@ pub enum BinaryError {
     #[error("{} is not there; build it with `cargo build -p consigner-cli` or set {VARIABLE}", .0.display())]
     Missing(PathBuf),
     /// This program is not below a cargo target directory.
-    #[error("cannot tell the target directory from {}; set {VARIABLE}", .0.display())]
+    #[error("cannot determine the target directory from {}; set {VARIABLE}", .0.display())]
     Place(PathBuf),
     /// This program cannot find its own file.
     #[error("cannot locate this program; set {VARIABLE}")]

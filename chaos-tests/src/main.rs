@@ -35,10 +35,10 @@ struct Args {
     /// The scenario to run
     #[arg(long, value_enum, default_value = "mixed")]
     scenario: Scenario,
-    /// Interop validators; the last one measures gaps
+    /// Number of interop validators; the last one is used to measure pauses in signing
     #[arg(long, value_name = "N", default_value_t = 9, value_parser = clap::value_parser!(u64).range(2..=1000))]
     validators: u64,
-    /// Rounds of rival requests per second; a round is up to nine requests
+    /// Rounds of conflicting requests per second; a round is up to nine requests
     #[arg(long, value_name = "N", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rate: u32,
     /// The consigner to test [default: the one beside this program, or $CONSIGNER_BIN]
@@ -61,23 +61,23 @@ enum Measure {
     /// Injects faults into the archive's Postgres, and checks that every decision is archived
     /// exactly once
     Archive(Archive),
-    /// Cuts links, breaks machines and changes members in network namespaces, as a seed combines
-    /// them (needs root)
+    /// Cuts links, breaks machines and changes members in network namespaces, in combinations
+    /// chosen by a seed (needs root)
     Partition(Partition),
-    /// Runs Lodestar on a chain of its own with all keys in a cluster, plays faults, and counts the
-    /// duties (needs root)
+    /// Runs Lodestar on a chain of its own with all keys in a cluster, injects faults, and counts
+    /// the duties (needs root)
     Devnet(Devnet),
 }
 
 #[derive(Debug, clap::Args)]
 struct Devnet {
-    /// Repeat the faults for this long [default: play each once]
+    /// Repeat the faults for this long [default: inject each once]
     #[arg(long, value_name = "M", value_parser = clap::value_parser!(u64).range(0..=devnet::MINUTES_MAX))]
     minutes: Option<u64>,
-    /// The faults to play, in this order
+    /// The faults to inject, in this order
     #[arg(long, value_enum, value_name = "FAULT,..", value_delimiter = ',', default_values_t = Fault::all())]
     faults: Vec<Fault>,
-    /// Let the sidecar call the nodes, not HAProxy
+    /// Connect the sidecar directly to the nodes instead of through HAProxy
     #[arg(long)]
     no_balancer: bool,
     /// Keep the keys in the nodes' own processes
@@ -103,13 +103,13 @@ struct Partition {
     /// Chooses the faults and their victims [default: random]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// How long new faults are drawn
+    /// For how many minutes new faults are injected
     #[arg(long, value_name = "M", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=partition::MINUTES_MAX))]
     minutes: u64,
     /// 3 or 5 voters [default: 3 for an even seed; 5 for an odd one, and with --faults]
     #[arg(long, value_name = "N")]
     nodes: Option<u64>,
-    /// Play these instead of random faults: `+` combines them, `,` repairs the cluster in between
+    /// Inject these faults, not random ones: `+` combines them, `,` repairs the cluster in between
     #[arg(
         long,
         value_name = "FAULT+FAULT,..",
@@ -147,10 +147,10 @@ fn fault_list() -> String {
 
 #[derive(Debug, clap::Args)]
 struct Archive {
-    /// Signatures and refusals that clients get
+    /// Total number of signatures and refusals to produce
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(100..=200_000))]
     decisions: u64,
-    /// Reproduces rivals and the order of faults [default: random]
+    /// Reproduces the conflicting requests and the order of faults [default: random]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
     /// How the nodes connect to the database [default: one run of each]
@@ -162,22 +162,22 @@ struct Archive {
     /// Number of additional leader kills
     #[arg(long, value_name = "N", default_value_t = 10)]
     kills: usize,
-    /// Committees of eight validators
+    /// Number of committees, each of eight validators
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=100))]
     committees: u16,
-    /// Between two slots of a committee, in milliseconds
+    /// Pause between two slots of a committee, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 100)]
     pause: u64,
     /// Inject no faults; measure signing with and without an archive
     #[arg(long)]
     throughput: bool,
-    /// With --throughput: phases of each cluster
+    /// With --throughput: number of measurement phases per cluster
     #[arg(long, value_name = "N", default_value_t = 6)]
     rounds: usize,
-    /// With --throughput: slots of a phase
+    /// With --throughput: number of slots per phase
     #[arg(long, value_name = "N", default_value_t = 64)]
     slots: u64,
-    /// With --throughput: validators of each cluster
+    /// With --throughput: number of validators per cluster
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     validators: u64,
     /// The consigner to test [default: the one beside this program, or $CONSIGNER_BIN]
@@ -187,7 +187,7 @@ struct Archive {
 
 #[derive(Debug, clap::Args)]
 struct Failover {
-    /// Nodes of the cluster
+    /// Number of nodes in the cluster
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=7))]
     nodes: u16,
     /// Rounds in which the leader gets SIGKILL
@@ -196,16 +196,16 @@ struct Failover {
     /// Rounds in which the leader gets SIGTERM
     #[arg(long, value_name = "N", default_value_t = 25)]
     terms: usize,
-    /// Rounds in which the leader, and in which a follower, gets SIGSTOP and SIGCONT
+    /// Rounds in which the leader gets SIGSTOP and SIGCONT; as many are run for a follower
     #[arg(long, value_name = "N", default_value_t = 5)]
     stops: usize,
-    /// How long it stays frozen, in milliseconds
+    /// How long a node stays frozen by SIGSTOP, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 5_000)]
     freeze: u64,
-    /// Clients, one for each interop validator
+    /// Number of interop validators, each with its own client
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=100))]
     validators: u64,
-    /// YAML file laid over every node's configuration
+    /// YAML file whose settings override every node's configuration
     #[arg(long, value_name = "FILE")]
     config_overlay: Option<PathBuf>,
     /// The consigner to test [default: the one beside this program, or $CONSIGNER_BIN]
@@ -332,7 +332,7 @@ async fn with_page(
 ) -> Result<ExitCode, Box<dyn std::error::Error>> {
     let unwritable = |page: &Path, error| {
         format!(
-            "{} cannot be written ({error}); name another with --html",
+            "{} cannot be written ({error}); choose another path with --html",
             page.display()
         )
     };
@@ -470,7 +470,7 @@ async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn s
         };
         let report = throughput::measure(&options)
             .await?
-            .ok_or("there is no Postgres")?;
+            .ok_or("Postgres is not installed")?;
         return Ok((text(&report, json), true));
     }
 

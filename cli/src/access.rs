@@ -77,7 +77,7 @@ impl AccessArgs {
     pub(super) fn deployment(&self) -> CommandResult<Option<Deployment>> {
         match &self.dir {
             Some(_) if self.profile.is_some() => Err(usage(
-                "--dir and --profile each name a cluster: give one of them",
+                "--dir and --profile both specify a cluster: use only one of them",
             )),
             Some(dir) if self.names_dev_directory() => Ok(Some(Deployment::read(dir)?)),
             Some(_) | None => Ok(None),

@@ -34,7 +34,7 @@ pub struct BenchArgs {
     /// Give every attester a different head: the worst case for the signer
     #[arg(long)]
     distinct_roots: bool,
-    /// Ask for N keys in one request where many sign the same message; in a comparison, only in one
+    /// Batch N keys into one request when many sign the same message; in a comparison, only in one
     /// column [default there: 128]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=SignBatch::KEYS_MAX as i64))]
     batch: Option<u16>,

@@ -132,7 +132,7 @@ fn listen(text: &str) -> Result<Listen, String> {
         Some(path) => (!path.is_empty()).then(|| Listen::Unix(path.into())),
         None => values::listen(text).map(Listen::Tcp),
     };
-    listen.ok_or_else(|| "neither IP:PORT nor unix:PATH".to_owned())
+    listen.ok_or_else(|| "expected IP:PORT or unix:PATH".to_owned())
 }
 
 fn address(text: &str) -> Result<SocketAddr, String> {
@@ -140,7 +140,8 @@ fn address(text: &str) -> Result<SocketAddr, String> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    values::duration(text).ok_or_else(|| "not a time with a unit, such as 400ms or 2s".to_owned())
+    values::duration(text)
+        .ok_or_else(|| "expected a duration with a unit, such as 400ms or 2s".to_owned())
 }
 
 fn level(text: &str) -> Result<String, String> {
@@ -172,8 +173,8 @@ impl ConnectArgs {
     fn cluster(&self) -> CommandResult<(Vec<String>, ClientTls)> {
         if let Some(dir) = self.dir.as_deref().filter(|dir| crate::init::wrote(dir)) {
             return Err(usage(format!(
-                "--dir {0} would sign as its administrator. Name a client's files instead: --endpoint, with --ca, --cert \
-                 and --key from {0}/clients/NAME",
+                "--dir {0} would sign with the administrator's certificate. Use a client's files \
+                 instead: --endpoint, with --ca, --cert and --key from {0}/clients/NAME",
                 dir.display()
             )));
         }

@@ -42,7 +42,7 @@ pub struct DevArgs {
     /// Genesis validators root, for a custom chain
     #[arg(long, value_name = "0x..")]
     genesis_validators_root: Option<Root>,
-    /// What followers do with requests that the leader must order
+    /// How followers handle requests that must go through the leader
     #[arg(long, value_name = "WHAT", default_value = "auto", value_parser = PossibleValuesParser::new(TABLE.api.follower_requests.form.words()))]
     follower_requests: String,
     /// YAML merged into every node's configuration; relative paths in it start at DIR/node{i}

@@ -12,7 +12,7 @@ const DAY_SECONDS: u64 = 86_400;
 pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     let duration = time::parse_duration(text).filter(|duration| duration.as_secs() > 0);
     duration.ok_or_else(|| {
-        format!("not a time of at least 1s with a unit {DURATION_UNITS}, such as 90s or 10min")
+        format!("not a duration of at least 1s with a unit {DURATION_UNITS}, such as 90s or 10min")
     })
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn days(text: &str) -> Result<u16, String> {
 
     let days = text.parse().ok().or_else(|| whole_days?.try_into().ok());
     days.filter(|days| (1..=DAYS_MAX).contains(days))
-        .ok_or_else(|| format!("not a time in whole days from 1d to {DAYS_MAX}d"))
+        .ok_or_else(|| format!("not a duration in whole days from 1d to {DAYS_MAX}d"))
 }
 
 /// Parses like [`seconds`], but also accepts a date, which gives the time from now until then.

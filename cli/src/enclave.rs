@@ -55,8 +55,8 @@ impl EnclaveArgs {
         let measurements = self.measurements(access)?;
         if measurements.pcr8.is_some() && measurements.pcr0.is_empty() {
             return Err(usage(
-                "PCR8 alone would also accept the signer's older images, and those for other master keys; name the \
-                 image with --pcr0",
+                "PCR8 alone would also accept the signer's older images, and its images for \
+                 other master keys; specify the image with --pcr0",
             ));
         }
 
@@ -145,7 +145,7 @@ impl std::fmt::Display for TrustError {
                 formatter,
                 "its keyholder shows an attestation document with {}, but no expected \
                  measurement was given; compare that with what `consigner keyholder image` prints \
-                 for your image, and name it with --pcr0",
+                 for your image, and pass the measurement with --pcr0",
                 measured(document)
             ),
             Self::Distrusted(reason) => reason.fmt(formatter),

@@ -109,7 +109,7 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
         .is_some_and(|saved| tree(saved) != tree(&node.settings))
     {
         let message = format!(
-            "{} already exists with different settings: name another directory in --to",
+            "{} already exists with different settings: choose another directory with --to",
             file.display()
         );
         return Err(usage(message));
@@ -287,7 +287,7 @@ impl Node {
     fn notes(&self, target_dir: Option<&Path>) -> Vec<String> {
         let mut notes = [self.settings.remarks.as_slice(), &self.settings.warnings].concat();
         if self.settings.origin("network") == Origin::COMMAND_LINE {
-            notes.push("no network is named, so it is mainnet, as in Web3Signer".to_owned());
+            notes.push("no network is specified, so mainnet is used, as in Web3Signer".to_owned());
         }
 
         let network = self
@@ -308,8 +308,8 @@ impl Node {
         }
 
         if self.take_over.is_none() && !self.settings.is_set("keys.source.key-config-path") {
-            let note = "key files are not looked for in the working directory: if Web3Signer has some there, name it in \
-                        keys.source.key-config-path";
+            let note = "the working directory is not searched for key files: if Web3Signer has key \
+                 files there, set keys.source.key-config-path to that directory";
             notes.push(note.to_owned());
         }
 
@@ -357,7 +357,7 @@ impl Node {
         let files = match target_dir {
             Some(_) => {
                 format!(
-                    "keep a copy of {}: without it the keys in {} do not open",
+                    "keep a copy of {}: without it the keys in {} cannot be decrypted",
                     path(MASTER_KEY),
                     path(DATA)
                 )
@@ -374,9 +374,10 @@ impl Node {
         let mut steps = match &self.take_over {
             Some(flags) => {
                 let take_over = format!(
-                    "with the next step prepared, move the keys and their histories while Web3Signer runs: `consigner \
-                     keys take-over {profile} {flags} --db-password-file FILE` with --db-ca FILE or --db-insecure; try \
-                     --dry-run first"
+                    "prepare the next step first, then move the keys and their histories while \
+                     Web3Signer runs: `consigner keys take-over {profile} {flags} \
+                     --db-password-file FILE` with --db-ca FILE or --db-insecure; try --dry-run \
+                     first"
                 );
                 vec![files, run, init, take_over]
             }
@@ -408,10 +409,12 @@ impl Node {
             && std::fs::read_dir(dir.join(DATA)).is_ok_and(|mut files| files.next().is_some())
         {
             let message = format!(
-                "{} is not empty, and a new master key would not open it",
+                "{} is not empty, and a new master key could not decrypt its contents",
                 dir.join(DATA).display()
             );
-            return Err(usage(format!("{message}: name another directory in --to")));
+            return Err(usage(format!(
+                "{message}: choose another directory with --to"
+            )));
         }
 
         std::fs::create_dir_all(dir).with_context(|| write_failed(dir))?;

@@ -60,7 +60,8 @@ pub fn facts(overview: &Overview) -> String {
     let mut lines = overview.missing.clone();
     lines.push(String::new());
     lines.push(format!(
-        "validators: {} of {} attesting, {} stopped, {} with a record in the future, {} not yet",
+        "validators: {} of {} attesting, {} stopped, {} with a record in the future, {} not yet \
+         attesting",
         validators.attesting,
         validators.total,
         validators.stopped,

@@ -21,7 +21,7 @@ use tokio::signal::unix::SignalKind;
 #[derive(Debug, Args)]
 #[command(after_help = format!("{EXAMPLES}\n\n{WEB3SIGNER}{}", web3signer::help()))]
 pub struct RunArgs {
-    /// Configuration file; --config-file takes ours or Web3Signer's
+    /// Configuration file; --config-file accepts a Consigner or a Web3Signer file
     #[arg(long, value_name = "FILE", env = "CONSIGNER_CONFIG", required = true)]
     config: Option<PathBuf>,
     /// Check the configuration and the files it names, then stop
@@ -101,7 +101,7 @@ Exit codes: 0 clean shutdown, 1 failed but worth retrying (a file, mount or addr
 
 const WEB3SIGNER: &str = "Web3Signer's command line is accepted too, with or without the word `run`:
   consigner --config consigner.yaml --key-store-path=/keys eth2 --network=hoodi
-With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration leaves open. Options that are
+With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration does not set. Options that are
 not listed here are accepted with a note or refused with the reason (docs/getting-started/migration.md):";
 
 /// Loads a configuration, overridden by the environment, for commands that start no node. Its

@@ -325,7 +325,7 @@ impl Dispatch<'_> {
             }
             AttemptResult::Foreign => {
                 let reason = format!(
-                    "the responses of {} do not name the expected cluster",
+                    "the responses of {} do not identify it as part of the expected cluster",
                     self.base(node)
                 );
                 self.reasons.insert(node, reason);
@@ -345,7 +345,7 @@ impl Dispatch<'_> {
         if self.all.nodes.mark(node, true) {
             tracing::warn!(
                 node = self.all.nodes.url(node),
-                "trying this node last for now: it did not answer"
+                "this node did not answer; other nodes are tried first for now"
             );
         }
     }

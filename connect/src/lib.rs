@@ -234,7 +234,7 @@ pub async fn until_stopped(
     options: ConnectOptions,
     announce: impl FnOnce(&Sidecar),
 ) -> Result<(), ConnectError> {
-    let catch = |kind| signal(kind).context("cannot catch signals");
+    let catch = |kind| signal(kind).context("cannot install signal handlers");
     let mut terminate = catch(SignalKind::terminate())?;
     let mut interrupt = catch(SignalKind::interrupt())?;
     let mut hang_up = catch(SignalKind::hangup())?;

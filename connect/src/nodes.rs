@@ -111,13 +111,13 @@ impl Nodes {
             match pinned {
                 Some(pinned) => tracing::error!(
                     node, %instance, other, other_instance = %pinned,
-                    "this endpoint belongs to another cluster and is not asked: take it out of --endpoint; if a restore \
-                     replaced the cluster, restart this sidecar"
+                    "this endpoint belongs to another cluster and receives no requests: remove \
+                     it from --endpoint; if a restore replaced the cluster, restart this sidecar"
                 ),
                 None if is_alone => tracing::warn!(
                     node, %instance,
-                    "fewer than half of the endpoints report their cluster: no requests are \
-                     forwarded until more answer"
+                    "fewer than half of the endpoints have reported which cluster they belong \
+                     to: no requests are forwarded until more answer"
                 ),
                 None => tracing::error!(
                     node, %instance, other,

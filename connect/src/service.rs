@@ -85,7 +85,7 @@ enum Denied {
     Surface(#[from] RouteError),
     #[error(transparent)]
     Body(#[from] BodyError),
-    #[error("too many requests at one time; try again")]
+    #[error("too many concurrent requests; try again")]
     Overloaded,
     #[error("no node answered within {deadline:?}: {reasons}; try again")]
     NoAnswer { deadline: Duration, reasons: String },

@@ -55,8 +55,8 @@ pub(crate) struct AllowedRequest {
 pub(crate) enum RouteError {
     /// The path is not forwarded.
     #[error(
-        "consigner connect passes /api/v1/eth2/*, /signer/v1/*, /upcheck, /healthcheck and /reload only; ask a node \
-         for the rest"
+        "consigner connect forwards /api/v1/eth2/*, /signer/v1/*, /upcheck, /healthcheck and \
+         /reload only; send other requests directly to a node"
     )]
     NoSuchPath,
     /// A key manager path on a listener that only signs.
@@ -73,7 +73,7 @@ pub(crate) enum RouteError {
     #[error("method not allowed; allowed: {0}")]
     Method(&'static str),
     /// The request names no host, or several.
-    #[error("the request needs one Host header")]
+    #[error("the request must have exactly one Host header")]
     NoHost,
     /// The host is not on the allowlist.
     #[error("host not on the allowlist; add it with --host-allowlist if clients must use it")]

@@ -33,7 +33,8 @@ pub(super) fn describe() {
     describe_gauge!(NODE_CURRENT, "1 for the node that is asked first, by node");
     describe_gauge!(
         NODE_FOREIGN,
-        "1 for a node that is not asked because its answers name another cluster, by node"
+        "1 for a node that receives no requests because it reports belonging to another cluster, \
+         by node"
     );
     describe_counter!(RELOADS, "Reloads of the certificate files by outcome");
 }

@@ -53,8 +53,12 @@ impl Deployment {
                 path.display()
             )
         })?;
-        serde_json::from_slice(&text)
-            .with_context(|| format!("{} is not a cluster file of this version", path.display()))
+        serde_json::from_slice(&text).with_context(|| {
+            format!(
+                "{} is not a cluster file that this version can read",
+                path.display()
+            )
+        })
     }
 
     /// Atomically replaces the file in `dir`, with nodes sorted by id.

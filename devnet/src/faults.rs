@@ -196,7 +196,7 @@ pub async fn equal_digests(admin: &ClusterClient) -> Result<(u64, String)> {
         }
 
         if Instant::now() > deadline {
-            return Err(timed_out("one applied index on all nodes"));
+            return Err(timed_out("all nodes to reach the same applied index"));
         }
         tokio::time::sleep(POLL).await;
     }

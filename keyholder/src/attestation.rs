@@ -77,13 +77,14 @@ pub enum AttestationError {
     BadRoot,
     /// The document's certificate chain does not lead to the trusted root.
     #[error(
-        "the certificates of the attestation document do not lead to the trusted root CA; check that the keyholder \
-         runs in a Nitro Enclave, and which root CA is set"
+        "the certificates of the attestation document do not lead to the trusted root CA; check \
+         that the keyholder runs in a Nitro Enclave and that the correct root CA is configured"
     )]
     ForeignChain,
     /// The signature does not match the document's content.
     #[error(
-        "the signature of the attestation document is wrong: it was altered; check what relays the connection"
+        "the signature of the attestation document is wrong: it was altered; check any proxy \
+         between the node and the keyholder"
     )]
     BadSignature,
     /// A certificate in the chain is expired or not yet valid.
@@ -94,8 +95,8 @@ pub enum AttestationError {
     ExpiredChain,
     /// The document was created for another request.
     #[error(
-        "the attestation document has the wrong nonce: it is a replay; check what relays the \
-         connection"
+        "the attestation document has the wrong nonce: it is a replay; check any proxy between \
+         the node and the keyholder"
     )]
     OtherNonce,
     /// The document was created this many seconds ago.
@@ -133,7 +134,10 @@ pub enum AttestationError {
     )]
     WrongPcr8(Pcr),
     /// A signer is expected, and the image has none.
-    #[error("the enclave's image is not signed (PCR8 is all zeros); sign it, or expect no PCR8")]
+    #[error(
+        "the enclave's image is not signed (PCR8 is all zeros); sign the image, or remove the \
+         expected PCR8 from the configuration"
+    )]
     Unsigned,
 }
 

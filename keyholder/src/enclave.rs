@@ -41,7 +41,7 @@ pub fn run() -> Result<()> {
     // appears, only to an enclave that has started.
     if let Err(error) = send_heartbeat() {
         consigner_base::output::line(&format!(
-            "consigner-enclave: the parent does not answer the heartbeat: {error}"
+            "consigner-enclave: the parent instance did not answer the heartbeat: {error}"
         ));
     }
 
@@ -77,7 +77,7 @@ fn open_parts() -> Result<Parts> {
     })?;
 
     let socket = Socket::new(Domain::VSOCK, Type::STREAM, None)
-        .context("no vsock; add its modules to the image")?;
+        .context("vsock is not available; add the vsock kernel modules to the image")?;
     socket.bind(&SockAddr::vsock(libc::VMADDR_CID_ANY, VSOCK_PORT))?;
     socket.listen(BACKLOG)?;
 
@@ -154,16 +154,17 @@ fn seed(root: &Path, cpu_has_generator: bool) -> Result<()> {
         let mut bytes = Zeroizing::new([0; 64]);
         let result = File::open(root.join("dev/hwrng"))
             .and_then(|mut device| device.read_exact(&mut *bytes));
-        result.context("the Nitro Secure Module gives no randomness")?;
+        result.context("cannot get random bytes from the Nitro Secure Module")?;
         fs::write(root.join("dev/urandom"), bytes.as_slice())?;
     } else if !cpu_has_generator {
         bail!(
-            "neither the CPU nor a Nitro Secure Module gives randomness: add the kernel's nsm.ko to the image"
+            "neither the CPU nor a Nitro Secure Module provides random bytes: add the kernel's \
+             nsm.ko to the image"
         );
     }
 
     // Blocks until the kernel is seeded, so that this happens before the parent can send anything.
-    aws_lc_rs::rand::fill(&mut [0]).context("the kernel gives no randomness")
+    aws_lc_rs::rand::fill(&mut [0]).context("cannot get random bytes from the kernel")
 }
 
 #[cfg(test)]
@@ -210,7 +211,7 @@ mod tests {
             seed(root, true)
                 .unwrap_err()
                 .to_string()
-                .contains("gives no randomness")
+                .contains("cannot get random bytes from")
         );
     }
 }

@@ -175,15 +175,15 @@ const fn refusal_for(error: AttestationError) -> Refusal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Distrust {
     /// The keyholder presented no attestation document.
-    #[error("the keyholder shows no attestation document: it does not run in an enclave")]
+    #[error("the keyholder presented no attestation document: it does not run in an enclave")]
     NotAttested,
     /// The attestation document failed verification.
     #[error(transparent)]
     Document(#[from] AttestationError),
     /// The document was issued for another keyholder or connection.
     #[error(
-        "the keys in the attestation document do not match the keyholder's; check what relays \
-         the connection"
+        "the keys in the attestation document do not match the keyholder's; check any proxy \
+         between the node and the keyholder"
     )]
     OtherKeys,
 }

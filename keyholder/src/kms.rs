@@ -69,10 +69,11 @@ impl Kms {
 
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(ca.as_bytes()) {
-            let certificate = certificate.context("the CAs of KMS are not valid PEM")?;
+            let certificate =
+                certificate.context("the CA certificates for KMS are not valid PEM")?;
             roots
                 .add(certificate)
-                .context("one of the CAs of KMS is not an X.509 certificate")?;
+                .context("one of the CA certificates for KMS is not an X.509 certificate")?;
         }
         if roots.is_empty() {
             bail!("no CA is given for KMS; give Amazon's root certificates as PEM");

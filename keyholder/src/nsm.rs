@@ -98,7 +98,7 @@ impl Nsm {
         match from_cbor(&self.exchange(&to_cbor(&request))?) {
             Some(Response::Attestation { document }) => Ok(document.into_vec()),
             Some(Response::Error(code)) => Err(io::Error::other(format!(
-                "the Nitro Secure Module answers {code:?}"
+                "the Nitro Secure Module returned the error {code:?}"
             ))),
             None => Err(io::Error::new(
                 ErrorKind::InvalidData,

@@ -101,13 +101,16 @@ pub struct Confinement {
 pub fn confine() -> Result<Confinement> {
     let hardening = consigner_keys::harden_process();
     if !hardening.complete() {
-        bail!("the keyholder cannot protect its memory: {hardening}; allow it setrlimit and prctl");
+        bail!(
+            "the keyholder cannot protect its memory: {hardening}; allow it to call setrlimit \
+             and prctl"
+        );
     }
 
     // Both libraries may open files on first use, so use them before that is forbidden. In a
     // statically linked program, `getrandom` keeps /dev/urandom open.
-    getrandom::fill(&mut [0]).context("the kernel gives no randomness")?;
-    aws_lc_rs::rand::fill(&mut [0]).context("the kernel gives no randomness")?;
+    getrandom::fill(&mut [0]).context("cannot get random bytes from the kernel")?;
+    aws_lc_rs::rand::fill(&mut [0]).context("cannot get random bytes from the kernel")?;
 
     let all_memory_locked = lock_all_memory()?;
     let landlock = landlock().is_ok_and(|status| status != RulesetStatus::NotEnforced);

@@ -82,7 +82,7 @@ impl Watermarks {
             file.write_all_at(&header, 0)?;
         } else if !bytes.starts_with(&header) {
             bail!(
-                "the file holds something else, or was written by a newer version; use another \
+                "the file is not a watermarks file, or was written by a newer version; use another \
                  path"
             );
         }
@@ -430,7 +430,7 @@ mod tests {
 
         for (bytes, expected) in [
             (damaged, "slot 1 is damaged"),
-            (b"notes".to_vec(), "holds something else"),
+            (b"notes".to_vec(), "is not a watermarks file"),
         ] {
             std::fs::write(&path, &bytes).unwrap();
             let error = Watermarks::open(&path).err().unwrap().to_string();

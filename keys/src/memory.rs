@@ -88,6 +88,6 @@ fn forbid_dumps() -> io::Result<()> {
 fn forbid_dumps() -> io::Result<()> {
     Err(io::Error::new(
         io::ErrorKind::Unsupported,
-        "to keep debuggers out, run this command on Linux",
+        "to prevent debuggers from attaching, run this command on Linux",
     ))
 }

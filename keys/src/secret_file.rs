@@ -21,7 +21,8 @@ pub enum AmbiguousSecret {
     NotText(NotText),
     /// This further line is not blank. Some programs read only the first line, others all of them.
     #[error(
-        "line {0} is not empty, and may or may not belong to the secret: keep the secret alone in the first line"
+        "line {0} is not empty, and may or may not belong to the secret: put the secret on the \
+         first line and remove all other lines"
     )]
     SecondLine(usize),
 }
@@ -131,7 +132,7 @@ pub(crate) fn first_line(text: &str) -> &str {
     text.split(['\r', '\n']).next().unwrap_or_default()
 }
 
-/// One way to read a secret. Its `Display` text completes the phrase "opens with" in messages.
+/// One way to read a secret. Its `Display` text completes the phrase "only by using" in messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecretVariant {
     /// The expected reading, which is tried first. Any other one is reported to the user.

@@ -13,7 +13,7 @@ use std::net::IpAddr;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HostProblem {
     /// Neither `Host` nor `:authority`.
-    #[error("the request names no host: send a Host header")]
+    #[error("the request specifies no host: send a Host header")]
     Missing,
     /// Two `Host` headers (RFC 9112, 3.2: to be answered with 400).
     #[error("the request has more than one Host header")]

@@ -413,7 +413,7 @@ impl CertificateDir {
             .collect();
 
         std::fs::create_dir_all(&self.dir)
-            .with_context(|| format!("{} cannot be made", self.dir.display()))?;
+            .with_context(|| format!("{} cannot be created", self.dir.display()))?;
         let authority = self.authority(names.authority)?;
         self.leaf(&authority, "client", &Subject::client(names.client))?;
         self.leaf(&authority, "admin", &Subject::client(names.admin))?;

@@ -8,7 +8,7 @@ pub fn no_break_space_hint(yaml: &str) -> String {
         let before_comment = line.split('#').next().unwrap_or_default();
         if before_comment.contains('\u{a0}') {
             return format!(
-                "; line {} has a no-break space (U+00A0): type a plain one",
+                "; line {} has a no-break space (U+00A0): replace it with a regular space",
                 index + 1
             );
         }

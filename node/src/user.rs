@@ -163,7 +163,7 @@ impl User {
         let name = self.name();
         let path = path.display();
         let advice = if required_access == ENTER {
-            format!("let {name} enter it")
+            format!("give {name} execute permission on that directory")
         } else {
             format!("chown {name} {path}")
         };
@@ -229,7 +229,10 @@ fn parse_id(file: &str, name: &str, user: &str) -> Result<u32, String> {
         .find(|entry| entry.name == name)
         .map(|entry| entry.id)
         .ok_or_else(|| {
-            format!("{file} has no {name:?}: give a name from there, or a number (id {user})")
+            format!(
+                "{file} has no {name:?}: give a name listed in that file, or a numeric id (id \
+                 {user})"
+            )
         })
 }
 

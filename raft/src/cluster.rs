@@ -68,7 +68,11 @@ impl Cluster {
         let mint = |authorization| match authorization {
             Authorization::Agreed(verdict) => SignPermit::from_verdict(&verdict.answer)
                 .map(|permit| permit.recorded_at(verdict.index))
-                .ok_or_else(|| AuthorizeError::unavailable("the verdict does not allow signing")),
+                .ok_or_else(|| {
+                    AuthorizeError::unavailable(
+                        "the cluster's decision on this request does not allow signing",
+                    )
+                }),
             Authorization::Local(unslashable) => Ok(SignPermit::unslashable(unslashable)),
         };
 

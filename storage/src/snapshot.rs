@@ -274,7 +274,7 @@ fn decode(bytes: &[u8], number: u64) -> Result<SnapshotInfo, &'static str> {
         return Err("header checksum");
     }
     if u32_at(header, 8) != VERSION {
-        return Err("another format version");
+        return Err("unsupported format version");
     }
     if word(16) != number {
         return Err("its number does not match its file name");

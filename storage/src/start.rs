@@ -52,12 +52,18 @@ pub fn check_start(facts: &StartFacts) -> Result<(), Error> {
 
     let durable_end = log.max(snapshot);
     if state > durable_end {
-        bail!("the log lost its end: the state is ahead of it ({summary})");
+        bail!(
+            "the log lost its end: the state store has applied entries that are no longer in the \
+             log ({summary})"
+        );
     }
     if let Some(committed) =
         index(facts.committed).filter(|committed| Some(*committed) > durable_end)
     {
-        bail!("the log lost its end: index {committed} was committed ({summary})");
+        bail!(
+            "the log lost its end: index {committed} was committed but is no longer in the log \
+             ({summary})"
+        );
     }
 
     check_agreement("the state", facts.state, facts)?;
@@ -87,7 +93,8 @@ fn check_agreement(
         .any(|known| known.index == position.index && *known != position)
     {
         bail!(
-            "{what} and another part disagree on index {}: they come from different histories",
+            "{what} and another part of the data directory disagree on index {}: they come from \
+             different histories",
             position.index
         );
     }

@@ -53,8 +53,9 @@ pub(crate) async fn backfill(
 
     admin.recheck_authorization().await?;
     let archive = admin.app.archive.clone();
-    let archive = archive
-        .ok_or_else(|| ApiError::Conflict("this node has no archive in a database".to_owned()))?;
+    let archive = archive.ok_or_else(|| {
+        ApiError::Conflict("this node has no archive database configured".to_owned())
+    })?;
 
     let intent = if accept_gap {
         "lost rows may be recorded as a gap"

@@ -134,7 +134,7 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
     {
         let kinds = configured.join(", ");
         return Err(ApiError::BadRequest(format!(
-            "sealer: {kind:?} is not configured on this node, only {kinds}"
+            "sealer: {kind:?} is not configured on this node; configured sealers: {kinds}"
         )));
     }
 

@@ -138,7 +138,8 @@ fn line(
     }
     if is_contradicted {
         message.push_str(
-            "; warning: it holds a message that is slashable together with one signed here",
+            "; warning: the imported history contains a message that is slashable together with \
+             one signed by this cluster",
         );
     }
 

@@ -25,7 +25,7 @@ pub(super) fn add_keys(keys: &mut Option<BTreeSet<PublicKey>>, value: &str) -> R
     }
 
     if keys.is_none() {
-        return Err("pubkeys: no key given; leave the parameter out for all".to_owned());
+        return Err("pubkeys: no key given; omit the parameter to select all keys".to_owned());
     }
     Ok(())
 }
@@ -36,7 +36,7 @@ pub(super) fn only_keys(query: &str) -> Result<Option<BTreeSet<PublicKey>>, Stri
     for (name, value) in pairs(query) {
         if name != "pubkeys" {
             return Err(format!(
-                "query parameter {name:?} is unknown; there is only \"pubkeys\""
+                "query parameter {name:?} is unknown; the only supported parameter is \"pubkeys\""
             ));
         }
         add_keys(&mut keys, value)?;

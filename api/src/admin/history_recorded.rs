@@ -66,7 +66,7 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
 
     let until = page.next.unwrap_or(upto);
     let reason = &format!(
-        "{} records of the log indexes after {after} up to {until}",
+        "{} records with a log index above {after} and up to {until}",
         page.records
     );
     let actor = &admin.actor;
@@ -107,7 +107,8 @@ impl PageQuery {
                 "pubkeys" => history_query::add_keys(&mut params.only, value)?,
                 _ => {
                     return Err(format!(
-                        "query parameter {name:?} is unknown; there are after, upto and pubkeys"
+                        "query parameter {name:?} is unknown; the supported parameters are \
+                         after, upto and pubkeys"
                     ));
                 }
             }

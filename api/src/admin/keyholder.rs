@@ -126,7 +126,7 @@ pub(super) fn check_recipient(app: &App, recipient: &Recipient) -> Result<(), Ap
     let node = app.cluster.node_id();
     let Some(keyholder) = app.keyring.keyholder() else {
         return Err(ApiError::OtherKeyholder(format!(
-            "the request is for a keyholder, and node {node} has none"
+            "the request is for a keyholder, but node {node} has none"
         )));
     };
 

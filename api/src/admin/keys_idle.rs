@@ -14,7 +14,7 @@ pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Respo
     let query = query.unwrap_or_default();
     let epochs = epochs(&query, admin.app.network.epoch_duration_ms().max(1)).ok_or_else(|| {
         ApiError::BadRequest(
-            "the query must be empty, epochs=N or seconds=N, with N from 1 up".to_owned(),
+            "the query must be empty, epochs=N or seconds=N, where N is at least 1".to_owned(),
         )
     })?;
 

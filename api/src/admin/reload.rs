@@ -10,7 +10,7 @@ use consigner_net::wire::error_body;
 use http::StatusCode;
 use serde_json::{Value, json};
 
-const NO_SOURCES: &str = "this node has no key sources to read again: set keys.source";
+const NO_SOURCES: &str = "this node has no key sources to reload: set keys.source";
 
 pub(crate) async fn post(admin: Admin) -> Result<(StatusCode, Json<Value>), ApiError> {
     let reloader = admin
@@ -24,7 +24,7 @@ pub(crate) async fn post(admin: Admin) -> Result<(StatusCode, Json<Value>), ApiE
         let reason = if is_started {
             "accepted"
         } else {
-            "one is running already"
+            "a reload is running already"
         };
         Ok(Audited::done(is_started)
             .unchanged_if(!is_started)

@@ -122,18 +122,24 @@ async fn plan(
         return Err(ApiError::Unavailable(reason.to_owned()));
     }
 
-    match (at, cluster.read(|state| (state.awaiting_floor(), highest_floor(state)))) {
+    match (
+        at,
+        cluster.read(|state| (state.awaiting_floor(), highest_floor(state))),
+    ) {
         (_, (false, None)) => Err(Rejection::NotAwaitingFloor.into()),
         (None, (false, Some(floor))) => Ok((floor, None, Vec::new())),
         (None, (true, _)) => Err(ApiError::Conflict(
-            "the cluster is waiting to be resumed: see `consigner cluster status`, then give \"at\" (--at-epoch) too"
+            "the cluster is waiting to be resumed: see `consigner cluster status`, then repeat \
+             the call with \"at\" (--at-epoch) as well"
                 .to_owned(),
         )),
         (Some(at), _) => {
             let clock = admin.app.key_floor.clock.as_deref();
-            let resumption = cluster.read(|state| resume_floor(clock, at, now_ms(), state, allow_future));
-            let Resumption { floor, wait, ahead, .. } =
-                resumption.map_err(|error| ApiError::BadRequest(error.to_string()))?;
+            let resumption =
+                cluster.read(|state| resume_floor(clock, at, now_ms(), state, allow_future));
+            let Resumption {
+                floor, wait, ahead, ..
+            } = resumption.map_err(|error| ApiError::BadRequest(error.to_string()))?;
             Ok((floor, Some(wait), ahead))
         }
     }

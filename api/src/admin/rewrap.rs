@@ -84,7 +84,7 @@ async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Rewrapped, A
     for (data_key, keys) in blocked {
         report.skipped += keys;
         report.why.insert(format!(
-            "data key {} is not open on this node: {keys} keys",
+            "data key {} has not been unwrapped on this node: {keys} keys were skipped",
             hex::encode(data_key)
         ));
     }
@@ -137,7 +137,7 @@ async fn open(app: &App, to: [u8; 16]) -> Result<(), ApiError> {
         .await
         .map_err(|error| {
             ApiError::Conflict(format!(
-                "data key {} is not open on this node: {}",
+                "data key {} has not been unwrapped on this node: {}",
                 hex::encode(to),
                 one_line(&error)
             ))

@@ -22,7 +22,7 @@ const ADMIN_ELSEWHERE: &str =
 
 const TOKEN_FILE_WITH_POLICY: &str = "once a policy is applied, the token in keymanager.token-file grants nothing by itself: \
      create a cluster token (consigner policy token create), or use an access token or a \
-     certificate that the policy knows";
+     certificate that the policy lists";
 
 /// How long a call that changes keys waits for its turn before it is answered with 503.
 const KEY_CALL_WAIT: Duration = Duration::from_secs(30);

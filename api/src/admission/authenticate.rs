@@ -32,7 +32,9 @@ pub(super) async fn authenticate(
     node_token: Option<&TokenHash>,
 ) -> Result<Caller, ApiError> {
     let Some(peer) = parts.extensions.get::<Peer>() else {
-        return Err(ApiError::Forbidden("the caller is not known".to_owned()));
+        return Err(ApiError::Forbidden(
+            "the caller could not be identified".to_owned(),
+        ));
     };
     if shared.listener.requires_certificate() && peer.certificate.is_none() {
         return Err(ApiError::Forbidden(
@@ -154,7 +156,7 @@ impl Verifier<'_> {
                 }
                 Err(error) => {
                     let prefix = if wants_node_token {
-                        "this is not the token of this node; as an "
+                        "this is not the token of this node, and it could not be verified as an "
                     } else {
                         ""
                     };

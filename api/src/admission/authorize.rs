@@ -155,7 +155,9 @@ pub(super) fn authorize_locally(
             // Take the first permission, or else the first denial.
             let best =
                 decisions.reduce(|first, next| first.or_else(|reason| next.map_err(|_| reason)));
-            best.unwrap_or_else(|| Err("the endpoint names no operation".to_owned()))
+            best.unwrap_or_else(
+                || Err("the endpoint declares no operation to authorize".to_owned()),
+            )
         }
         Requirement::Overview => authorizer.may(state, Operation::Admin(AdminVerb::Status), None),
         Requirement::Signing => authorizer.is_known(state),

@@ -16,8 +16,9 @@ use consigner_rules::{SignRequest, Slot, State};
 use http::request::Parts;
 use std::sync::Arc;
 
-const ADMIN_IN_SIDECAR: &str = "the sidecar has taken an administrator's certificate from CONSIGNER_CERT or \
-    CONSIGNER_PROFILE: start it with --cert and --key to name the certificate that it should sign with";
+const ADMIN_IN_SIDECAR: &str = "the sidecar is using an administrator's certificate from CONSIGNER_CERT or \
+     CONSIGNER_PROFILE: start it with --cert and --key set to the certificate to use for signing \
+     requests";
 
 /// A caller that may use the endpoints of validator clients.
 pub(crate) struct Client {

@@ -14,7 +14,7 @@ pub const TARGET: &str = "audit";
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuditError {
     /// The intent was not recorded, so nothing was tried.
-    #[error("nothing was changed, because the audit of this node cannot be written: {0}")]
+    #[error("nothing was changed, because the audit log of this node cannot be written: {0}")]
     IntentNotRecorded(String),
     /// The change was attempted, but only its intent is recorded.
     #[error(

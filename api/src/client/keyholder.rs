@@ -27,7 +27,7 @@ pub struct KeyholderEvidence {
 pub async fn show(node: &ClusterClient) -> Result<KeyholderEvidence, CallError> {
     let mut nonce = Root([0; Root::LENGTH]);
     getrandom::fill(&mut nonce.0)
-        .map_err(|error| CallError::Crypto(format!("no random bytes: {error}")))?;
+        .map_err(|error| CallError::Crypto(format!("cannot get random bytes: {error}")))?;
 
     match node
         .get(&format!("{}?nonce={nonce}", path::KEYHOLDER))
@@ -223,7 +223,7 @@ fn summarise<T>(
             let reason = member
                 .error
                 .as_deref()
-                .unwrap_or("not reachable through any endpoint; name it with --endpoint");
+                .unwrap_or("not reachable through any endpoint; pass its URL with --endpoint");
             visits.push(Visit {
                 node: Some(member.id),
                 url: None,

@@ -125,7 +125,7 @@ fn complete(answer: &Answer, lines: &[KeyStatus], keys: usize) -> Result<(), Cal
         return Ok(());
     }
 
-    let reason = format!("{} answers to {keys} keys", lines.len());
+    let reason = format!("the response has {} results for {keys} keys", lines.len());
     Err(CallError::Answer {
         url: answer.url.clone(),
         reason,
@@ -316,6 +316,11 @@ mod tests {
 
         assert!(complete(&answer, std::slice::from_ref(&line), 1).is_ok());
         let error = complete(&answer, &[line], 2).unwrap_err();
-        assert!(error.to_string().contains("1 answers to 2 keys"), "{error}");
+        assert!(
+            error
+                .to_string()
+                .contains("the response has 1 results for 2 keys"),
+            "{error}"
+        );
     }
 }

@@ -52,9 +52,11 @@ fn api_url(node: &MemberStatus, endpoints: &BTreeMap<u64, String>) -> Result<Str
         return Err(node.error.clone().unwrap_or_else(|| "no answer".into()));
     };
     match status.member.api_url.as_str() {
-        "" => {
-            Err("it advertises no API; name it with --endpoint or set api.advertise-url".to_owned())
-        }
+        "" => Err(
+            "the node advertises no API URL; pass its URL with --endpoint or set \
+                 api.advertise-url"
+                .to_owned(),
+        ),
         url => Ok(url.to_owned()),
     }
 }

@@ -78,7 +78,7 @@ pub enum CallError {
         message: String,
     },
     /// The answer does not parse.
-    #[error("{url} gave an answer that is not understood: {reason}")]
+    #[error("{url} returned an unexpected response: {reason}")]
     Answer { url: String, reason: String },
 }
 

@@ -184,7 +184,7 @@ async fn collect_reports(cluster: &Cluster, key_loader: &KeyLoader) -> MemberVie
             let described = match status {
                 _ if id == cluster.node_id() => Ok(describe_keys(key_loader)),
                 Ok(status) if is_behind && status.description.sealing.is_none() => {
-                    Err("it is behind".to_owned())
+                    Err("the node is behind the leader".to_owned())
                 }
                 other => other.map(|status| status.description),
             };

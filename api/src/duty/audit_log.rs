@@ -324,7 +324,7 @@ impl<'a> Reader<'a> {
 
     fn record_dropped_lines(&mut self, time_ms: u64) {
         if self.is_near_due_time(time_ms) {
-            self.record_gap("it had too many events at that time to record each".to_owned());
+            self.record_gap("it had too many events at that time to record all of them".to_owned());
         }
     }
 

@@ -346,7 +346,7 @@ impl<'a> Evidence<'a> {
                 let retry = if duty == Duty::Attestation {
                     RETRY
                 } else {
-                    "No later request got it either."
+                    "No later request got the signature either."
                 };
                 let summary = format!(
                     "{summary} But that request got no signature: {}. {retry}",
@@ -366,7 +366,8 @@ impl<'a> Evidence<'a> {
             |other: &&Record| other.conflicts_with.is_some() && other.time_ms >= record.time_ms;
         if let Some(rival) = self.records(duty).find(is_rival) {
             summary += &format!(
-                " A conflicting request of client {} was refused: does the validator run twice?",
+                " A conflicting request of client {} was refused: is the validator running in \
+                 two places?",
                 rival.client
             );
         }
@@ -386,7 +387,10 @@ impl<'a> Evidence<'a> {
         // Every validator attests, so that is the likely type.
         if duty == Duty::Attestation {
             let entry = unsigned.find(|entry| entry.request.is_unread())?;
-            let summary = format!("{} Its type is not known.", request_sentence(entry));
+            let summary = format!(
+                "{} The type of that request is not known.",
+                request_sentence(entry)
+            );
             return Some(duty.verdict_by_request(unsigned_outcome(entry.request), entry, summary));
         }
 
@@ -406,7 +410,7 @@ impl<'a> Evidence<'a> {
         let entry = unsigned
             .find(|entry| entry.request.is_unread() && is_in_time(entry.request, due, 0))?;
         let summary = format!(
-            "{} That may have been for a block.",
+            "{} That request may have been for a block.",
             request_sentence(entry)
         );
         Some(duty.verdict_by_request(DutyOutcome::Unknown, entry, summary))
@@ -421,7 +425,10 @@ impl<'a> Evidence<'a> {
             } else {
                 ""
             };
-            return duty.verdict(DutyOutcome::NotAsked, format!("It is not due yet.{hint}"));
+            return duty.verdict(
+                DutyOutcome::NotAsked,
+                format!("The duty is not due yet.{hint}"),
+            );
         }
         if let Some(formed_ms) = self
             .archive
@@ -486,7 +493,7 @@ impl<'a> Evidence<'a> {
             return "That is normal, unless the validator was a proposer.".to_owned();
         }
         if self.question.is_due_at(self.question.now_ms) {
-            return "There is still time for it.".to_owned();
+            return "There is still time for the duty.".to_owned();
         }
 
         let mut advice = String::new();
@@ -511,8 +518,8 @@ impl<'a> Evidence<'a> {
                     + "Check the validator client and its beacon node, and the balancer or sidecar."
             }
             others => format!(
-                "{advice}The cluster signed {} for other validators at that time, so check this one's client and its \
-                 beacon node.",
+                "{advice}The cluster signed {} for other validators at that time, so check this \
+                 validator's client and its beacon node.",
                 count(others, "message")
             ),
         }
@@ -602,7 +609,7 @@ fn gaps(question: &Question, archive: &ArchiveEvidence, members: &Members) -> Ve
             .filter(|evidence| evidence.begins_ms > relevant_from_ms)
         {
             reasons.push(format!(
-                "its audit log begins at {}, and it may have replaced a node",
+                "its audit log begins at {}, and the node may have replaced an earlier one",
                 format_ms(late.begins_ms)
             ));
         }

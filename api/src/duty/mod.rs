@@ -36,7 +36,7 @@ const SEARCHES_MAX: usize = 2;
 /// How long a search waits for its turn.
 const TURN_WAIT: Duration = Duration::from_secs(5);
 
-const BUSY: &str = "other duties are being explained on this node";
+const BUSY: &str = "this node is busy with other requests to explain a duty";
 
 static EXPLAINING: Semaphore = Semaphore::const_new(SEARCHES_MAX);
 

@@ -82,7 +82,7 @@ impl Question {
                 let present = clock.and_then(|clock| clock.epoch_at_time(now_ms));
                 (
                     present
-                        .ok_or("name a slot or an epoch: the genesis time is not known")?
+                        .ok_or("specify a slot or an epoch, because the genesis time is not known")?
                         .saturating_sub(1),
                     None,
                 )

@@ -46,7 +46,7 @@ pub(super) fn describe_request(NodeRequest { node, request }: NodeRequest<'_>) -
 
 pub(super) fn describe_outage(node: u64, outage: &Outage) -> DutyEvent {
     let start = if outage.is_crash {
-        ", from some time after this"
+        ", starting at some point after this time,"
     } else {
         ""
     };

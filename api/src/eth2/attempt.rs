@@ -18,8 +18,8 @@ use consigner_rules::{Moment, PublicKey, Root, SignPermit, SignRequest, SigningT
 use std::time::Instant;
 
 /// The audit reason for a bad request. It replaces the parser's error, which may quote the body.
-const MALFORMED: &str =
-    "the request is malformed, or for an unknown fork; the client was told the details";
+const MALFORMED: &str = "the request is malformed, or for an unknown fork; the details are in the response to the \
+     client";
 
 const ABANDONED: &str = "the client hung up, or the deadline passed, before there was an answer";
 

@@ -207,7 +207,7 @@ async fn decrypt(app: &App, (text, password): KeystoreWithPassword) -> Item {
             if reading != SecretVariant::Plain {
                 tracing::warn!(
                     validator = name.map(tracing::field::display),
-                    "a keystore opens with {reading}"
+                    "a keystore could be decrypted only by using {reading}"
                 );
             }
             let derived = compute(move || Item::Secret(secret.public_key(), secret.into())).await;
@@ -216,7 +216,7 @@ async fn decrypt(app: &App, (text, password): KeystoreWithPassword) -> Item {
         Err(reason) if name.is_none() => Item::Unreadable(
             None,
             format!(
-                "{}; it names no key, so no history was merged for it",
+                "{}; the keystore states no public key, so no history was merged for it",
                 one_line(&reason)
             ),
         ),

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 const NOT_HERE: &str =
-    "this signer holds its keys itself and uses no other signer; import the key as a keystore";
+    "remote keys are not supported: this signer stores its own keys; import the key as a keystore";
 
 #[derive(Deserialize)]
 struct Import {

@@ -51,7 +51,10 @@ fn key_problem(node: &NodeStatus) -> Option<String> {
     let state = match (node.description.keys_waiting, sealer_errors(node)) {
         (0, None) => return None,
         (0, Some(errors)) => {
-            format!("all open, but they would stay closed after a restart ({errors})")
+            format!(
+                "all keys are open, but they could not be unsealed again after a restart \
+                 ({errors})"
+            )
         }
         (closed, None) => format!("{} closed", count(closed, "key")),
         (closed, Some(errors)) => format!("{} closed ({errors})", count(closed, "key")),
@@ -131,8 +134,10 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
     }
     details.extend(outbox.faults);
     if outbox.healing.is_some() {
-        details
-            .push("Rows are missing on this node; it asks the other members for them.".to_owned());
+        details.push(
+            "Rows are missing on this node; it is requesting them from the other members."
+                .to_owned(),
+        );
     }
 
     let entries = format!(
@@ -147,7 +152,10 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
     let is_behind = app.archive.is_some() && lag_ms > ARCHIVE_LAG_MAX_S * 1_000;
     let is_full = matches!(outbox.level, OutboxLevel::High | OutboxLevel::Full);
     if is_full {
-        details.push("Its rows take over 80 % of their share of this node's disk.".to_owned());
+        details.push(
+            "Archive rows use more than 80 % of the disk space allowed for them on this node."
+                .to_owned(),
+        );
     }
 
     let level = if is_behind || !details.is_empty() {

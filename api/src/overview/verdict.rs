@@ -22,8 +22,8 @@ const RECENT_MINUTES: usize = 5;
 /// Fewer refusals or failures than this are a warning only if nothing is signed.
 const UNSIGNED_WARNING_MIN: u64 = 10;
 
-const CHECK_CLIENTS: &str =
-    "Check the validator clients and their balancer. `consigner keys list --idle` names the keys.";
+const CHECK_CLIENTS: &str = "Check the validator clients and their balancer. `consigner keys list --idle` lists the \
+     affected keys.";
 const CHECK_SEALER: &str =
     "Nodes keep trying. If this lasts, check `keys.sealer` and the key service behind it.";
 
@@ -163,8 +163,9 @@ impl Facts<'_> {
         let own_name = self.overview.name_of(self.health.node);
         if quorum.voters == 0 {
             let cause = format!("{own_name} is new, or has lost its data");
-            let cure = "If your cluster exists, bring this node in with `consigner cluster add` or `replace`. Only if \
-                        there is none, form one with `consigner cluster init`, once and through one node.";
+            let cure = "If your cluster exists, bring this node in with `consigner cluster add` or \
+                 `replace`. Only if no cluster exists yet, form one by running `consigner cluster \
+                 init` once, against one node.";
             return Some(finding(
                 Level::Critical,
                 "this node is in no cluster",
@@ -286,7 +287,7 @@ impl Facts<'_> {
             findings.push(finding(
                 Level::Notice,
                 "the cluster holds no keys",
-                "It is ready for them",
+                "The cluster is ready for keys to be imported",
                 cure,
             ));
         }
@@ -306,7 +307,7 @@ impl Facts<'_> {
             findings.push(finding(
                 Level::Critical,
                 what,
-                "Validators were attesting before that",
+                "Validators were attesting until then",
                 CHECK_CLIENTS,
             ));
         }
@@ -361,7 +362,8 @@ impl Facts<'_> {
         if recent.failed > 0 {
             let what = format!("{} failed", count(recent.failed, "request"));
             let cause = self.unsigned_cause(recent.signed, |refusal| refusal.failed);
-            let cure = "Clients may ask again. If it goes on, look for `a duty is not answered` in the nodes' logs.";
+            let cure = "Clients may retry. If the failures continue, look for `a duty is not answered` \
+                 in the nodes' logs.";
             findings.push(finding(
                 unsigned_level(recent.failed, recent.signed),
                 what,
@@ -437,7 +439,8 @@ impl Facts<'_> {
         }
 
         if archive.level != Level::Ok {
-            let cure = "Signing does not wait for it, but its rows fill the disks. Run `consigner archive status`.";
+            let cure = "Signing does not wait for the archive, but its rows fill the nodes' disks. Run \
+                 `consigner archive status`.";
             findings.push(finding(
                 archive.level,
                 "the archive needs attention",

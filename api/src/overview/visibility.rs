@@ -8,10 +8,10 @@ use consigner_rules::PublicKey;
 use consigner_rules::policy::{AdminVerb, Operation};
 use std::sync::OnceLock;
 
-const NOT_GRANTED: &str = "Some names are left out: keys need admin.keys-list, clients admin.policy-read, and full \
-                           reasons admin.history-export as well.";
+const NOT_GRANTED: &str = "Some details are hidden: you need admin.keys-list to see keys, admin.policy-read to see \
+     clients, and additionally admin.history-export to see full reasons.";
 const NOT_CURRENT: &str =
-    "Keys and clients are not named: without a quorum this node may not know the newest policy.";
+    "Keys and clients are hidden: without a quorum, this node may not have the latest policy.";
 
 /// What one caller may see in an overview: only what it could also read from other endpoints.
 pub(super) struct Visibility<'a> {

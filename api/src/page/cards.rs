@@ -99,7 +99,7 @@ fn section(section: &Section) -> Markup {
 fn refusals(overview: &Overview) -> Markup {
     html! {
         @if overview.refusals.is_empty() {
-            p.empty { "None on the nodes that answer, since they started." }
+            p.empty { "None on the reachable nodes since they started." }
         } @else {
             div.scroll #refusal-list tabindex="0" role="group" aria-label="Refusals, newest first" {
                 ol { @for each in &overview.refusals { (refusal(each, overview)) } }
@@ -213,7 +213,7 @@ fn certificates(overview: &Overview) -> Markup {
 fn elections(overview: &Overview) -> Markup {
     html! {
         @if overview.elections.is_empty() {
-            p.empty { "None since the nodes that answer started." }
+            p.empty { "None since the reachable nodes started." }
         } @else {
             table aria-labelledby="elections-title" {
                 thead { tr {

@@ -57,8 +57,8 @@ fn chart(id: &str, title: &str, minutes: &[Minute], pick: fn(&Counts) -> u64) ->
 
     let incomplete = minutes.iter().filter(|minute| !minute.complete).count();
     let description = format!(
-        "{title} per minute in the last hour: {} in all, at most {} in a minute, {} in the running one. {incomplete} \
-         minutes are incomplete.",
+        "{title} per minute in the last hour: {} in all, at most {} in a minute, {} in the \
+         current minute. {incomplete} minutes are incomplete.",
         number(values.iter().sum()),
         number(peak),
         number(values.last().copied().unwrap_or(0)),

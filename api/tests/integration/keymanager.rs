@@ -634,7 +634,7 @@ async fn an_import_says_what_this_node_could_not_open() {
         .as_str()
         .expect("why it is not open");
     assert!(
-        message.contains("this node has not opened it") && message.contains("altered"),
+        message.contains("this node has not unsealed it") && message.contains("altered"),
         "{message}"
     );
     assert_eq!(response["data"][1], json!({"status": "imported"}));

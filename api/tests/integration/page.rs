@@ -201,7 +201,7 @@ async fn a_caller_sees_no_name_that_other_routes_hide_from_it() {
             );
             assert!(
                 body.contains("Double vote")
-                    && body.contains("names are left out") == (caller != "admin"),
+                    && body.contains("details are hidden") == (caller != "admin"),
                 "{body}"
             );
         }

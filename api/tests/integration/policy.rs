@@ -645,7 +645,9 @@ async fn who_may_make_tokens_cannot_make_itself_an_operator() {
         let refused = make(role).of(&node).await;
         assert_eq!(refused.status, 403, "{role}: {}", refused.body);
         assert!(
-            refused.error().contains("which its creator lacks"),
+            refused
+                .error()
+                .contains("because its creator lacks that permission"),
             "{role}: {}",
             refused.body
         );

@@ -257,7 +257,10 @@ impl Scanner<'_> {
         };
         Err(ScanError::new(
             *line,
-            format!("the section of {label} does not end: it is cut off, copy it again"),
+            format!(
+                "the section of {label} does not end: it is cut off before its END line; copy it \
+                 again"
+            ),
         ))
     }
 }

@@ -160,7 +160,7 @@ impl Database {
 
         self.aside(read)
             .await
-            .unwrap_or_else(|| Err("the look at the rows broke off".to_owned()))
+            .unwrap_or_else(|| Err("the query for the archive's rows was aborted".to_owned()))
     }
 
     /// The number of batches so far.
@@ -170,7 +170,7 @@ impl Database {
         let text = self
             .aside(read)
             .await
-            .unwrap_or_else(|| Err("the look broke off".to_owned()))?;
+            .unwrap_or_else(|| Err("the database query was aborted".to_owned()))?;
         text.trim()
             .parse()
             .map_err(|error| format!("{text:?}: {error}"))

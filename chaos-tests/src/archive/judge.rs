@@ -161,12 +161,12 @@ fn signatures(evidence: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> 
         ),
         some(
             NOTHING_ELSE,
-            "a row that nobody asked for, or that was refused",
+            "the archive has a signature that was never requested, or that was refused",
             unrequested.map(ToString::to_string),
         ),
         some(
             NOTHING_ELSE,
-            "a row through a node that was not asked",
+            "an archive row is attributed to a node that never received the request",
             wrong_node.map(ToString::to_string),
         ),
     ]
@@ -211,12 +211,12 @@ fn refusals(evidence: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Ve
     [
         some(
             COMPLETE,
-            "a refusal that was answered is not in the archive",
+            "a refusal that a client received is not in the archive",
             missing,
         ),
         some(
             NOTHING_ELSE,
-            "a refusal that nobody got or lost",
+            "an archived refusal matches neither a refused request nor an unanswered one",
             unrequested.map(ToString::to_string),
         ),
     ]
@@ -302,7 +302,7 @@ fn live(evidence: &ArchiveEvidence) -> Vec<Violation> {
     let no_nodes = evidence
         .live
         .is_empty()
-        .then(|| Violation::new(LIVE, "no node was asked", Vec::new()));
+        .then(|| Violation::new(LIVE, "no node's live state was queried", Vec::new()));
     no_nodes
         .into_iter()
         .chain(some(LIVE, "watermarks differ", differing.into_iter()))
@@ -332,7 +332,7 @@ fn export(evidence: &ArchiveEvidence) -> Vec<Violation> {
         some(EXPORT, "the complete export lacks a signature", missing),
         some(
             EXPORT,
-            "the complete export has a signature that the archive has not",
+            "the complete export has a signature that is not in the archive",
             extra,
         ),
         some(EXPORT, "the complete export has a signature twice", doubled),
@@ -349,7 +349,7 @@ fn outages(evidence: &ArchiveEvidence) -> Vec<Violation> {
         .filter(|outage| outage.lasts && outage.signed == 0);
     some(
         L2,
-        "nothing was signed while the database was away",
+        "nothing was signed while the database was unavailable",
         silent.map(|outage| outage.what.to_owned()),
     )
     .into_iter()

@@ -87,7 +87,7 @@ pub enum ArchiveError {
     #[error(transparent)]
     Signal(#[from] SignalError),
     /// An I/O error.
-    #[error("the system gives no directory or no process")]
+    #[error("could not create a directory or start a process")]
     System(#[from] std::io::Error),
     /// The rules do not know mainnet.
     #[error("the network of the development cluster is not known")]
@@ -101,7 +101,7 @@ pub enum ArchiveError {
         why: String,
     },
     /// A wait timed out.
-    #[error("{what} did not come about; last seen: {seen}")]
+    #[error("timed out waiting for {what}; last seen: {seen}")]
     Late {
         /// The awaited condition.
         what: &'static str,
@@ -345,7 +345,7 @@ async fn settled(
     }
     Err(ArchiveError::Broken {
         what: "an archive at rest",
-        why: "rows came after all clients were gone".to_owned(),
+        why: "rows were still being added after all clients had stopped".to_owned(),
     })
 }
 

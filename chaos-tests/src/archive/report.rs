@@ -100,7 +100,7 @@ impl fmt::Display for ArchiveReport {
             if self.is_good() {
                 "the archive is complete"
             } else {
-                "NOT as it must be"
+                "FAILED: the archive did not pass all checks"
             }
         )
     }

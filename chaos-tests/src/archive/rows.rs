@@ -51,7 +51,7 @@ impl std::fmt::Display for Row {
 pub fn rows(text: &str) -> Result<Vec<Row>, String> {
     let lines = text.lines().filter(|line| !line.trim().is_empty());
     lines
-        .map(|line| row(line).ok_or_else(|| format!("no row of the archive: {line:?}")))
+        .map(|line| row(line).ok_or_else(|| format!("not a valid archive row: {line:?}")))
         .collect()
 }
 

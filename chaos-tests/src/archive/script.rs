@@ -98,9 +98,10 @@ impl Stage<'_> {
             // A cluster that stops signing without its database times out here, which also violates
             // L2.
             let enough = before + SIGNED_IN_AN_OUTAGE;
-            self.until("signatures while the database is away (L2)", async || {
-                self.load.signed() >= enough
-            })
+            self.until(
+                "signatures while the database is unavailable (L2)",
+                async || self.load.signed() >= enough,
+            )
             .await?;
         }
 
@@ -131,7 +132,7 @@ impl Stage<'_> {
     async fn until_the_cursor_moves(&self) -> Result<(), ArchiveError> {
         let mark = || async { look(self.recorder).await.mark() };
         let before = mark().await;
-        self.until("the archive's mark to move again", async || {
+        self.until("the archive cursor to advance again", async || {
             mark().await > before
         })
         .await
@@ -169,7 +170,7 @@ impl Stage<'_> {
     /// Waits until everything is archived and no outbox holds an archived row.
     pub async fn until_archived(&self) -> Result<Views, ArchiveError> {
         let nodes = self.recorder.nodes().len();
-        self.until("a lag of nothing and empty outboxes", async || {
+        self.until("zero archive lag and empty outboxes", async || {
             look(self.recorder).await.is_archived(nodes)
         })
         .await?;

@@ -177,7 +177,7 @@ async fn archived(side: &Side<'_>) -> Result<(), ArchiveError> {
         }
         if Instant::now() > deadline {
             return Err(ArchiveError::Late {
-                what: "a phase in the archive",
+                what: "a phase's signatures to reach the archive",
                 seen: format!("{views:?}"),
             });
         }
@@ -266,7 +266,7 @@ impl fmt::Display for ThroughputReport {
 
         write!(
             formatter,
-            "with against without (medians): {:+.1} % signatures per second",
+            "with an archive versus without (medians): {:+.1} % signatures per second",
             self.per_second_percent
         )?;
         write!(formatter, ", {:+.1} % CPU per signature", self.cpu_percent)

@@ -188,7 +188,7 @@ impl Cluster {
         let deadline = Instant::now() + STOP_DEADLINE;
         while !self.dev.is_over() {
             if Instant::now() > deadline {
-                return Err(system("dev did not stop")(
+                return Err(system("`consigner dev` did not stop")(
                     std::io::ErrorKind::TimedOut.into(),
                 ));
             }

@@ -11,7 +11,7 @@ use std::path::Path;
 #[derive(Debug, thiserror::Error)]
 pub enum SignalError {
     /// There is no such process of this cluster.
-    #[error("process {pid} is no process of the cluster in {dir}")]
+    #[error("process {pid} does not belong to the cluster in {dir}")]
     Foreign { pid: u32, dir: String },
     /// The system refused.
     #[error("process {pid} cannot be signalled")]

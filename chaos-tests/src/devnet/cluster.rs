@@ -188,7 +188,7 @@ impl Cluster {
             .collect();
         for (node, process) in &ending {
             let signalled = signal(process.id().unwrap_or_default(), &self.dir, signal_kind);
-            signalled.map_err(|_| Error::Failed(format!("node {node} has ended by itself")))?;
+            signalled.map_err(|_| Error::Failed(format!("node {node} exited unexpectedly")))?;
         }
 
         for (node, mut process) in ending {

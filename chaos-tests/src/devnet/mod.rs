@@ -81,7 +81,7 @@ impl Options {
             > 1
         {
             return Err(Error::Failed(
-                "only one validator exits in a run; name `exit` once".to_owned(),
+                "only one validator exits in a run; list the fault `exit` only once".to_owned(),
             ));
         }
         Ok(())

@@ -223,7 +223,10 @@ impl Site {
         mut condition: impl AsyncFnMut() -> bool,
     ) -> Result<(), Error> {
         self.retry(what, async || {
-            condition().await.then_some(()).ok_or("it did not come")
+            condition()
+                .await
+                .then_some(())
+                .ok_or("the condition was not met")
         })
         .await
     }

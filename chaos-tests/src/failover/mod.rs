@@ -75,7 +75,7 @@ pub enum FailoverError {
     #[error("the network of the development cluster is not known")]
     Network,
     /// The warm-up timed out.
-    #[error("the cluster signs too little before anything is broken")]
+    #[error("the cluster produced too few signatures before the first fault")]
     Cold,
 }
 

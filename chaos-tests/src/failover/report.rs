@@ -275,11 +275,13 @@ impl fmt::Display for FailoverReport {
 
         writeln!(
             f,
-            "{nodes} nodes, {validators} clients, {signatures} signatures; longest pause in calm {calm_gap_ms} ms"
+            "{nodes} nodes, {validators} clients, {signatures} signatures; longest pause without \
+             a fault {calm_gap_ms} ms"
         )?;
         writeln!(
             f,
-            "load of the machine: {:?} before, {:?} after; it starved us for {starved_ms} ms",
+            "load of the machine: {:?} before, {:?} after; the longest scheduling delay of this \
+             program was {starved_ms} ms",
             load.0, load.1
         )?;
         writeln!(f, "milliseconds p50 / p90 / max")?;

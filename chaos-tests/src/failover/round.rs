@@ -64,7 +64,7 @@ impl Bench<'_> {
             }
         }
         if !self.duties.more(CALM, WAIT_MAX).await {
-            return Err(late("signing in full swing after the fault", &fault));
+            return Err(late("a return to steady signing after the fault", &fault));
         }
 
         let until = self.recorder.history().clock().now();

@@ -59,7 +59,7 @@ pub enum FaultError {
     #[error(transparent)]
     Signal(#[from] SignalError),
     /// A step failed that must work on a healthy cluster.
-    #[error("{what} could not be had: {seen}")]
+    #[error("could not get {what}: {seen}")]
     Broken {
         /// The step.
         what: &'static str,

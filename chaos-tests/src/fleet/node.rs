@@ -23,7 +23,7 @@ const DEATH_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// It is gone already.
-    #[error("the process ended before; it said:\n{said}")]
+    #[error("the process had already exited; its output:\n{said}")]
     Gone {
         /// Its last output.
         said: String,
@@ -35,7 +35,7 @@ pub enum NodeError {
     #[error("the process cannot be waited for")]
     Wait(#[from] io::Error),
     /// It did not exit in time.
-    #[error("the process did not end within {} s; it said:\n{said}", .within.as_secs())]
+    #[error("the process did not end within {} s; its output:\n{said}", .within.as_secs())]
     Late {
         /// How long it was waited for.
         within: Duration,
@@ -83,7 +83,7 @@ impl Node {
         let mut child = command.spawn()?;
         let pid = child
             .id()
-            .ok_or_else(|| io::Error::other("the node ended at once"))?;
+            .ok_or_else(|| io::Error::other("the node exited immediately"))?;
         // `Child::wait` closes the standard input first, which would stop the node.
         let stdin = child.stdin.take();
 

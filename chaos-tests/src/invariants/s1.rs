@@ -26,7 +26,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     if signed.is_empty() {
         return vec![Violation::new(
             NAME,
-            "not one signature came: nothing was shown",
+            "no signature was received: nothing was verified",
             Vec::new(),
         )];
     }

@@ -45,7 +45,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         violations.extend(silent.map(|node| {
             Violation::new(
                 NAME,
-                format!("fewer than two exports of node {node}: nothing was shown"),
+                format!("fewer than two exports of node {node}: nothing was verified"),
                 Vec::new(),
             )
         }));

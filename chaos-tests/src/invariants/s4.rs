@@ -89,7 +89,7 @@ fn rivals_not_refused(evidence: &Evidence) -> Vec<Violation> {
             let shown = vec![owner.to_string(), exchange.to_string()];
             Violation::new(
                 NAME,
-                "a rival of an acknowledged message was not refused",
+                "a message that conflicts with an acknowledged one was not refused",
                 shown,
             )
         }));
@@ -138,7 +138,7 @@ fn not_shown(evidence: &Evidence) -> Vec<Violation> {
     if signed.is_empty() {
         return vec![Violation::new(
             NAME,
-            "not one signature came: nothing was shown",
+            "no signature was received: nothing was verified",
             Vec::new(),
         )];
     }

@@ -138,7 +138,8 @@ fn nothing_shown(evidence: &Evidence) -> Option<Violation> {
         let slashable = |release: &Release| !matches!(release.content, Content::Unslashable { .. });
         deletion.promise.is_some() && of_key().any(slashable) && !of_key().all(slashable)
     };
-    let text = "no deletion was acknowledged of a key that had signed messages of both kinds: nothing was shown";
+    let text = "no deletion was acknowledged for a key that had signed both blocks and attestations: \
+         nothing was verified";
     (!evidence.deletions.iter().any(is_shown)).then(|| Violation::new(NAME, text, Vec::new()))
 }
 

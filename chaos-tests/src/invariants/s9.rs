@@ -85,7 +85,9 @@ fn not_asked(node: u64, exchanges: &[Exchange], revocation: &Revocation) -> Opti
 
     let what = match (signed, refused) {
         (true, true) => return None,
-        (false, _) => format!("node {node} was not seen to sign before: nothing was shown"),
+        (false, _) => {
+            format!("node {node} was not seen to sign before the revocation: nothing was verified")
+        }
         (true, false) => {
             format!("node {node} was not seen to answer {FORBIDDEN} after the revocation")
         }

@@ -69,9 +69,9 @@ pub(crate) async fn check_host(tools: &[(&str, &str)]) -> Result<(), String> {
     }
 
     let device = run(isolated("ip").args(["tuntap", "add", "mode", "tun"])).await;
-    device
-        .map(drop)
-        .map_err(|error| format!("this machine gives no namespaces with a TUN device: {error}"))
+    device.map(drop).map_err(|error| {
+        format!("cannot create namespaces with a TUN device on this machine: {error}")
+    })
 }
 
 /// A command that runs in new namespaces.

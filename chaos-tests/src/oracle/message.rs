@@ -39,10 +39,10 @@ pub struct Message {
 #[derive(Debug, thiserror::Error)]
 pub enum MessageError {
     /// The body does not parse.
-    #[error("the body is no request")]
+    #[error("the body is not a valid signing request")]
     Parse(#[from] ParseError),
     /// The body has other content.
-    #[error("the body means {found}, {meant} was meant")]
+    #[error("the body parses as {found}, but {meant} was intended")]
     Other {
         /// The intended content.
         meant: Content,

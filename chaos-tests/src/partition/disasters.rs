@@ -27,7 +27,9 @@ impl Site {
     /// it then meets only nodes that were down in the meantime.
     pub async fn go_back(&mut self, kind: Kind, order: &[u64]) -> Result<(), Error> {
         if self.disks_to_spare() == 0 {
-            return Err(Error::NoRoom("the cluster cannot spare another disk"));
+            return Err(Error::NoRoom(
+                "the cluster cannot tolerate the loss of another disk",
+            ));
         }
 
         let is_whole = self.links.is_empty() && order.len() == self.members().len();
@@ -79,7 +81,9 @@ impl Site {
         if !with_memory {
             self.start(&[victim]).await?;
         }
-        self.step(format!("{kind}: {victim} is back, and has forgotten"));
+        self.step(format!(
+            "{kind}: {victim} is back, without its most recent state"
+        ));
 
         if self.rng.one_in(2) {
             self.hold().await;

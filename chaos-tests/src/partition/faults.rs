@@ -221,7 +221,8 @@ impl Site {
 
         if connect(newcomer).await.is_none() {
             self.problems.push(format!(
-                "{} idle connections of one client keep another out of node {number}",
+                "{} idle connections of one client prevent another client from connecting to \
+                 node {number}",
                 connections.len()
             ));
         }
@@ -267,7 +268,7 @@ impl Site {
                 Duration::from_secs(12),
             )
             .await;
-            self.step(format!("{entries} more entries are agreed"));
+            self.step(format!("{entries} more entries are committed"));
         }
     }
 
@@ -347,7 +348,7 @@ impl Site {
             || !with_new && self.members().len() == 1
         {
             return Err(Error::NoRoom(
-                "another change is open, or no machine is left for this one",
+                "another membership change is in progress, or no machine is left for this one",
             ));
         }
 
@@ -422,7 +423,9 @@ impl Site {
             .filter(|node| serving.contains(node) && has_contact(node))
             .collect();
         if moving.is_empty() {
-            return Err(Error::NoRoom("no node could tell the others where it goes"));
+            return Err(Error::NoRoom(
+                "no node is able to announce a new address to the others",
+            ));
         }
 
         for number in moving {

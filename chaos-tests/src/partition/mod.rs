@@ -322,8 +322,11 @@ async fn final_probe(site: &mut Site, watch: &Watch, chain: &Chain) -> Result<()
         watch.look_once().await;
         s8::were_level(&watch.seen().statuses[before..], site.members().len())
     };
-    site.until("the nodes have not applied the same", are_level)
-        .await
+    site.until(
+        "the nodes have not reached the same applied index",
+        are_level,
+    )
+    .await
 }
 
 /// Signatures and exports are checked across all clusters of the run, log indexes within each.

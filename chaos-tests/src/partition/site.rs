@@ -308,7 +308,7 @@ impl Site {
             .is_some_and(|quorum| quorum.silence_max > FLOOR);
         let what = what.into()
             + if waits {
-                "; nobody can vouch for the disks, so a floor may be due"
+                "; no member can rule out a disk rollback, so the cluster may have to set a floor"
             } else {
                 ""
             };
@@ -342,7 +342,7 @@ impl Site {
                     fleet::tail(&machine.dir.join("log")),
                 );
                 self.problems.push(format!(
-                    "{at:.1} s: node {} was healthy, and ended\n{log_tail}",
+                    "{at:.1} s: node {} was healthy, but exited\n{log_tail}",
                     machine.number
                 ));
             }

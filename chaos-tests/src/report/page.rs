@@ -19,7 +19,7 @@ const PROMISES: [(&str, &str); CHECKS.len()] = [
     (s3::NAME, "No watermark ever goes down"),
     (
         s4::NAME,
-        "The same request gets the same signature; a rival is refused by every node",
+        "The same request gets the same signature; a conflicting request is refused by every node",
     ),
     (
         s8::NAME,

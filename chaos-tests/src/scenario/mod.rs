@@ -93,7 +93,7 @@ pub enum RunError {
     #[error("the cluster's certificates cannot be used")]
     Tls(#[from] TlsError),
     /// Requests cannot be made.
-    #[error("a slip of this program: a request that does not mean what was meant")]
+    #[error("bug in consigner-chaos: a generated request does not have the intended content")]
     Message(#[from] MessageError),
     /// The rules do not know mainnet.
     #[error("the network of the development cluster is not known")]

@@ -84,8 +84,8 @@ fn print(report: &BackfillReport) {
 
     for (after, upto) in &report.gaps {
         output::line(&format!(
-            "GAP: the rows of the log indexes {} to {upto} are lost; they are replaced by the \
-             highest slots and epochs of {} validators",
+            "GAP: the rows of the log indexes {} to {upto} are lost; in their place, the archive \
+             records the highest slots and epochs of {} validators",
             after.saturating_add(1),
             report.baseline
         ));

@@ -99,14 +99,14 @@ impl Live {
 
         if !starts_at_first_row {
             comparison.notes.push(
-                "the archive lacks the cluster's earliest rows, so missing signatures were not \
-                 checked for"
+                "the archive lacks the cluster's earliest rows, so the check for missing \
+                 signatures was skipped"
                     .to_owned(),
             );
         } else if since > after.saturating_add(1) {
             comparison.notes.push(format!(
-                "no node has the rows of log indexes {} to {}; missing signatures were not \
-                 checked for",
+                "no node has the rows of log indexes {} to {}, so the check for missing \
+                 signatures was skipped",
                 after.saturating_add(1),
                 since.saturating_sub(1)
             ));

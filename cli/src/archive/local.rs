@@ -130,8 +130,8 @@ impl ReadSummary {
                 self.last
             ),
             Tail::Absent => {
-                "there is no store beside the segments: rows not yet written to a segment are \
-                 not included"
+                "the node's store was not found next to the segments: rows not yet written to a \
+                 segment are not included"
                     .to_owned()
             }
         }

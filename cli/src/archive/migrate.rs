@@ -62,10 +62,9 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
     use crate::{Exit, output};
     use consigner_storage::archive::{ArchiveError, ErrorKind, Roles, migrate};
 
-    let database = args
-        .db
-        .database()?
-        .ok_or_else(|| usage("name a database: --url, or --config of a node"))?;
+    let database = args.db.database()?.ok_or_else(|| {
+        usage("no database specified: use --url, or --config with a node's configuration file")
+    })?;
     let mut archive = database.connect().await?;
 
     if let Some(cluster) = &args.adopt {

@@ -57,7 +57,7 @@ impl Origins {
         let listed = match unknown.len() {
             0 => String::new(),
             count => format!(
-                ", and for those with rows: {count} ({})",
+                ", and for some validators with rows: {count} ({})",
                 first_few(unknown)
             ),
         };

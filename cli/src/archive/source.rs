@@ -26,7 +26,7 @@ const SEGMENTS: &str = "archive";
 pub(super) enum ChannelBindingArg {
     /// Fail without channel binding.
     Require,
-    /// Bind if the server supports it; `PgBouncer` does not.
+    /// Use channel binding if the server supports it; `PgBouncer` does not.
     Prefer,
 }
 
@@ -191,8 +191,8 @@ impl SourceArgs {
 
         let Some(config) = self.db.configured()? else {
             return Err(usage(
-                "name an archive: --url or --config for a database, --data-dir for a node's \
-                 local archive",
+                "no archive specified: use --url or --config for a database, --data-dir for a \
+                 node's local archive",
             ));
         };
 
@@ -234,7 +234,8 @@ fn in_directory(dir: &Path, expected: Option<ClusterId>) -> CommandResult<LocalA
             .map(segments_only)
             .ok_or_else(|| {
                 usage(format!(
-                    "{error}; for a copy of segments, name their cluster: --lineage CLUSTER_ID"
+                    "{error}; for a copy of segments, specify their cluster with --lineage \
+                     CLUSTER_ID"
                 ))
             }),
     }

@@ -24,8 +24,8 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner archive status --endpoint https://node1:9000,https://node2:9000,https://node3:9000 \\
     --ca ca.pem --cert admin.pem --key admin-key.pem --json
 
-MARK: the log index up to which the cluster agreed that the archive has everything. LAG: entries behind it, and how long
-the oldest waits. OUTBOX: what waits on the node, of its share of the disk; kept: confirmed rows that it still has, in case
+MARK: the log index up to which the archive is confirmed to be complete. LAG: the entries after the mark, and how long
+the oldest has waited. OUTBOX: the node's backlog, relative to its disk quota; kept: confirmed rows that it retains in case
 the database loses them. List all nodes: each reports its own status, and the leader reports gaps and warnings.
 Exit codes: 0 healthy, 1 no node answers, 2 usage, 3 degraded: a node is unreachable, the export is paused, or an outbox
 is nearly full or has a hole.";
@@ -161,7 +161,7 @@ fn row(view: &ArchiveView) -> NodeStatus {
     if matches!(outbox.level, OutboxLevel::High | OutboxLevel::Full) {
         is_fine = false;
         notes.push(
-            "its outbox takes 80 % of archive.outbox-share-percent or more; the node keeps \
+            "its outbox uses 80 % of archive.outbox-share-percent or more; the node keeps \
              signing until the disk is full"
                 .to_owned(),
         );

@@ -200,8 +200,8 @@ async fn verify_database(
 
         let gaps = report.gaps.iter().map(|gap| {
             format!(
-                "the rows of log indexes {} to {} are lost ({}); they are replaced by the \
-                 highest slots and epochs of {} validators",
+                "the rows of log indexes {} to {} are lost ({}); in their place, the archive \
+                 records the highest slots and epochs of {} validators",
                 gap.after.saturating_add(1),
                 gap.upto,
                 gap.reason,
@@ -300,7 +300,8 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Clu
         if report.floor > 0 {
             let floor = report.floor;
             result.notes.push(format!(
-                "rows up to log index {floor} were removed on purpose (retention, or an archive)"
+                "rows up to log index {floor} were removed on purpose (by retention, or after \
+                 they were archived)"
             ));
         }
     }

@@ -24,7 +24,7 @@ const EXAMPLES: &str = "Examples:
   consigner audit verify --dir ./consigner-dev
 
 See docs/concepts/access.md for what is recorded, and what verifying proves.
-Exit codes: 0 done, the chain holds; 1 it does not (the place is named) or cannot be read; 2 usage.";
+Exit codes: 0 done, the hash chain is intact; 1 it is broken (the location is reported) or cannot be read; 2 usage.";
 
 #[derive(Debug, Subcommand)]
 enum AuditCommand {

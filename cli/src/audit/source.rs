@@ -69,12 +69,16 @@ impl SourceArgs {
         }
 
         let dev = dev.ok_or_else(|| {
-            usage("name a log: --data-dir DIR, --config FILE, or --dir of `consigner dev`")
+            usage(
+                "no audit log specified: use --data-dir DIR, --config FILE, or --dir of \
+                 `consigner dev`",
+            )
         })?;
         if crate::init::wrote(dev) {
             return Err(usage(
-                "each node keeps its audit log on its own host: run this there, with --config /etc/consigner/consigner.yaml. \
-                 For one duty, `consigner history explain` asks all nodes",
+                "each node keeps its audit log on its own host: run this command on that host, \
+                 with --config /etc/consigner/consigner.yaml. For one duty, `consigner history \
+                 explain` asks all nodes",
             ));
         }
 

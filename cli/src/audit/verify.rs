@@ -109,7 +109,7 @@ async fn cluster_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchors>> {
 
     let to_error = |error| {
         failed(format!(
-            "the cluster cannot be asked for its anchors: {}{hint}",
+            "could not fetch the audit anchors from the cluster: {}{hint}",
             one_line(&error)
         ))
     };

@@ -34,7 +34,7 @@ pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
 
     if !args.access.printed_json(&accepted) {
         output::line(&format!(
-            "node {} has rejoined; nodes that did not vouch for it: {}",
+            "node {} has rejoined; nodes that did not confirm that its disk is current: {}",
             args.id,
             json!(accepted.missing)
         ));

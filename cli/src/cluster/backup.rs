@@ -48,7 +48,7 @@ pub(super) struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// Decrypt a backup, check all of it, and name or try its master key
+    /// Decrypt a backup, check all of it, and report or test its master key
     #[command(after_help = EXAMPLES)]
     Verify(VerifyArgs),
 }
@@ -173,7 +173,10 @@ pub(super) fn open(file: &Path, passphrase: &BackupPassphrase) -> Result<Zeroizi
     let (content, variant) =
         decrypt(passphrase, &read_file(file)?).with_context(|| file.display().to_string())?;
     if variant != SecretVariant::Plain {
-        output::complain(&format!("warning: {} opens with {variant}", file.display()));
+        output::complain(&format!(
+            "warning: {} could be decrypted only by using {variant}",
+            file.display()
+        ));
     }
     Ok(content)
 }

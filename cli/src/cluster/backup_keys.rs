@@ -41,11 +41,11 @@ pub(super) fn needed_keys(state: &State) -> BTreeSet<NeededKey> {
 /// Where the master key to try comes from.
 #[derive(Debug, Args)]
 pub(super) struct MasterKeyArgs {
-    /// Also open every key with this master key, such as the sealing.key of `consigner init`
+    /// Also decrypt every key with this master key, such as the sealing.key of `consigner init`
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Also open every key with the sealers of this node's configuration: KMS, Vault, a passphrase
-    /// or several key files
+    /// Also decrypt every key with the sealers of this node's configuration: KMS, Vault, a
+    /// passphrase or several key files
     #[arg(long, value_name = "FILE", conflicts_with = "key_file")]
     config: Option<PathBuf>,
 }
@@ -70,7 +70,9 @@ impl MasterKeyArgs {
         )
         .await;
 
-        checked.context("the backup is intact, but its keys do not open with this master key")?;
+        checked.context(
+            "the backup is intact, but its keys cannot be decrypted with this master key",
+        )?;
         Ok(true)
     }
 

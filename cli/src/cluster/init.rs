@@ -80,8 +80,9 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
         ),
         Outcome::Found { url, .. } => {
             return Err(failed(format!(
-                "{url} already belongs to an initialised cluster, so no other is formed. `consigner cluster status` \
-                 shows it; a node with an empty disk joins by `cluster add` or `cluster replace`"
+                "{url} already belongs to an initialised cluster, so no new cluster was formed. \
+                 `consigner cluster status` shows it; a node with an empty disk joins by `cluster \
+                 add` or `cluster replace`"
             )));
         }
     };
@@ -116,8 +117,8 @@ async fn form_without_retry(
     match existing(client, members).await {
         Ok(Some(found)) => Ok(found),
         Err(error) if all_must_answer => Err(failed(format!(
-            "{}. That node may already belong to a cluster, so none is formed: start every node, \
-             then retry",
+            "{}. That node may already belong to a cluster, so no new cluster was formed: start \
+             every node, then retry",
             one_line(&error)
         ))),
         Ok(None) | Err(_) => Ok(Outcome::Formed(admin::initialise(client, members).await?)),
@@ -247,8 +248,8 @@ async fn same_cluster(
         .find(|member| !status.nodes.iter().any(|node| is_member(node, member)))
     {
         return Err(failed(format!(
-            "{url} already belongs to an initialised cluster of the nodes {ids:?}, and {} at {} is not among them. No \
-             other is formed; `consigner cluster add` adds a node",
+            "{url} already belongs to an initialised cluster of the nodes {ids:?}, and {} at {} \
+             is not among them. No new cluster was formed; `consigner cluster add` adds a node",
             non_member.name, non_member.peer_addr
         )));
     }

@@ -17,7 +17,7 @@ use std::time::Duration;
 /// Flags about the node that joins.
 #[derive(Debug, Args)]
 struct NewNode {
-    /// Where clients reach it [default: as the node advertises itself]
+    /// The URL at which clients reach the node [default: as the node advertises itself]
     #[arg(
         long,
         value_name = "URL",
@@ -28,7 +28,7 @@ struct NewNode {
     /// How long the node may take to catch up before it is removed again
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = seconds)]
     catch_up: Duration,
-    /// Retry this long (90s, 10m) while it is still starting, or the cluster is unavailable
+    /// Retry this long (90s, 10m) while the node is still starting, or the cluster is unavailable
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     wait: Option<Duration>,
 }
@@ -243,7 +243,10 @@ pub(super) async fn move_to(args: &MoveArgs) -> CommandResult {
         id: args.id,
         peer_addr: args.peer_addr.clone(),
     };
-    let summary = format!("node {} is reached at {}", args.id, args.peer_addr);
+    let summary = format!(
+        "node {} now has the peer address {}",
+        args.id, args.peer_addr
+    );
     change(&args.access, path::MEMBERS_MOVE, &request, &summary).await
 }
 

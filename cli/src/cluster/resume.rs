@@ -23,7 +23,7 @@ pub(super) struct ResumeArgs {
     /// chain is stalled
     #[arg(long, value_name = "EPOCH")]
     justified_epoch: Option<u64>,
-    /// Trust the clock, although most validators have records slightly ahead of it
+    /// Trust the clock, even if most validators have records slightly ahead of it
     #[arg(long)]
     allow_future: bool,
 }
@@ -35,8 +35,8 @@ const EXAMPLES: &str = "Examples:
   consigner cluster resume --dir cluster --justified-epoch 412000
 
 After a restore, stop the old cluster for good and revoke its access to KMS or Vault, or lock its key file away: two clusters
-with the same keys get them slashed. It is refused while a node of the old cluster answers, and while the clock is behind
-what the restore knew. Everything up to the epoch before counts as signed, for every key. Validators whose
+with the same keys get them slashed. The command is refused while a node of the old cluster answers, and while the clock is behind
+the restored records. Everything before the given epoch counts as signed, for every key. Validators whose
 records lie in the future are listed; they keep those records and do not delay the others.
 In a cluster that signs, --at-epoch lowers every floor that ends later, and --justified-epoch sets the source of every
 floor. Ask every beacon node in use: too low an epoch can allow a surround vote. Records are never lowered.";

@@ -116,9 +116,9 @@ pub async fn keyholder_of(node: &ClusterClient, trust: &Trust) -> CheckResult {
 /// The result for an unreachable node. It is a failure if an enclave is expected, so that an
 /// unverified node is never taken for one.
 fn unreachable_result(error: &str, trust: &Trust) -> CheckResult {
-    let reason = format!("the node cannot be asked for its keyholder: {error}");
+    let reason = format!("could not query the node's keyholder status: {error}");
     if trust.wants_enclave {
-        CheckResult::fail(reason, "name its admin port with --endpoint")
+        CheckResult::fail(reason, "specify the node's admin port with --endpoint")
     } else {
         CheckResult::skip(reason)
     }
@@ -222,7 +222,8 @@ async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2
         views.push((node, view));
     }
 
-    let fix = "the same archive.postgres.url on all nodes: the current leader writes to it";
+    let fix = "set the same archive.postgres.url on all nodes, because whichever node is the leader \
+         writes to it";
     [
         cluster::equal("archive", &locations, fix).on(&catalog::ARCHIVE_EQUAL, CLUSTER),
         archive::keeps_up(&views).on(&catalog::ARCHIVE_LAG, CLUSTER),

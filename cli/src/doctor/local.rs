@@ -27,7 +27,7 @@ pub fn node_on(host: &Host, node: &NodeSetup, pid: Option<u32>) -> Vec<Finding> 
                 "{} lies in memory (tmpfs or ramfs): the signing history is lost on a restart",
                 dir.display()
             ),
-            "a directory on a disk",
+            "use a directory on a persistent disk",
         ),
         Some(dir) => machine::volume(&dir.display().to_string(), host.volume(dir).as_ref()),
         None => CheckResult::skip("node.data-dir is not set"),

@@ -161,7 +161,11 @@ fn lease(nodes: &[NodeSetup]) -> Finding {
         .map(|node| (node.name.clone(), format!("{:?}", node.config.raft.lease)))
         .collect();
 
-    let mut result = cluster::equal("raft.lease", &leases, "the same raft.lease on all nodes");
+    let mut result = cluster::equal(
+        "raft.lease",
+        &leases,
+        "set the same raft.lease on all nodes",
+    );
     if result.status == Status::Pass && nodes.len() < 2 {
         result = CheckResult::skip(format!(
             "{} here; it must be the same on all nodes",

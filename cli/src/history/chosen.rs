@@ -40,7 +40,7 @@ impl KeysArgs {
         if let Some(file) = &self.keys_file {
             named.extend(read_key_list(file)?);
             if named.is_empty() {
-                return Err(format!("{} names no public key", file.display()));
+                return Err(format!("{} contains no public key", file.display()));
             }
         }
 

@@ -28,8 +28,8 @@ impl ExportSummary {
         let from = self.complete_from.as_deref().filter(|from| *from != "1")?;
         Some(format!(
             "node {} has every record from log index {from} on; for earlier signatures, the file \
-             has only each validator's highest slot and epochs. Another node may have more: name \
-             it with --endpoint",
+             has only each validator's highest slot and epochs. Another node may have more: \
+             select it with --endpoint",
             self.node
         ))
     }
@@ -56,7 +56,8 @@ pub(super) async fn export(
     loop {
         if page.node != node {
             bail!(
-                "node {} answered after node {node}: name one node, not a load balancer",
+                "node {} answered after node {node}: point --endpoint at a single node, not a \
+                 load balancer",
                 page.node
             );
         }

@@ -97,7 +97,8 @@ fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange
         if is_named {
             let path = path.display();
             return Err(failed(format!(
-                "{path} is a keystore or deposit data: name the history that the old signer exported"
+                "{path} is a keystore or deposit data: use the interchange file that the old \
+                 signer exported"
             )));
         }
         return Ok(None);
@@ -236,7 +237,8 @@ mod tests {
         let named = slots(&[dir.path().join("keystore-m_12381_3600_0_0_0.json")]).unwrap_err();
         assert!(
             named.ends_with(
-                "is a keystore or deposit data: name the history that the old signer exported"
+                "is a keystore or deposit data: use the interchange file that the old signer \
+                 exported"
             ),
             "{named}"
         );

@@ -74,7 +74,7 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
     }
 
     if report.data.is_empty() {
-        output::complain("WARNING: the file names no validator: it provides no signing history");
+        output::complain("WARNING: the file names no validator, so it provides no signing history");
     }
     if let unrecorded @ 1.. = unrecorded(&report) {
         output::complain(&format!(

@@ -51,7 +51,10 @@ impl Issuers {
                 &batch.path(&ca.key_file()),
             )
             .with_context(|| {
-                format!("the {name}' CA cannot sign; bring back the folder ca as `init` wrote it")
+                format!(
+                    "the {name}' CA cannot sign; restore the ca folder to the state in which \
+                     `init` wrote it"
+                )
             })?;
 
             let end = time::format_secs(authority.until());
@@ -84,7 +87,7 @@ impl Issuers {
                 output::complain(&format!(
                     "warning: the {0}' CA is a new one, and nobody trusts it yet. A running \
                      cluster stops signing once you deploy the first new folder, until you have \
-                     deployed the last one. To avoid that, bring back your copy of this directory \
+                     deployed the last one. To avoid that, restore this directory from your copy \
                      and follow docs/runbooks/replace-a-ca.md",
                     ca.name()
                 ));

@@ -65,8 +65,8 @@ pub(super) struct CreateArgs {
     /// Where validator clients call HAProxy; by default it runs beside each of them
     #[arg(long, value_name = "HOST[:PORT]", default_value = "localhost", value_parser = Host::parse)]
     balancer: Host,
-    /// HAProxy's address, so that it tells nodes the clients' addresses; nothing else can then call
-    /// from there
+    /// HAProxy's address, so that it forwards client addresses to the nodes; nothing else can then
+    /// call from there
     #[arg(long, value_name = "IP")]
     proxy_from: Option<IpAddr>,
     /// Networks of nodes, balancer, clients and administrators, comma-separated [default: all
@@ -92,7 +92,7 @@ pub(super) struct CreateArgs {
     #[arg(long, value_name = "ROOT")]
     genesis_validators_root: Option<Root>,
     /// Genesis time, for a network file: seconds since 1970, or a date
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| values::date(text).ok_or("neither seconds nor a date"))]
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| values::date(text).ok_or("expected seconds since 1970, or a date"))]
     genesis_time: Option<u64>,
     #[command(flatten)]
     sealer: SealerArgs,
@@ -203,13 +203,15 @@ pub(super) fn check_empty(dir: &Path) -> CommandResult<()> {
     match std::fs::read_dir(dir).map(|mut entries| entries.next().is_none()) {
         Ok(true) => Ok(()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(usage(format!("--to {path}: {error}; name a new directory"))),
+        Err(error) => Err(usage(format!(
+            "--to {path}: {error}; choose a new directory"
+        ))),
         Ok(false) if dir.join(PLAN_FILE).exists() => Err(usage(format!(
             "--to {path} holds a cluster's keys already, and nothing is overwritten. The subcommands of `consigner \
              init` work on it; another cluster needs another directory"
         ))),
         Ok(false) => Err(usage(format!(
-            "--to {path} is not empty, and nothing is overwritten: name a new directory"
+            "--to {path} is not empty, and nothing is overwritten: choose a new directory"
         ))),
     }
 }
@@ -247,8 +249,9 @@ fn add_network(args: &CreateArgs, name_or_file: &str, batch: &mut Batch) -> Comm
 fn nodes(hosts: &[Host]) -> CommandResult<Vec<Node>> {
     if ![1, 3, 5, 7].contains(&hosts.len()) {
         return Err(usage(format!(
-            "--host names {} hosts, but a cluster has 1, 3, 5 or 7: an even number survives no more failures than one \
-             fewer, and at most seven nodes vote",
+            "--host names {} hosts, but a cluster has 1, 3, 5 or 7: an even number of nodes \
+             tolerates no more failures than the odd number below it, and at most seven nodes \
+             vote",
             hosts.len()
         )));
     }

@@ -79,7 +79,8 @@ pub(super) fn admin(AdminArgs { dir, name, role }: &AdminArgs) -> CommandResult 
     if role != OPERATOR {
         if !shared::admits_by_policy(&plan) {
             return Err(usage(
-                "--role needs a policy; without one every administrator may do everything, so leave it out",
+                "--role needs a policy; without a policy every administrator may do everything, \
+                 so omit --role",
             ));
         }
         plan.limited_roles.insert(name.clone(), role.clone());

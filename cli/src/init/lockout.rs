@@ -62,7 +62,7 @@ pub(super) fn check_shared_lists(plan: &Plan) -> CommandResult<()> {
 fn missing_entry(key: &str, entry: &str) -> CommandError {
     usage(format!(
         "{key} in {SETTINGS_FILE} replaces the list that `consigner init` derives, and lacks \
-         {entry}. Add that, or take the setting out"
+         {entry}. Add the missing entry, or remove the setting"
     ))
 }
 
@@ -76,8 +76,8 @@ pub(super) async fn check_policy_exists(plan: &Plan, dir: &Path) -> CommandResul
             policy: Some(_), ..
         }) => Ok(()),
         Ok(CurrentPolicy { policy: None, .. }) => Err(usage(format!(
-            "api.clients in {SETTINGS_FILE} leaves the clients to the policy, but the cluster has none, so all signing \
-             would stop. Run `consigner policy apply` first"
+            "api.clients in {SETTINGS_FILE} delegates client access to the policy, but the \
+             cluster has no policy, so all signing would stop. Run `consigner policy apply` first"
         ))),
         Err(error) => {
             warn_unchecked("has a policy", &error);
@@ -135,8 +135,8 @@ async fn may_change_access(client: &ClusterClient, name: &str) -> Result<bool, C
 /// remain usable while the cluster is lost or not yet formed.
 fn warn_unchecked(condition: &str, error: &CallError) {
     output::complain(&format!(
-        "warning: make sure that the cluster {condition} before you hand out the folders. It \
-         could not be queried: {}",
+        "warning: make sure that the cluster {condition} before you hand out the folders. The \
+         cluster could not be queried: {}",
         one_line(error)
     ));
 }
@@ -157,7 +157,7 @@ pub(super) fn admin_client(plan: &Plan, name: &str, dir: &Path) -> CommandResult
     } = profile
     else {
         return Err(usage(format!(
-            "{} must name ca, cert and key",
+            "{} must set ca, cert and key",
             file.display()
         )));
     };

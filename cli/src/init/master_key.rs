@@ -46,7 +46,7 @@ pub(super) fn add(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     };
     let file = files
         .find(|file| !is_taken(file))
-        .ok_or_else(|| failed("no name is left for a master key"))?;
+        .ok_or_else(|| failed("no unused file name is left for a new master key"))?;
 
     let mut batch = Batch::new(dir);
     batch.create(&file, random_hex::<32>()?, SECRET);

@@ -160,13 +160,14 @@ impl Plan {
                 if host.shares_ports_with(other) && host.port().abs_diff(other.port()) < NODE_PORTS
                 {
                     return Err(format!(
-                        "{both} would use the same ports: name each host once, or give ports at least {NODE_PORTS} apart"
+                        "{both} would use the same ports: list each host once, or give ports at \
+                         least {NODE_PORTS} apart"
                     ));
                 }
                 if host.is_loopback() != other.is_loopback() {
                     return Err(format!(
-                        "{both} cannot reach each other: name all hosts as other machines reach \
-                         them"
+                        "{both} cannot reach each other: specify every host by an address that \
+                         other machines can reach"
                     ));
                 }
             }
@@ -175,7 +176,7 @@ impl Plan {
         if let Some(node) = self.node_at(&self.balancer) {
             let balancer = self.balancer.authority();
             return Err(format!(
-                "the balancer's {balancer} is a port of {}: give one of them another",
+                "the balancer's {balancer} is a port of {}: choose another port for one of them",
                 node.name()
             ));
         }
@@ -318,7 +319,7 @@ impl Plan {
 
 fn unreadable(dir: &Path, error: &std::io::Error) -> CommandError {
     usage(format!(
-        "{} cannot be read: {error}. Name the directory that `consigner init` wrote",
+        "{} cannot be read: {error}. Specify the directory that `consigner init` wrote",
         dir.join(PLAN_FILE).display()
     ))
 }

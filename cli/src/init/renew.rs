@@ -262,7 +262,7 @@ fn certify_each(holders: &[Holder], mut certify: impl FnMut(&Holder) -> Result<(
 fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
     let path = batch.path(&holder.signed_file());
     let file = path.display();
-    let advice = format!("have {} signed as it is", holder.request_file());
+    let advice = format!("have your CA sign {} unchanged", holder.request_file());
 
     if !path.exists() {
         bail!("{file} is missing: {advice}");

@@ -38,7 +38,7 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
     check_empty(to)?;
     if is_inside(to, dir)? {
         return Err(usage(format!(
-            "--to lies in {}, which is deleted afterwards: name a directory beside it",
+            "--to lies in {}, which is deleted afterwards: choose a directory outside it",
             dir.display()
         )));
     }

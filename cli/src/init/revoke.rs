@@ -1,7 +1,7 @@
 //! Revokes certificates, and signs the revocation lists for the nodes.
 //!
-//! A renewal overwrites a certificate's file, but the old certificate stays valid. Revoking it later
-//! takes its serial number, so a copy is saved in [`REPLACED`]. To revoke it is to copy it to
+//! A renewal overwrites a certificate's file, but the old certificate stays valid. Revoking it
+//! later takes its serial number, so a copy is saved in [`REPLACED`]. To revoke it is to copy it to
 //! [`REVOKED`], from which the lists are built.
 //!
 //! Every CA lists all revoked certificates, including those of other CAs. That is harmless, because
@@ -82,7 +82,7 @@ pub(super) fn revoke(plan: &Plan, name: &str, batch: &mut Batch) -> CommandResul
     if certificates.is_empty() {
         return Err(usage(format!(
             "--revoke {name}: there is no replaced or retired certificate of that name. Replace \
-             its key first, with `consigner init renew --new-key {name}`, or take it out with \
+             its key first, with `consigner init renew --new-key {name}`, or remove it with \
              --retire or --remove"
         )));
     }

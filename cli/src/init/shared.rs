@@ -36,8 +36,8 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     let file = dir.join(SETTINGS_FILE);
     if !file.exists() && parse(&plan.shared_settings)?.value != Value::Map(Vec::new()) {
         return Err(usage(format!(
-            "{} is missing, so the nodes would lose its settings. Put it back; {PLAN_FILE} has its last text. To drop \
-             the settings, leave the file empty",
+            "{} is missing, so the nodes would lose its settings. Restore the file; {PLAN_FILE} \
+             has a copy of its last contents. To drop the settings, leave the file empty",
             file.display()
         )));
     }
@@ -56,7 +56,7 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
         .into_iter()
         .find(|key| settings.is_set(key))
     {
-        let what = "`consigner init` chooses it, so it cannot be set here".to_owned();
+        let what = "`consigner init` manages this setting, so it cannot be set here".to_owned();
         return Err(usage(Problem::new(settings.origin(key), key, what)));
     }
 

@@ -118,7 +118,8 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
         steps.remove(&args.remove);
     }
 
-    // Without a policy, retiring a name changes `api.clients` or `api.admins`, which takes a restart.
+    // Without a policy, retiring a name changes `api.clients` or `api.admins`, which takes a
+    // restart.
     let only_removes =
         !(args.remove.is_empty() && args.retire.is_empty() && args.revoke.is_empty())
             && (args.retire.is_empty() || shared::admits_by_policy(plan));
@@ -142,8 +143,8 @@ fn revoke_names(
 ) -> CommandResult<()> {
     if plan.days.is_none() || shared::sets_any(plan, &["api.tls.crl", "peer.tls.crl"])? {
         return Err(usage(format!(
-            "--revoke: this cluster's revocation lists come from your own CA. Put them into {}, and name them in \
-             api.tls.crl and peer.tls.crl of {}",
+            "--revoke: this cluster's revocation lists come from your own CA. Put them into {}, \
+             and list them in api.tls.crl and peer.tls.crl of {}",
             dir.join(shared::FOLDER).display(),
             shared::SETTINGS_FILE
         )));

@@ -40,14 +40,14 @@ pub(super) struct ImageArgs {
     /// The master key is this key file; only its digest goes into the image
     #[arg(long, value_name = "FILE", group = "master")]
     key_file: Option<PathBuf>,
-    /// The IAM role of the hosts: gives PCR3, and the enclave runs under no other
+    /// The IAM role of the hosts: determines PCR3, and the enclave runs only under this role
     #[arg(long, value_name = "ARN", value_parser = role_arn)]
     host_role: Option<String>,
     /// Certificate of the signer: gives PCR8, and the enclave hands its keys to other images of
     /// this signer
     #[arg(long, value_name = "FILE")]
     signing_certificate: Option<PathBuf>,
-    /// Its P-384 key; without it the image is not signed, but has the same PCR0
+    /// The signer's P-384 key; without it the image is not signed, but has the same PCR0
     #[arg(long, value_name = "FILE", requires = "signing_certificate")]
     signing_key: Option<PathBuf>,
     /// The root CA of other enclaves' attestation documents, as PEM [default: AWS's]
@@ -111,8 +111,8 @@ pub(super) fn main(args: &ImageArgs) -> CommandResult {
     ));
     output::line(&match pcr3 {
         Some(pcr3) => format!("PCR3 {pcr3}"),
-        None => "PCR3 any: the image also runs in any other AWS account; name your hosts' role in \
-             --host-role"
+        None => "PCR3 any: the image also runs in any other AWS account; specify your hosts' role \
+             with --host-role"
             .to_owned(),
     });
     output::line(&match pcr8.zip(expires) {
@@ -176,7 +176,8 @@ fn check_replaceable(out: &Path) -> Result<()> {
             .is_ok();
     if !is_readable || !matches!(magic.as_slice(), b"" | b".eif") {
         bail!(
-            "{} exists and is not an image, so it is kept: name another file in --out",
+            "{} exists and is not an image, so it is not overwritten: choose another file with \
+             --out",
             out.display()
         );
     }
@@ -204,7 +205,7 @@ fn settings(args: &ImageArgs) -> Result<Settings> {
         .map(|path| match pem::certificates(path)?.as_slice() {
             [root] => Ok(to_pem(root)),
             all => bail!(
-                "{} holds {} certificates: name a file with only the root",
+                "{} holds {} certificates: use a file that contains only the root certificate",
                 path.display(),
                 all.len()
             ),

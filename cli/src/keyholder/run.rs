@@ -10,7 +10,7 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner keyholder run --listen keyholder.sock --watermarks watermarks --key-file sealing.key
 
 It writes no log: what it refuses is in the log, metrics and audit of its node.
-Exit codes: 0 its one connection has ended, 1 failed, 2 usage.";
+Exit codes: 0 the connection to its node has ended, 1 failed, 2 usage.";
 
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
@@ -83,8 +83,9 @@ mod linux {
             .transpose()?;
         let socket = match &args.listen {
             Some(path) => socket::listen(path).with_context(|| named("--listen", path))?,
-            None => socket::standard_input()
-                .ok_or_else(|| usage("standard input is not a socket; name one with --listen"))?,
+            None => socket::standard_input().ok_or_else(|| {
+                usage("standard input is not a socket; specify one with --listen")
+            })?,
         };
 
         consigner_keyholder::serve(Parts {

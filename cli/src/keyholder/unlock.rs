@@ -26,7 +26,7 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner keyholder unlock --profile mainnet --key-file sealing.key --unattested
 
 It reaches every endpoint and every member. Run it again after a keyholder has restarted; repeating it is harmless.
-Exit codes: 0 every keyholder has the key and all keys open, 1 none has, 2 usage, 3 some have (each node is reported).";
+Exit codes: 0 every keyholder has the master key and has decrypted all keys, 1 none has, 2 usage, 3 some have (each node is reported).";
 
 #[derive(Debug, Args)]
 pub(super) struct UnlockArgs {
@@ -197,7 +197,7 @@ impl Unlocker {
 
     fn objection_to_process(&self, status: Option<&KeyholderStatus>) -> Option<String> {
         if !self.accepts_unattested {
-            let reason = "the keyholder shows no attestation document; if it is meant to be a process, add --unattested";
+            let reason = "the keyholder presented no attestation document; if it is meant to be a process, add --unattested";
             return Some(reason.to_owned());
         }
 
@@ -209,13 +209,16 @@ impl Unlocker {
             ..
         } = status?;
         let fingerprint = self.fingerprint();
-        (own_master_key.is_none() && !needed.is_empty() && !needed.contains(&fingerprint)).then(|| {
-            format!(
-                "the key file is master key {fingerprint}, but the cluster's keys need {}; name that file, or start the \
-                 keyholder with a new one as its --key-file",
-                needed.join(" and ")
-            )
-        })
+        (own_master_key.is_none() && !needed.is_empty() && !needed.contains(&fingerprint)).then(
+            || {
+                format!(
+                    "the key file is master key {fingerprint}, but the cluster's keys need {}; use \
+                 the file with that master key, or start the keyholder with a new master key as \
+                 its --key-file",
+                    needed.join(" and ")
+                )
+            },
+        )
     }
 
     fn outcome(&self, encryption: Encryption, status: &KeyholderStatus) -> NodeReport {
@@ -230,17 +233,17 @@ impl Unlocker {
             "not attested"
         };
         let key = match (is_own, is_needed) {
-            (true, _) => "is its own",
+            (true, _) => "is the keyholder's own",
             (false, true) => "is not the keyholder's own, so it is used only to decrypt keys",
             (false, false) => {
-                "is not the one that the keyholder was started or built with, and opens nothing; \
-                 check --key-file"
+                "is not the one that the keyholder was started or built with, and decrypts no \
+                 keys; check --key-file"
             }
         };
         let keys = match &status.why_closed {
-            Some(reason) => format!("{} keys are open; {reason}", status.keys),
+            Some(reason) => format!("{} keys are decrypted; {reason}", status.keys),
             None if status.keys == 0 => "the cluster has no keys yet".to_owned(),
-            None => format!("all {} keys are open", status.keys),
+            None => format!("all {} keys are decrypted", status.keys),
         };
 
         NodeReport {

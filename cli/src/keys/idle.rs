@@ -75,8 +75,8 @@ fn print(report: &IdleReport) {
 
     if !waiting.is_empty() {
         output::line(&format!(
-            "{} more have not attested here since their history was imported or raised, which is too recent to tell; --json \
-             names them",
+            "{} more have not attested here since their history was imported or raised, but it \
+             is too early to count them as idle; --json lists them",
             waiting.len()
         ));
     }

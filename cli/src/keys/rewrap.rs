@@ -31,7 +31,7 @@ pub(super) struct RewrapArgs {
     /// Create a new data key even if one exists under the sealer's current master key
     #[arg(long)]
     force_new_data_key: bool,
-    /// How long to wait for a member that does not answer or cannot open the new data key
+    /// How long to wait for a member that does not answer or cannot decrypt the new data key
     #[arg(long, value_name = "TIME", default_value = "10min", value_parser = crate::durations::seconds_or_number)]
     patience: Duration,
 }
@@ -41,9 +41,9 @@ const EXAMPLES: &str = "Examples:
   consigner keys rewrap --dir cluster --to vault-transit
   consigner keys rewrap --dir cluster --force-new-data-key  also when nothing else changed
 
-Signing goes on meanwhile. No key moves before all members have the same master key and have opened the new data key.
+Signing goes on meanwhile. No key moves before all members have the same master key and have decrypted the new data key.
 At the end, each member erases the old data keys from its disk. The command may be stopped and repeated. Exit codes: 0 all
-keys lie under the new data key, 1 nothing was moved, 2 usage, 3 some keys are left, or a member failed to erase.";
+keys are wrapped by the new data key, 1 nothing was moved, 2 usage, 3 some keys are left, or a member failed to erase.";
 
 /// Keys per step. At about 250 bytes each, a step fills half of the largest allowed log entry.
 const KEYS_PER_STEP: usize = 500;
@@ -239,8 +239,9 @@ async fn erase_on_members(
         match retry_and_explain(timeout, || keys::erase_data_keys(&member)).await {
             Ok(()) => report.erased_on.push(node),
             Err(error) if error.is_unknown_path() => output::complain(&format!(
-                "warning: node {node} runs an earlier release and cannot erase old data keys, so a retired master key \
-                 still opens the keys on its disk; upgrade it and repeat the command"
+                "warning: node {node} runs an earlier release and cannot erase old data keys, so \
+                 a retired master key can still decrypt the keys on its disk; upgrade it and \
+                 repeat the command"
             )),
             Err(error) => failures.push(format!("node {node}: {}", one_line(&error))),
         }
@@ -248,8 +249,8 @@ async fn erase_on_members(
 
     if !failures.is_empty() {
         bail!(
-            "all keys are under the new data key, but a retired master key may still open them \
-             on the disks of these members: {}; repeat the command when that is fixed",
+            "all keys are under the new data key, but a retired master key may still decrypt \
+             them on the disks of these members: {}; repeat the command when that is fixed",
             failures.join("; ")
         );
     }
@@ -280,11 +281,11 @@ fn members_unable_to_unwrap(id: &str, views: &[View]) -> Vec<String> {
                 ..
             }) => reason,
             Some(entry) if entry.open => return None,
-            Some(_) => "it is being opened",
-            None => "it has not arrived",
+            Some(_) => "decryption is in progress",
+            None => "the data key has not been replicated to the node yet",
         };
         Some(format!(
-            "node {node} has not opened data key {id}: {reason}"
+            "node {node} has not decrypted data key {id}: {reason}"
         ))
     };
 

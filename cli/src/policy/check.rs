@@ -109,7 +109,7 @@ impl CheckArgs {
             self.key.iter().partition(|text| public_key(text).is_some());
 
         if validators.len() + usize::from(self.pubkey.is_some()) > 1 || files.len() > 1 {
-            return Err("name at most one validator (--pubkey) and one private key (--key)");
+            return Err("specify at most one validator (--pubkey) and one private key (--key)");
         }
         if files.iter().any(|file| {
             self.dir.is_some() || (file.starts_with("0x") && !PathBuf::from(file).exists())

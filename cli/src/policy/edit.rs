@@ -21,7 +21,7 @@ fn parse_grant(text: &str) -> Result<(String, String), &'static str> {
         Some((name, role)) if !name.is_empty() && !role.is_empty() => {
             Ok((name.to_owned(), role.to_owned()))
         }
-        _ => Err("write NAME=ROLE, such as teku=validator"),
+        _ => Err("expected NAME=ROLE, such as teku=validator"),
     }
 }
 

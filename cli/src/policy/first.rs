@@ -62,8 +62,8 @@ impl FirstPolicy {
 
         if is_in_use {
             output::complain(&format!(
-                "warning: the cluster holds keys and has no policy, so it is left as it is. To start with one, run \
-                 `consigner policy apply {}`",
+                "warning: the cluster holds keys and has no policy, so no policy was applied. To \
+                 apply one, run `consigner policy apply {}`",
                 self.file.display()
             ));
             return Ok(());

@@ -34,7 +34,7 @@ docs/concepts/access.md describes the document. Exit codes: 0 done or allowed, 1
 enum PolicyCommand {
     /// Print the policy that the cluster enforces
     Show(show::ShowArgs),
-    /// Replace the policy of the cluster with a document, or admit or shut out a client
+    /// Replace the policy of the cluster with a document, or grant or withdraw a client's access
     Apply(apply::ApplyArgs),
     /// Check whether a caller may do something, and which rule allows it
     Check(check::CheckArgs),

@@ -41,7 +41,7 @@ fn print(
         Some(text) => {
             let since = since
                 .filter(|since| since != version)
-                .map(|since| format!(", this document since {since}"));
+                .map(|since| format!(", document unchanged since version {since}"));
             output::line(&format!(
                 "# policy version {version}{}",
                 since.unwrap_or_default()

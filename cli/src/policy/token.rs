@@ -69,7 +69,7 @@ const CREATE_EXAMPLES: &str = "Examples:
   consigner policy token create --dir cluster --name ci --role operator --expires 30d --out token
   consigner policy token create --dir cluster --name nimbus --role validator > token
 
-The cluster keeps a hash of it. Exit codes: 0 created, 1 not created or outcome unknown, 2 usage.";
+The cluster stores only a hash of the token. Exit codes: 0 created, 1 not created or outcome unknown, 2 usage.";
 
 /// `consigner policy token list`.
 #[derive(Debug, Args)]
@@ -96,7 +96,7 @@ struct RevokeArgs {
 const REVOKE_EXAMPLES: &str = "Example:
   consigner policy token revoke --dir cluster 0123456789abcdef
 
-When the command returns, no node accepts them any more. It is safe to repeat. Exit codes: 0 all are revoked, 1 none,
+When the command returns, no node accepts the tokens any more. It is safe to repeat. Exit codes: 0 all are revoked, 1 none,
 2 usage, 3 some are unknown or failed.";
 
 fn expiry(text: &str) -> Result<Duration, String> {

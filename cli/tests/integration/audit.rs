@@ -300,8 +300,8 @@ fn wiped_and_started(dir: &Path, port: &str) {
     // anchor.
     let reason = break_line["reason"].as_str().unwrap();
     let known_reasons = [
-        "the cluster remembers this line, and it is not here",
-        "the cluster remembers another line of this number",
+        "the cluster has anchored this line, but it is missing from this node's audit log",
+        "the cluster has anchored a different line with this number",
     ];
     assert!(
         known_reasons.iter().any(|name| reason.contains(name)),

@@ -611,9 +611,9 @@ fn what_makes_no_sense_is_said_with_exit_code_2() {
             "--keymanager-key",
         ),
         (&["--keymanager-token-file", "token"], "--keymanager-listen"),
-        (&["--listen", "9900"], "neither IP:PORT nor unix:PATH"),
+        (&["--listen", "9900"], "expected IP:PORT or unix:PATH"),
         (&["--try-timeout", "3s"], "--try-timeout must be shorter"),
-        (&["--deadline", "3"], "not a time with a unit"),
+        (&["--deadline", "3"], "expected a duration with a unit"),
         (&["--host-allowlist", "http://a"], "host allowlist"),
     ];
 

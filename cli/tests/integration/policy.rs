@@ -370,7 +370,7 @@ async fn tokens_are_made_once_listed_without_secret_and_revoked() {
 
     let (_, shown, _) = site.policy(&["show"], &[]);
     assert!(
-        shown.starts_with("# policy version 3, this document since 2\n"),
+        shown.starts_with("# policy version 3, document unchanged since version 2\n"),
         "{shown}"
     );
 

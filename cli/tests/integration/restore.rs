@@ -261,7 +261,7 @@ async fn the_drill_of_the_document() {
     let printed = drill.step("resume");
     assert_eq!(named(&printed, &keys), poisoned, "{printed}");
     assert!(
-        printed.contains("is 2 epochs after the clock's") && printed.contains("2534-"),
+        printed.contains("is 2 epochs after the current epoch") && printed.contains("2534-"),
         "{printed}"
     );
 

@@ -158,7 +158,7 @@ async fn what_only_the_archive_knows_is_not_signed_again() {
         );
     };
 
-    refuses(&["--archive", &config], "names no database");
+    refuses(&["--archive", &config], "configures no database");
     refuses(&["--archive", &with], "you can restore without --archive");
 
     // The identity comes from the survivor, so another cluster's archive is refused.

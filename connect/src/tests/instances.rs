@@ -60,7 +60,7 @@ async fn among_equals_nobody_is_asked() {
 
     assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(
-        error_of(&answer).contains("do not name the expected cluster"),
+        error_of(&answer).contains("do not identify it as part of the expected cluster"),
         "{}",
         error_of(&answer)
     );

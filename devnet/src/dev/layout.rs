@@ -173,7 +173,7 @@ impl Plan {
         let mut id = [0; ClusterId::LENGTH];
         getrandom::fill(&mut id)
             .map_err(std::io::Error::from)
-            .context("the system has no randomness")?;
+            .context("cannot get random bytes from the system")?;
 
         Ok(Self {
             format: PLAN_FORMAT,

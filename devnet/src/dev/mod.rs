@@ -224,7 +224,10 @@ fn lock(layout: &Layout) -> Result<File, Error> {
     let file = file.with_context(|| format!("lock file {} cannot be opened", path.display()))?;
 
     if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
-        bail!("another `consigner dev` runs in {}", layout.dir.display());
+        bail!(
+            "another `consigner dev` is already running in {}",
+            layout.dir.display()
+        );
     }
     Ok(file)
 }

@@ -151,7 +151,7 @@ async fn stop(id: u64, mut process: NodeProcess) {
         .is_err()
     {
         say(&format!(
-            "node {id} did not stop within {} s and is killed",
+            "node {id} did not stop within {} s; killing it",
             STOP_TIMEOUT.as_secs()
         ));
         process.signal(Signal::KILL);

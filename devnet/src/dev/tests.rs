@@ -50,7 +50,8 @@ fn a_second_start_resumes_and_keeps_certificates() {
         panic!("two supervisors in one directory")
     };
     assert!(
-        busy.to_string().starts_with("another `consigner dev` runs"),
+        busy.to_string()
+            .starts_with("another `consigner dev` is already running"),
         "{busy}"
     );
 

@@ -143,7 +143,7 @@ impl Tour {
             bail!("expected a redirect, got {response}")
         };
         if !location.starts_with(&leader_url) {
-            bail!("redirected to {location}, but {leader_url} leads");
+            bail!("redirected to {location}, but the leader is {leader_url}");
         }
         Ok((leader_url, follower))
     }
@@ -167,7 +167,10 @@ impl Tour {
         for node in self.each_node() {
             let signature = self.verified(&duty, sign(&node, &duty).await?)?;
             if *first.get_or_insert(signature) != signature {
-                bail!("{} gave another signature", node.endpoints().join(","));
+                bail!(
+                    "{} returned a different signature",
+                    node.endpoints().join(",")
+                );
             }
         }
 

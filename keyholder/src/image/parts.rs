@@ -103,7 +103,10 @@ impl Part {
             .chars()
             .all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
         {
-            bail!("{path} is not named like a kernel module: give it its own name, such as nsm.ko");
+            bail!(
+                "{path} is not named like a kernel module: use the module's original file name, \
+                 such as nsm.ko"
+            );
         }
         Ok(name)
     }

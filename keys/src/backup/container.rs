@@ -309,7 +309,7 @@ impl Keys {
         Ok(match self.open(header, chunk, part, !last)? {
             Some(_) if last => truncated_error(parts),
             Some(_) => Error::new(format!(
-                "bytes follow the end of the backup, after part {}",
+                "unexpected bytes follow the end of the backup, after part {}",
                 part + 1
             )),
             None => Error::new(format!(

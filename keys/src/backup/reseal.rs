@@ -70,7 +70,7 @@ pub async fn check_keys(
     });
     checked
         .await
-        .map_err(|_| Error::new("opening the keys panicked"))?
+        .map_err(|_| Error::new("decrypting the keys panicked"))?
 }
 
 fn data_key_of<'a>(
@@ -110,7 +110,8 @@ async fn open_all(
         let result = sealer.unwrap(record, &old.cluster).await;
         plain_data_keys.insert(
             record.id,
-            result.with_context(|| format!("data key {id} of the old cluster does not open"))?,
+            result
+                .with_context(|| format!("data key {id} of the old cluster cannot be unwrapped"))?,
         );
     }
 

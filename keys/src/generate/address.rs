@@ -25,7 +25,7 @@ pub enum AddressError {
         expected: Address,
     },
     /// The zero address, which has no owner.
-    #[error("the zero address belongs to nobody")]
+    #[error("the zero address belongs to nobody, so funds sent to it are lost")]
     Zero,
 }
 

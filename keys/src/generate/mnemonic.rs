@@ -186,7 +186,7 @@ fn mnemonic_error(error: &bip39::Error) -> Error {
         bip39::Error::UnknownWord(index) => {
             format!(
                 "word {} of the mnemonic is not in the same BIP-39 word list as the words before \
-                 it, or not in any",
+                 it, or is not in any word list",
                 index + 1
             )
         }

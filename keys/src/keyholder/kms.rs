@@ -88,7 +88,8 @@ impl<T> Progress<T> {
 pub enum KmsFault {
     /// The request names a different KMS key from the one in the enclave image.
     #[error(
-        "the keyholder's image does not name this KMS key; use the key that it names, or build an image for this one"
+        "the keyholder's image was not built for this KMS key; use the KMS key that is set in \
+         the image, or build an image for this key"
     )]
     OtherKey,
     /// The request is too long, or has a header or field that it must not have.
@@ -104,8 +105,8 @@ pub enum KmsFault {
     Dropped,
     /// The server's certificate was rejected.
     #[error(
-        "the server has no valid certificate for kms.REGION.amazonaws.com from a CA that the keyholder's image names; \
-         check the endpoint, and that no proxy intercepts TLS"
+        "the server has no valid certificate for kms.REGION.amazonaws.com from a CA that the \
+         keyholder's image trusts; check the endpoint, and that no proxy intercepts TLS"
     )]
     Untrusted,
     /// TLS failed otherwise.
@@ -116,8 +117,8 @@ pub enum KmsFault {
     BadResponse,
     /// KMS ignored the attestation document.
     #[error(
-        "the response has a plaintext or nothing in place of an envelope (CiphertextForRecipient): this KMS ignores \
-         attestation documents; check the endpoint"
+        "the KMS response contains a plaintext key or no key instead of an envelope \
+         (CiphertextForRecipient), so this KMS ignores attestation documents; check the endpoint"
     )]
     NoEnvelope,
     /// The envelope cannot be decrypted.

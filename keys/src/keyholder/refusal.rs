@@ -11,24 +11,27 @@ pub enum Refusal {
     #[error("a connection to the keyholder did not complete its TLS handshake")]
     Handshake,
     #[error(
-        "the keyholder serves another node key, the first one that connected; restart the \
-         keyholder if this node's data directory is new, and otherwise find out who else connects \
-         to it"
+        "the keyholder serves another node key: it accepts only the first node that connected to \
+         it. If this node's data directory is new, restart the keyholder; otherwise find out who \
+         else connects to the keyholder"
     )]
     ForeignNode,
     #[error("a frame between node and keyholder was truncated")]
     TruncatedFrame,
     #[error("a frame between node and keyholder cannot be read; run the same version of both")]
     MalformedFrame,
-    #[error("the keyholder's own watermarks of {0} forbid what the cluster allowed: {1}")]
+    #[error(
+        "the keyholder's own watermarks for {0} forbid a signature that the cluster allowed: {1}"
+    )]
     Slashable(PublicKey, Violation),
     #[error(
-        "the keyholder was asked for a block, attestation or exit of {0} without the cluster's \
-         agreement"
+        "the keyholder was asked to sign a block, attestation or exit for {0} that the cluster \
+         has not committed"
     )]
     NotAgreed(PublicKey),
     #[error(
-        "the keyholder was asked to sign for {0} a message that does not have the permitted root or domain"
+        "the keyholder was asked to sign a message for {0} that does not have the permitted root \
+         or domain"
     )]
     WrongRoot(PublicKey),
     #[error("the unsealed secret does not belong to {0}; import the key again")]
@@ -41,7 +44,7 @@ pub enum Refusal {
         "the keyholder does not have the key file: run `consigner keyholder unlock`, or set keys.sealer.local.key-file"
     )]
     NoMasterKey,
-    #[error("data key {} is not open in the keyholder", hex::encode(.0))]
+    #[error("data key {} has not been unwrapped in the keyholder", hex::encode(.0))]
     DataKeyClosed([u8; 16]),
     #[error(
         "the keyholder seals keys only under the master key that it was started or built with; \
@@ -51,7 +54,8 @@ pub enum Refusal {
     #[error("the keyholder cannot decrypt a key: it was altered, or belongs to another cluster")]
     Damaged,
     #[error(
-        "a secret was encrypted for another keyholder, or for this one before its restart; send it again"
+        "a secret was encrypted for another keyholder, or for this keyholder before it \
+         restarted; send the secret again"
     )]
     OtherRecipient,
     #[error(
@@ -69,19 +73,19 @@ pub enum Refusal {
     #[error("refusing to hand keys to a debug enclave, whose memory its host can read")]
     DebugEnclave,
     #[error(
-        "refusing to hand keys to an enclave with another signer (PCR8) than the image names or, \
-         if it names none, with another image (PCR0)"
+        "refusing to hand keys to an enclave whose image signer (PCR8) differs from the one set \
+         in this keyholder's image or, if no signer is set, that runs a different image (PCR0)"
     )]
     WrongMeasurement,
     #[error(
-        "refusing to hand keys to an enclave whose image names another master key, signer or CA; \
-         unlock it, or let it ask KMS"
+        "refusing to hand keys to an enclave whose image was built for a different master key, \
+         signer or CA; unlock that enclave, or let it unwrap the data keys through KMS"
     )]
     OtherSettings,
     #[error(
-        "refusing to hand keys to an enclave whose host has no IAM role or another one (PCR3); \
-         give all hosts the same role (the image's --host-role, if it has one) and restart the \
-         enclave"
+        "refusing to hand keys to an enclave whose host has no IAM role or a different IAM role \
+         (PCR3); give all hosts the same role (the image's --host-role, if it has one) and \
+         restart the enclave"
     )]
     OtherRole,
     #[error(

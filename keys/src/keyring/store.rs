@@ -160,7 +160,8 @@ impl Key {
         if state == MISMATCH && is_first_check {
             tracing::error!(
                 %public_key, %derived,
-                "the unsealed secret belongs to another public key: this key does not sign; import it again"
+                "the unsealed secret belongs to another public key: this key cannot be used for \
+                 signing; import it again"
             );
         }
 

@@ -15,7 +15,7 @@ pub(super) fn read(json: &[u8], bytes_max: usize) -> Result<Value, KeystoreError
     if json.len() > bytes_max {
         let bytes = json.len();
         return Err(KeystoreError::Other(format!(
-            "{bytes} bytes are too many for a keystore; at most {bytes_max} are read"
+            "the keystore is too large: it has {bytes} bytes, and the limit is {bytes_max}"
         )));
     }
 

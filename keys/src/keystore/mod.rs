@@ -169,7 +169,7 @@ impl Keystore {
 
         match self.public_key {
             Some(named) if named != secret.public_key() => Err(KeystoreError::Other(format!(
-                "the keystore names {named} but holds the key of {}",
+                "the keystore declares the public key {named} but holds the key of {}",
                 secret.public_key()
             ))),
             Some(_) | None => Ok((secret, variant)),

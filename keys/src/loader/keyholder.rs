@@ -55,11 +55,11 @@ impl KeyLoader {
     async fn watch_responsiveness(&self, keyholder: &Keyholder) -> Infallible {
         loop {
             keyholder.until_silent_is(true).await;
-            tracing::error!(why = %KeyholderError::Silent, "this node signs nothing until its keyholder answers");
+            tracing::error!(why = %KeyholderError::Silent, "this node cannot sign until its keyholder responds");
             self.changed.send_replace(());
 
             keyholder.until_silent_is(false).await;
-            tracing::info!("the keyholder answers again");
+            tracing::info!("the keyholder is responding again");
             self.retry();
         }
     }

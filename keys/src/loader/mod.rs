@@ -34,7 +34,10 @@ pub enum KeyLoaderError {
     #[error("no sealer of kind {kind:?} is configured on this node; set keys.sealer.{kind}")]
     NoSealer { kind: String },
     /// The data key is unknown to this node or has not been unwrapped.
-    #[error("data key {} is not open on this node", hex::encode(data_key))]
+    #[error(
+        "data key {} has not been unwrapped on this node",
+        hex::encode(data_key)
+    )]
     NotOpen { data_key: [u8; 16] },
     /// The sealer could not generate or unwrap a data key.
     #[error(transparent)]

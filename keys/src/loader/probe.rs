@@ -73,7 +73,8 @@ impl KeyLoader {
                 tracing::error!(
                     sealer = kind,
                     why = reason,
-                    "a sealer is failing: open keys keep signing, but fix it before restarting"
+                    "a sealer is failing: keys that are already loaded can still sign, but fix \
+                     the sealer before restarting this node"
                 );
             }
             Some(Ok(())) => tracing::info!(sealer = kind, "a sealer works again"),

@@ -65,7 +65,7 @@ impl KeyLoader {
         match self.unwrap(&record).await {
             Ok(open) => {
                 self.index().opened(&record.id, open);
-                tracing::info!(data_key = id, sealer = record.sealer, "data key opened");
+                tracing::info!(data_key = id, sealer = record.sealer, "data key unwrapped");
             }
             Err(error) => {
                 let max_pause = max_retry_pause(&error);

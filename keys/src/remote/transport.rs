@@ -135,7 +135,7 @@ fn build(configure: &Configure) -> Result<Client, Error> {
     configure(common)?.build().map_err(|error| {
         let cause = one_line(&error);
         Error::new(format!(
-            "HTTPS client: {cause}; install the system's CAs, or name a file in SSL_CERT_FILE"
+            "HTTPS client: {cause}; install the system's CAs, or set SSL_CERT_FILE to a CA file"
         ))
     })
 }

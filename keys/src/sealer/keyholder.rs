@@ -272,7 +272,9 @@ impl Sealer for KeyholderSealer {
 }
 
 fn only_in_keyholder() -> SealerError {
-    SealerError::Config(Error::new("its data keys open only in the keyholder"))
+    SealerError::Config(Error::new(
+        "its data keys can be unwrapped only in the keyholder",
+    ))
 }
 
 fn stamps(keys: &[(PathBuf, Fingerprint)]) -> Vec<Option<Stamp>> {

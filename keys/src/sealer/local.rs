@@ -100,9 +100,9 @@ impl LocalSealer {
         (!self.current.is_plain()).then(|| {
             format!(
                 "{} has a byte-order mark, is UTF-16 or has a second line, and all its bytes are \
-                 the passphrase: keep an exact copy of this file. To change that, configure a \
-                 file with one line of plain UTF-8, list this one in previous-passphrase-files, \
-                 and run `consigner keys rewrap`",
+                 used as the passphrase: keep an exact copy of this file. To switch to a plain \
+                 passphrase, configure a new file with one line of plain UTF-8, list the old file \
+                 in previous-passphrase-files, and run `consigner keys rewrap`",
                 self.current.path.display()
             )
         })
@@ -262,7 +262,7 @@ impl MasterFile {
                 .fingerprint()
                 == *fingerprint
             {
-                tracing::warn!(%file, "a data key opens with {variant}");
+                tracing::warn!(%file, "a data key could be unwrapped only by using {variant}");
                 return;
             }
         }

@@ -67,7 +67,9 @@ fn an_older_key_file_opens_and_wraps_nothing() {
         "{error}"
     );
     assert!(
-        error.to_string().contains("name older ones as previous"),
+        error
+            .to_string()
+            .contains("list older ones in previous-key-files or previous-passphrase-files"),
         "{error}"
     );
 }

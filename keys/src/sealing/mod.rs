@@ -188,7 +188,7 @@ pub(crate) fn unseal_with(
 pub(crate) fn missing_data_key(sealed: &SealedKey) -> Error {
     let data_key = hex::encode(sealed.data_key);
     Error::new(format!(
-        "the sealed key of {} needs data key {data_key}, which is not open",
+        "the sealed key of {} needs data key {data_key}, which has not been unwrapped",
         sealed.public_key
     ))
 }

@@ -45,8 +45,9 @@ pub enum UnwrapError {
     },
     /// This node's key file or passphrase differs from the one that wrapped the data key.
     #[error(
-        "data key {} was wrapped under the key file with fingerprint {wrapped}, this node's has {own}: \
-         place the same key file or passphrase on every node, and name older ones as previous",
+        "data key {} was wrapped under the key file with fingerprint {wrapped}, but this node's \
+         key file has {own}: place the same key file or passphrase on every node, and list older \
+         ones in previous-key-files or previous-passphrase-files",
         hex::encode(data_key)
     )]
     OtherKeyFile {
@@ -72,7 +73,7 @@ pub enum UnwrapError {
     },
     /// Damaged, or another data key's record.
     #[error(
-        "data key {} was altered, or its record is another data key's",
+        "data key {} was altered, or its record belongs to another data key",
         hex::encode(data_key)
     )]
     Altered {

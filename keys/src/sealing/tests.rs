@@ -117,7 +117,7 @@ fn wrong_data_key_cluster_format_and_length_are_told_apart() {
         |sealed: &SealedKey, data_key, cluster| unseal(data_key, cluster, sealed).map(drop);
 
     let error = format!(
-        "{public_key} needs data key {}, which is not open",
+        "{public_key} needs data key {}, which has not been unwrapped",
         hex::encode(data_key.id)
     );
     assert_fails(opened(&sealed, &other, &CLUSTER), &error);

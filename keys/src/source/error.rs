@@ -37,13 +37,13 @@ pub enum SourceError {
     /// The validator is disabled in this Lighthouse definitions file.
     #[error(
         "disabled in {}, perhaps because the validator moved elsewhere; if it no longer signs \
-         anywhere, name the keystore file itself to import it",
+         anywhere, pass the path of the keystore file itself to import it",
         .0.display()
     )]
     Disabled(PathBuf),
     /// Another signer has locked the keystore.
-    #[error("another signer runs with this key, as {} shows: stop it, export its history, then \
-         import again with that history{hint}", lock.display())]
+    #[error("another signer runs with this key, as the lock {} shows: stop that signer, export its \
+         history, then import again with that history{hint}", lock.display())]
     InUse {
         /// The path of the lock.
         lock: PathBuf,
@@ -73,7 +73,7 @@ impl SourceError {
 
     pub(super) fn wrong_public_key(named: PublicKey, actual: PublicKey) -> Self {
         Self::Invalid(format!(
-            "the source names {named} but holds the key of {actual}"
+            "the source declares the public key {named} but holds the key of {actual}"
         ))
     }
 

@@ -31,8 +31,11 @@ pub enum Warning {
 impl Warning {
     /// A warning unless the keystore opened with its password as given.
     pub(super) fn of_variant(origin: &str, variant: SecretVariant) -> Option<Self> {
-        (variant != SecretVariant::Plain)
-            .then(|| Self::Other(format!("{origin} opens with {variant}")))
+        (variant != SecretVariant::Plain).then(|| {
+            Self::Other(format!(
+                "{origin} could be decrypted only by using {variant}"
+            ))
+        })
     }
 }
 

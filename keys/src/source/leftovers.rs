@@ -57,23 +57,24 @@ impl fmt::Display for Leftover {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let advice = match self.kind {
             LeftoverKind::Keystore => {
-                "looks like a keystore; if it is to sign here, name the file or its folder in --from"
+                "looks like a keystore; to import it, pass the file or its folder to --from"
             }
             LeftoverKind::Defined => {
-                "is enabled in validator_definitions.yml; if it is to sign here, name the keystore in --from"
+                "is enabled in validator_definitions.yml; to import it, pass the keystore to \
+                 --from"
             }
             LeftoverKind::Configuration => {
-                "looks like a key configuration; if it is to sign here, name its folder in --web3signer-config, which \
-                 reads *.yaml and *.yml"
+                "looks like a key configuration; to import it, pass its folder to \
+                 --web3signer-config, which reads *.yaml and *.yml"
             }
             LeftoverKind::History => {
                 "looks like a signing history; merge it with `consigner history import --from`"
             }
             LeftoverKind::Archive => {
-                "is an archive; unpack it if it holds keys that are to sign here"
+                "is an archive; unpack it if it holds keys that you want to import"
             }
             LeftoverKind::Unsearched => {
-                "could not be searched; if it holds keys, make it readable and name it in --from"
+                "could not be searched; if it holds keys, make it readable and pass it to --from"
             }
         };
 

@@ -61,7 +61,7 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
     if metadata.len() > 0 {
         // The file holds a process ID. That process may run on another machine or in a container,
         // so checking whether the ID exists here would prove nothing.
-        return in_use("; if it was killed and is not running anywhere, delete the lock");
+        return in_use("; if that signer was killed and is not running anywhere, delete the lock");
     }
 
     // A shared lock, released at once, so that two imports do not mistake each other for a signer.

@@ -99,8 +99,8 @@ impl PasswordFinder {
             .map(|path| path.display().to_string())
             .collect();
         SourceError::Invalid(format!(
-            "no password; looked for {}; name one file for all keystores with --password-file \
-             (keys.source.keystores-password-file)",
+            "no password; looked for {}; specify one password file for all keystores with \
+             --password-file (keys.source.keystores-password-file)",
             paths.join(", ")
         ))
     }

@@ -150,7 +150,7 @@ impl Resolver {
             (Material::Failed(error), _) => Outcome::Failed(error),
             (Material::Wallet { .. } | Material::Remote(_), _) => {
                 Outcome::Failed(SourceError::invalid(
-                    "a secret that leads to another wallet or secret is not followed",
+                    "a secret that refers to another wallet or secret is not supported",
                 ))
             }
             (_, Some(of)) => Outcome::Duplicate { of: of.to_owned() },

@@ -119,7 +119,7 @@ impl Engine<'_> {
             }
             if secrets.len() + subfolders.len() + folders.len() > SECRETS_MAX {
                 return Err(SourceError::Invalid(format!(
-                    "more than {SECRETS_MAX} secrets; name a folder"
+                    "more than {SECRETS_MAX} secrets; specify a folder that contains fewer"
                 )));
             }
 
@@ -194,12 +194,14 @@ impl Engine<'_> {
         ) {
             (None, _) | (Some("kv" | "generic"), Some("2")) => return Ok(()),
             (Some("kv" | "generic"), _) => format!(
-                "{mount} is a KV engine of version 1, and only version 2 is read; copy the secrets to one, or upgrade \
-                 it: vault kv enable-versioning {mount}"
+                "{mount} is a KV engine of version 1, and only version 2 is read; copy the \
+                 secrets to a version 2 engine, or upgrade this engine: vault kv \
+                 enable-versioning {mount}"
             ),
             (Some(kind), _) => {
                 format!(
-                    "{mount} is an engine of type {kind:?}; name the mount of a KV engine of version 2"
+                    "{mount} is an engine of type {kind:?}; specify the mount of a KV engine of \
+                     version 2"
                 )
             }
         };
@@ -251,7 +253,7 @@ impl Engine<'_> {
             Ok(None) => {
                 tracing::debug!(
                     origin,
-                    "the latest version of the secret was deleted; not a key"
+                    "the latest version of the secret was deleted; skipping the secret"
                 );
                 Vec::new()
             }

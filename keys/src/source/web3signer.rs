@@ -244,7 +244,8 @@ pub(super) fn is_configuration(path: &Path) -> bool {
 fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
     let text = document.required("privateKey")?;
     let rounded = || {
-        let problem = "a program saved it as a rounded number; take the key from the original, and put it in quotes";
+        let problem = "a program saved it as a rounded number; copy the key from the original file, and \
+             put it in quotes";
         document.wrong("privateKey", problem)
     };
 

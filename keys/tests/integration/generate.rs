@@ -114,12 +114,12 @@ fn a_wrong_mnemonic_says_what_is_wrong() {
         (
             words(12, "secretword"),
             "word 12 of the mnemonic is not in the same BIP-39 word list as the words before it, \
-             or not in any",
+             or is not in any word list",
         ),
         (
             format!("secretword {}", words(11, "about")),
             "word 1 of the mnemonic is not in the same BIP-39 word list as the words before it, \
-             or not in any",
+             or is not in any word list",
         ),
     ] {
         let error = Mnemonic::parse(&text).unwrap_err();

@@ -56,7 +56,7 @@ fn what_is_no_keystore_says_where() {
     let large = vec![b' '; KEYSTORE_BYTES_MAX + 1];
     assert_eq!(
         refusal(&large),
-        "65537 bytes are too many for a keystore; at most 65536 are read"
+        "the keystore is too large: it has 65537 bytes, and the limit is 65536"
     );
 }
 
@@ -269,7 +269,7 @@ fn another_validators_key_is_refused_with_both_names() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        format!("the keystore names {named} but holds the key of {actual}")
+        format!("the keystore declares the public key {named} but holds the key of {actual}")
     );
 
     // The initialisation vector is not part of EIP-2335's checksum; the public key notices what the

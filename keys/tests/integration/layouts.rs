@@ -293,8 +293,9 @@ fn one_bad_file_does_not_stop_the_others() {
         (
             "d-no-password.json",
             Some(format!(
-                "no password; looked for {root_shown}/d-no-password.txt, {root_shown}/d-no-password, \
-                 {root_shown}/{public_key}, {root_shown}/{public_key}.txt; name one file for all keystores with \
+                "no password; looked for {root_shown}/d-no-password.txt, \
+                 {root_shown}/d-no-password, {root_shown}/{public_key}, \
+                 {root_shown}/{public_key}.txt; specify one password file for all keystores with \
                  --password-file (keys.source.keystores-password-file)"
             )),
         ),
@@ -406,7 +407,9 @@ async fn what_was_guessed_about_a_password_is_said() {
     let shown = root.display();
     let expected = [
         format!("the password file {shown}/password is read as Windows-1252: save it as UTF-8"),
-        format!("{shown}/b.json opens with the first line of the secret alone"),
+        format!(
+            "{shown}/b.json could be decrypted only by using the first line of the secret alone"
+        ),
     ];
     assert_eq!(
         loaded[1]
@@ -550,7 +553,7 @@ async fn the_folder_of_a_key_is_a_claim_that_is_checked() {
     assert_eq!(
         error.to_string(),
         format!(
-            "the source names {} but holds the key of {}",
+            "the source declares the public key {} but holds the key of {}",
             name(2),
             name(1)
         )
@@ -642,7 +645,8 @@ async fn what_lighthouse_disabled_is_not_imported_by_being_found() {
                     definitions.display()
                 );
                 assert!(
-                    reason.starts_with(&prefix) && reason.contains("name the keystore file itself"),
+                    reason.starts_with(&prefix)
+                        && reason.contains("pass the path of the keystore file itself"),
                     "{reason}"
                 );
             }
@@ -732,7 +736,8 @@ fn a_keystore_that_another_signer_has_locked_is_not_read() {
             .filter_map(|(file, reason)| Some((file, reason?)))
             .collect();
         let prefix = format!(
-            "another signer runs with this key, as {} shows: stop it, export its history",
+            "another signer runs with this key, as the lock {} shows: stop that signer, export \
+             its history",
             lock.display()
         );
         assert!(

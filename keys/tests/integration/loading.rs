@@ -164,7 +164,7 @@ async fn failures_are_reported_and_do_not_stop_the_others() {
 
     let loaded = load(vec![failed, candidate("b", 1, "wrong"), raw, lying]).await;
     let mismatch = format!(
-        "d: the source names {} but holds the key of {}",
+        "d: the source declares the public key {} but holds the key of {}",
         public_key(5),
         public_key(4)
     );
@@ -238,7 +238,7 @@ async fn remote_secrets_are_fetched_and_may_hold_several_keys() {
     )
     .await;
 
-    let followed = "loop: inner: a secret that leads to another wallet or secret is not followed";
+    let followed = "loop: inner: a secret that refers to another wallet or secret is not supported";
     assert_eq!(
         shown(&loaded),
         [

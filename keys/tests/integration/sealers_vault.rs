@@ -880,7 +880,7 @@ async fn the_configured_authority_suffices_on_a_system_without_any() {
     bao.ca = None;
     let error = try_connect(&bao, token(&bao, "root"), None, "signer").unwrap_err();
     assert!(
-        matches!(&error, SealerError::Config(why) if why.to_string().contains("name the server's CA")),
+        matches!(&error, SealerError::Config(why) if why.to_string().contains("specify the server's CA")),
         "{error:?}"
     );
 }

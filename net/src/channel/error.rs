@@ -53,7 +53,7 @@ pub enum ChannelError {
         sent: bool,
     },
     /// The connection ended before the answer did. The request may have been processed.
-    #[error("{addr}: connection closed before the answer")]
+    #[error("{addr}: connection closed before the response arrived")]
     Closed {
         /// The node's address.
         addr: Arc<str>,

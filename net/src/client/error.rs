@@ -41,7 +41,7 @@ pub enum ClientError {
         deadline: Duration,
     },
     /// The connection failed during the request, which may have been processed.
-    #[error("{url}: connection failed before the answer")]
+    #[error("{url}: connection failed before the response arrived")]
     Http {
         /// The requested URL.
         url: String,

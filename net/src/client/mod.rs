@@ -159,7 +159,7 @@ impl HttpsClient {
         let next = from.join(
             location
                 .to_str()
-                .map_err(|_| refuse("Location is not text"))?,
+                .map_err(|_| refuse("the Location header is not valid text"))?,
         )?;
 
         if from.is_tls && !next.is_tls {

@@ -110,8 +110,9 @@ impl Balancers {
             .collect();
         (!missing.is_empty()).then(|| {
             format!(
-                "{list_setting} leaves out the balancer {} ({balancers_setting}): its health checks are answered all the same, and clients \
-                 behind it must call from {}; add the balancer to silence this warning",
+                "{list_setting} leaves out the balancer {} ({balancers_setting}): its health \
+                 checks are still answered, and clients behind it must call from {}; add the \
+                 balancer to silence this warning",
                 format_networks(&missing),
                 format_networks(allowed)
             )
@@ -191,7 +192,8 @@ fn network(entry: &str) -> Result<IpNet, Invalid> {
     if network.trunc() != network {
         let containing_network = network.trunc();
         return Err(invalid(&format!(
-            "an address inside of a network: write {containing_network} or the address alone"
+            "an address inside a network, not the network's own address: write \
+             {containing_network} or the address alone"
         )));
     }
 

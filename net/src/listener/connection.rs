@@ -57,7 +57,7 @@ pub(super) async fn serve(
     let peer = Arc::new(ArcSwap::from_pointee(peer));
     let cut = when_woken(async {
         tokio::select! {
-            () = shared.cut.cancelled() => "cut at shutdown".to_owned(),
+            () = shared.cut.cancelled() => "closed forcibly at shutdown".to_owned(),
             reason = revoked(shared, &peer, proof) => reason,
         }
     });

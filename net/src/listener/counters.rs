@@ -56,7 +56,7 @@ impl ListenerCounters {
         let open_metric = "consigner_door_connections_open";
         describe_gauge!(
             open_metric,
-            "Connections open now, those in a handshake included, by door"
+            "Open connections, including those in a handshake, by listener (label door)"
         );
         gauge!(open_metric, "door" => listener).set(self.open() as f64);
 
@@ -68,22 +68,22 @@ impl ListenerCounters {
         set(
             "consigner_door_connections_total",
             &self.accepted,
-            "Connections accepted, by door",
+            "Connections accepted, by listener (label door)",
         );
         set(
             "consigner_door_handshakes_failed_total",
             &self.handshakes_failed,
-            "Handshakes refused, by door",
+            "Handshakes refused, by listener (label door)",
         );
         set(
             "consigner_door_refused_full_total",
             &self.refused_full,
-            "Connections refused at a limit, by door",
+            "Connections refused because a limit was reached, by listener (label door)",
         );
         set(
             "consigner_door_connections_cut_total",
             &self.cut,
-            "Slow or stuck connections cut, by door",
+            "Connections closed for being slow or stuck, by listener (label door)",
         );
     }
 }

@@ -112,12 +112,15 @@ pub(super) async fn over_tunnel(
 async fn first_byte(stream: &TcpStream, limit: Duration) -> Result<(), Refused> {
     let mut first = [0];
     match timeout(limit, stream.peek(&mut first)).await {
-        Err(_elapsed) => Err(Refused::because(format!("no byte within {limit:?}"))),
+        Err(_elapsed) => Err(Refused::because(format!(
+            "the client sent no data within {limit:?}"
+        ))),
         // The caller closed the connection, or reset it, which is how load balancers end TCP health
         // checks.
         Ok(Ok(0) | Err(_)) => Err(Refused::probe("closed before the first byte")),
         Ok(Ok(_)) if first == [proxy::FIRST_BYTE] => Err(Refused::because(
-            "a PROXY header where none belongs: not from a configured balancer, or a second one",
+            "unexpected PROXY header: the sender is not a configured load balancer, or it sent a \
+             second header",
         )),
         Ok(Ok(_)) => Ok(()),
     }

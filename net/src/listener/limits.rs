@@ -106,7 +106,8 @@ impl ListenerLimits {
         if !Self::fit(listeners, open_files.saturating_sub(RESERVED_DESCRIPTORS)) {
             tracing::warn!(
                 open_files,
-                "fewer connections are accepted than configured: raise the limit on open files (LimitNOFILE, ulimit -n)"
+                "the connection limits were reduced below their configured values: raise the \
+                 limit on open files (LimitNOFILE, ulimit -n)"
             );
         }
     }

@@ -299,7 +299,7 @@ async fn drain(shared: &Shared, tasks: &TaskTracker) -> usize {
     }
 
     let cut_count = tasks.len();
-    tracing::warn!(door = %shared.name, connections = cut_count, "cutting connections that did not finish in time");
+    tracing::warn!(door = %shared.name, connections = cut_count, "forcibly closing connections that did not finish in time");
     shared.cut.cancel();
     let _stuck = timeout(CUT_GRACE, tasks.wait()).await;
     cut_count

@@ -44,11 +44,11 @@ enum Origin {
 /// Why a header is not accepted.
 #[derive(Debug, thiserror::Error, Clone, Copy, PartialEq, Eq)]
 enum HeaderError {
-    #[error("no PROXY header (version 2), which is required of a balancer")]
+    #[error("no PROXY header (version 2): a configured load balancer must send one")]
     Missing,
     #[error("PROXY header of an unknown version or command")]
     Command,
-    #[error("PROXY header without a TCP client over IPv4 or IPv6")]
+    #[error("PROXY header does not describe a TCP connection over IPv4 or IPv6")]
     Family,
     #[error("PROXY header longer than {BODY_BYTES_MAX} bytes")]
     TooLong,
@@ -70,7 +70,7 @@ pub(super) async fn client_of(
     let origin = tokio::time::timeout(timeout, read(stream)).await;
     match origin.unwrap_or_else(|_| {
         Err(Refused::because(format!(
-            "no whole PROXY header within {timeout:?}"
+            "no complete PROXY header within {timeout:?}"
         )))
     })? {
         Origin::Local => Ok(balancer),

@@ -218,7 +218,9 @@ impl Timeouts {
             activity.set_idle_time(Duration::ZERO);
             let is_stuck = now.duration_since(self.last_byte_at) >= limits.stall_timeout;
             return if is_stuck {
-                TimeoutAction::Cut("no byte moved while a request was in flight")
+                TimeoutAction::Cut(
+                    "timed out: no data was sent or received while a request was in flight",
+                )
             } else {
                 TimeoutAction::Keep
             };
@@ -227,7 +229,7 @@ impl Timeouts {
         if activity.head_began() {
             let since = *self.head_since.get_or_insert(now);
             if now.duration_since(since) >= limits.head_timeout {
-                return TimeoutAction::Cut("request head took too long");
+                return TimeoutAction::Cut("timed out reading the request headers");
             }
         }
 

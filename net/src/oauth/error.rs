@@ -35,7 +35,8 @@ pub enum JwtError {
     /// The key is not in the current set, and a newer set cannot be fetched: the issuer may have
     /// rotated its keys.
     #[error(
-        "the token's key is not known here, and the issuer's keys are not available at present"
+        "the token is signed with an unknown key, and the issuer's keys are not available at \
+         present"
     )]
     KeysOutdated,
     /// The token names no key, and the issuer has several.
@@ -63,7 +64,7 @@ pub enum JwtError {
         seconds: i64,
     },
     /// `nbf` is in the future.
-    #[error("the token is not valid before {seconds} s from now")]
+    #[error("the token is not valid yet; it becomes valid in {seconds} s")]
     NotYetValid {
         /// Seconds until `nbf`, ignoring the leeway.
         seconds: i64,

@@ -74,11 +74,11 @@ impl Keys {
         let mut keys = Vec::new();
         for key in entries {
             let Value::Object(key) = key else {
-                return Err(refuse("a key that is not an object"));
+                return Err(refuse("an entry in the list of keys is not an object"));
             };
             if key.contains_key("d") {
                 return Err(refuse(
-                    "a private key: anyone who can read the set can forge tokens",
+                    "it contains a private key: anyone who can read the set can forge tokens",
                 ));
             }
             keys.extend(Key::parse(key));

@@ -91,7 +91,7 @@ fn check_url(url: &str) -> Result<(), &'static str> {
     let uri: Uri = url.parse().map_err(|_| "not a URL")?;
     let authority = uri.authority().ok_or("no host")?;
     if authority.as_str().contains('@') {
-        return Err("it must not hold a user or password");
+        return Err("it must not contain a user name or password");
     }
 
     if uri.scheme() == Some(&Scheme::HTTPS) {

@@ -146,7 +146,10 @@ fn ready_response(readiness: Result<(), String>, is_allowed: bool) -> Response<F
 }
 
 fn render(more_series: &str, log_lines_dropped: u64) -> Response<Full<Bytes>> {
-    describe_counter!(LOG_DROPPED, "Log lines that standard error did not take");
+    describe_counter!(
+        LOG_DROPPED,
+        "Log lines that could not be written to standard error"
+    );
     counter!(LOG_DROPPED).absolute(log_lines_dropped);
 
     describe_gauge!(CLOCK, "This machine's clock at the scrape, Unix time");

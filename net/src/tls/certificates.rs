@@ -78,7 +78,8 @@ pub(super) fn checked_key(
     };
     if let Some(position @ 1..) = chain.iter().position(matches_key) {
         let reason = format!(
-            "the chain is in the wrong order: number {} belongs to the key and must be first",
+            "the chain is in the wrong order: certificate number {} matches the private key and \
+             must be first",
             position + 1
         );
         return Err(bad_certificate(cert, &reason));
@@ -124,7 +125,7 @@ pub(crate) fn authorities_in(
         }
         if !parsed.validity().is_valid() {
             let until = parsed.validity().not_after.to_string();
-            tracing::warn!(%bundle, subject, until, "CA certificate is outside its validity: left out");
+            tracing::warn!(%bundle, subject, until, "ignoring a CA certificate that is expired or not yet valid");
             continue;
         }
         if !has_good_key(&parsed) {

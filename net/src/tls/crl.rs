@@ -156,8 +156,8 @@ fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
 
     lists.retain(|list| match &list.end {
         Err(error) if list.signer == Signer::UnknownKey && trusted.contains(&list.issuer) => {
-            tracing::warn!(why = %error, "revocation list ignored: no trusted CA has its signing key, and the CA of that \
-                 name has another list");
+            tracing::warn!(why = %error, "revocation list ignored: it was not signed by the key of a trusted CA, and the \
+                 trusted CA with the same name has another list");
             false
         }
         Err(_) | Ok(_) => true,

@@ -32,7 +32,7 @@ pub enum TlsError {
     #[error("cannot build the TLS configuration")]
     Config(#[from] rustls::Error),
     /// rustls refused the CA bundle.
-    #[error("cannot verify the other side's certificates")]
+    #[error("cannot verify the remote peer's certificates")]
     Verifier(#[from] rustls::server::VerifierBuilderError),
 }
 

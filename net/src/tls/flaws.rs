@@ -86,8 +86,8 @@ fn of_leaf(leaf: &X509Certificate<'_>) -> Vec<String> {
     let mut flaws = Vec::new();
     if leaf.is_ca() {
         flaws.push(
-            "is a CA, which nodes, consigner's commands and clients built on rustls refuse as a server's own: issue one \
-             with basicConstraints=CA:FALSE",
+            "is a CA certificate; nodes, consigner commands and clients built on rustls refuse \
+             it as a server certificate: issue one with basicConstraints=CA:FALSE",
         );
     }
 
@@ -118,7 +118,7 @@ fn of_intermediate(ca: &X509Certificate<'_>) -> Vec<String> {
         let validity = ca.validity();
         let period = format!("from {} to {}", validity.not_before, validity.not_after);
         flaws.push(format!(
-            "of the chain is valid only {period}: replace it with the CA's current one"
+            "in the chain is valid only {period}: replace it with the CA's current certificate"
         ));
     }
 
@@ -129,14 +129,15 @@ fn of_intermediate(ca: &X509Certificate<'_>) -> Vec<String> {
         .is_some_and(|usage| !usage.value.server_auth)
     {
         flaws.push(
-            "of the chain lacks serverAuth in its extended key usage: use a CA for servers"
+            "in the chain lacks serverAuth in its extended key usage: use a CA that may issue \
+             server certificates"
                 .to_owned(),
         );
     }
 
     if !has_good_key(ca) {
         flaws.push(format!(
-            "of the chain has a weak or unsupported key: use a CA with {GOOD_KEYS}"
+            "in the chain has a weak or unsupported key: use a CA with {GOOD_KEYS}"
         ));
     }
 
@@ -163,7 +164,8 @@ fn of_order(chain: &[X509Certificate<'_>], position: usize) -> Option<String> {
         .any(|other| is_issuer(other) && !is_self_issued(other))
     {
         Some(format!(
-            "is not followed by its issuer {name}, and strict clients refuse a chain in the wrong order: sort it"
+            "is not followed by its issuer {name}, and strict clients refuse a chain in the \
+             wrong order: put each certificate directly before its issuer"
         ))
     } else if next.is_some() && !chain.iter().any(is_issuer) {
         Some(format!(

@@ -75,7 +75,7 @@ impl KnownClients {
         }
 
         if pinned.is_empty() {
-            tracing::warn!(file = %path.display(), "the known-clients file names no client");
+            tracing::warn!(file = %path.display(), "the known-clients file lists no clients");
         }
         Ok(Self { pinned })
     }

@@ -45,7 +45,7 @@ pub(super) fn certified_key(
     let keep_mark_advice =
         "the byte-order mark or carriage return of this file is part of the password: keep it";
     let remove_spaces_advice =
-        "the spaces around the password in this file are not part of it: remove them";
+        "the spaces around the password in this file are not part of the password: remove them";
 
     for (candidate, advice) in [
         (raw.lines().next(), keep_mark_advice),

@@ -123,7 +123,7 @@ pub(super) fn provider(
         if let (TlsVersion::Tls13, Some(tls12_suite)) = (versions.min, tls12_suite) {
             let name = iana_name(tls12_suite.suite());
             return Err(Invalid(format!(
-                "cipher suite {name} is listed, but its TLS version 1.2 is not allowed"
+                "cipher suite {name} is listed, but it requires TLS 1.2, which is not allowed"
             )));
         }
 
@@ -242,7 +242,7 @@ mod tests {
         );
         assert_eq!(
             refused(new_only, &[NEW, OLD]),
-            format!("cipher suite {OLD} is listed, but its TLS version 1.2 is not allowed")
+            format!("cipher suite {OLD} is listed, but it requires TLS 1.2, which is not allowed")
         );
     }
 

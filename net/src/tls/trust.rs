@@ -194,7 +194,8 @@ fn warn_about_shared_cas(clients: &Authorities, admins: &Authorities) {
         let ca = crate::peer::describe(shared);
         tracing::warn!(
             ca,
-            "this CA is in both bundles: every client that it certifies is an administrator"
+            "this CA is in both bundles (client CAs and admin CAs): every client with a \
+             certificate from it is an administrator"
         );
     }
 }

@@ -311,13 +311,13 @@ async fn headers_are_required_of_balancers_and_refused_from_others() {
         (
             BALANCER,
             whole[..20].to_vec(),
-            "no whole PROXY header within",
+            "no complete PROXY header within",
         ),
-        (BALANCER, Vec::new(), "no whole PROXY header within"),
+        (BALANCER, Vec::new(), "no complete PROXY header within"),
         (BALANCER, long, "longer than 2048 bytes"),
-        (BALANCER, twice, "a PROXY header where none belongs"),
-        (BALANCER, whole.clone(), "no byte within"),
-        ([127, 0, 0, 1], whole, "a PROXY header where none belongs"),
+        (BALANCER, twice, "unexpected PROXY header"),
+        (BALANCER, whole.clone(), "the client sent no data within"),
+        ([127, 0, 0, 1], whole, "unexpected PROXY header"),
     ] {
         let before = refusals.lock().unwrap().len();
         closed_after(connect_from(source, server.addr).await, &bytes).await;

@@ -69,7 +69,11 @@ async fn a_caller_that_never_shakes_hands_is_closed_at_the_deadline() {
 
     until("both lines", async || logs::warnings("silent").len() == 2).await;
     let lines = logs::warnings("silent");
-    assert!(lines[0].contains("no byte within 200ms"), "{}", lines[0]);
+    assert!(
+        lines[0].contains("the client sent no data within 200ms"),
+        "{}",
+        lines[0]
+    );
     assert!(
         lines[1].contains("handshake not finished within 200ms"),
         "{}",

@@ -373,7 +373,7 @@ fn bad_files_are_named_with_the_reason() {
         (with(&|f| f.key = sealed.clone()), "is encrypted"),
         (
             with(&|f| f.cert = reversed.clone()),
-            "wrong order: number 2 belongs to the key",
+            "wrong order: certificate number 2 matches the private key",
         ),
         (
             with(&|f| f.key = foreign_key.clone()),

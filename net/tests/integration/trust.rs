@@ -753,7 +753,7 @@ fn flaws_of_a_chain_are_named() {
         (flaws(chain(&[&own, &of_root])), "missing intermediate"),
         (
             flaws(chain(&[&own, &of_lower, &late])),
-            "CN=late of the chain is valid only from",
+            "CN=late in the chain is valid only from",
         ),
         (
             flaws(chain(&[&own, &of_lower, &late])),

@@ -65,7 +65,7 @@ pub(super) async fn backfill(
             tracing::warn!(
                 head = head.index,
                 cursor = cursor.index,
-                "the archive's database lost records that it had confirmed; they are written again"
+                "the archive's database lost records that it had confirmed; writing them again"
             );
             position = recover(writer, head, plan, &cursor, &mut report).await?;
         }
@@ -317,10 +317,9 @@ fn waiting_for_members_error(
         .iter()
         .map(|(after, upto)| format!("({after}, {upto}]"))
         .collect();
-    let unreachable_members = plan
-        .unheard
-        .iter()
-        .map(|(node, reason)| format!("; node {node} may have some: {reason}"));
+    let unreachable_members = plan.unheard.iter().map(|(node, reason)| {
+        format!("; node {node} may have some of the missing records: {reason}")
+    });
 
     ErrorKind::Behind.error(format!(
         "the archive is at log index {}, the cluster's cursor at {}, and no member that answers \
@@ -352,7 +351,7 @@ fn chain_conflict_error(
     } else if !plan.sources.is_empty() {
         let sources: Vec<String> = plan.sources.iter().map(ToString::to_string).collect();
         error.message += &format!(
-            "; or the rows on these nodes are not those recorded: {}",
+            "; alternatively, the rows on these nodes differ from what the cluster recorded: {}",
             sources.join(", ")
         );
     }
@@ -387,9 +386,9 @@ mod tests {
         let error = check_plan(&head, &cursor, &partly, &[], false).unwrap_err();
         assert_eq!(error.class(), "behind");
         assert!(
-            error
-                .message
-                .contains("(40, 60]; node 3 may have some: connection refused"),
+            error.message.contains(
+                "(40, 60]; node 3 may have some of the missing records: connection refused"
+            ),
             "{error}"
         );
         assert_eq!(check_plan(&head, &cursor, &partly, &[], true), Ok(()));

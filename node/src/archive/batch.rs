@@ -49,8 +49,8 @@ impl Batch {
 
         batch.ok_or_else(|| {
             ErrorKind::Hole.error(format!(
-                "this node lacks records after log index {}; the other members are asked for them, and all must answer \
-                 before a gap is written",
+                "this node lacks records after log index {}; requesting them from the other \
+                 members, all of which must respond before a gap is recorded",
                 from.index
             ))
         })

@@ -32,12 +32,12 @@ pub fn one_must_stop(other: &OtherWriter) -> String {
     let written = format_ms(*written_ms);
     let wrote = format!("cluster {cluster_id} wrote to this archive last, at {written}");
     if keys.is_empty() {
-        return format!("{wrote}; keys that both may sign with: none");
+        return format!("{wrote}; keys that both clusters may sign with: none");
     }
 
     format!(
-        "{wrote}; keys that both may sign with: {} ({}). One of the two clusters must be stopped for good first, or \
-         these keys get slashed",
+        "{wrote}; keys that both clusters may sign with: {} ({}). One of the two clusters must \
+         be stopped permanently first, or these validators risk being slashed",
         keys.len(),
         first_few(keys)
     )

@@ -19,18 +19,18 @@ const STATE: &str = "consigner_archive_state";
 const BACKFILLED: &str = "consigner_archive_backfilled_rows_total";
 const GAPS: &str = "consigner_archive_gaps_total";
 
-const FOLLOWS: &str = "another node leads, and exports";
+const FOLLOWS: &str = "another node is the leader and runs the export";
 
 /// Registers the help texts.
 fn describe() {
-    describe_gauge!(LAG_ENTRIES, "Entries of the log that wait for the archive");
+    describe_gauge!(LAG_ENTRIES, "Log entries waiting to be archived");
     describe_gauge!(
         LAG_SECONDS,
         "How long the oldest unarchived log entry has waited"
     );
     describe_gauge!(
         CURSOR_INDEX,
-        "Log index up to which the cluster has agreed that everything is archived"
+        "Log index up to which everything is archived, as committed by the cluster"
     );
     describe_counter!(ROWS, "Rows that this node wrote to the archive");
     describe_histogram!(BATCH_ROWS, "Rows per batch");
@@ -71,7 +71,8 @@ fn describe() {
 
     describe_gauge!(
         STATE,
-        "0: another node exports, 1: this one does, 2: it waits, 3: something is wrong"
+        "State of the export. 0: another node exports, 1: this node exports, 2: waiting, 3: \
+         failing"
     );
 }
 
@@ -130,7 +131,7 @@ impl SharedStatus {
             tracing::error!(
                 class,
                 reason,
-                "another cluster has taken this one's place in the archive"
+                "another cluster has replaced this cluster as the archive's writer"
             );
         } else if status
             .trouble

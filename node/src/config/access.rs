@@ -148,7 +148,7 @@ impl Resolver<'_> {
         self.excludes(
             &rows.jwks_url,
             &rows.jwks_file,
-            "the keys come from one place",
+            "choose one source for the issuer's keys",
         );
         let keys = match (file, url) {
             (_, Some(url)) => KeySet::Url { url, ca },

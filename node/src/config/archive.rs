@@ -129,8 +129,8 @@ impl Resolver<'_> {
 
         let is_binding_possible =
             channel_binding == ChannelBinding::Prefer || strictest == ChannelBinding::Require;
-        let message = "require needs TLS and a password: there is nothing to bind, so every connection \
-             would fail";
+        let message = "`require` needs TLS and a password: without both, channel binding is impossible and \
+             every connection would fail";
         self.require(is_binding_possible, &rows.channel_binding, message);
         let message = format!("must lie between {DEADLINE_MIN:?} and {DEADLINE_MAX:?}");
         self.require(

@@ -17,7 +17,7 @@ pub struct Diagnostics<'s> {
 
 impl<'s> Diagnostics<'s> {
     /// The suffix of a warning that may be a false alarm.
-    pub const NOT_STRICT: &'static str = " (--strict lets this pass)";
+    pub const NOT_STRICT: &'static str = " (accepted even with --strict)";
 
     /// An empty collection.
     #[must_use]

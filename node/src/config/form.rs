@@ -139,7 +139,7 @@ impl Form {
             Self::Word(words) => format!("one of {}", words.join(", ")),
             Self::Paths => "a list of paths".into(),
             Self::Text => "one line of text".into(),
-            Self::Texts => "a list of texts".into(),
+            Self::Texts => "a list of strings".into(),
             Self::Pairs => "a list of name=value".into(),
             Self::Url => "https://HOST[:PORT], e.g. https://vault.example:8200; http:// to this machine only".into(),
             Self::Link => {

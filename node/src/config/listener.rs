@@ -272,7 +272,7 @@ impl Resolver<'_> {
         if listener.listen.ip().is_unspecified() {
             self.needs(
                 &rows.advertise,
-                "peer.listen is an address that no other node can connect to",
+                "peer.listen is a wildcard address, which other nodes cannot connect to",
             );
         }
 
@@ -449,9 +449,9 @@ fn suite_mismatch(min: TlsVersion, suites: &CipherSuites) -> Option<String> {
         _ if tls13.is_empty() => {
             Some("no suite of TLS 1.3 is listed, e.g. TLS_AES_256_GCM_SHA384".to_owned())
         }
-        (TlsVersion::Tls12, None) => {
-            Some("TLS 1.2 is allowed by min-version, but no suite of it is listed".to_owned())
-        }
+        (TlsVersion::Tls12, None) => Some(
+            "TLS 1.2 is allowed by min-version, but no TLS 1.2 cipher suite is listed".to_owned(),
+        ),
         (TlsVersion::Tls13, Some(name)) => Some(format!(
             "{name} is a suite of TLS 1.2, which min-version does not allow"
         )),

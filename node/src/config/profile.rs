@@ -294,7 +294,10 @@ fn from_home(path: &Path, env: Environment<'_>) -> PathBuf {
 /// the path would print the private key.
 fn path(text: &str, env: Environment<'_>) -> Result<PathBuf, String> {
     if text.contains("-----BEGIN") {
-        return Err("holds PEM text; put that into a file and give its path".to_owned());
+        return Err(
+            "holds PEM text instead of a path; save the text in a file and give its path"
+                .to_owned(),
+        );
     }
     Ok(from_home(Path::new(text), env))
 }

@@ -90,7 +90,7 @@ impl Resolver<'_> {
         self.excludes(
             &rows.passphrase_file,
             &rows.key_file,
-            "a node has one local key",
+            "a node can have only one local master key",
         );
 
         let key_file = self.get(&rows.key_file).map(LocalSecret::KeyFile);

@@ -216,7 +216,7 @@ impl Settings {
                 .map(|near| format!("; did you mean {near}?"))
                 .unwrap_or_default();
             self.remarks.push(format!(
-                "environment variable {name} names no configuration key{hint}"
+                "environment variable {name} matches no configuration key{hint}"
             ));
         }
     }

@@ -41,7 +41,7 @@ impl Parts {
             tracing::info!(
                 kind = sealer.kind(),
                 master = sealer.master(),
-                "sealer set up"
+                "sealer configured"
             );
         }
 

@@ -147,8 +147,11 @@ impl NodeAudit {
             let problem = match log.find(*sequence)? {
                 Lookup::Here(found) if found == *hash => continue,
                 Lookup::Behind => continue,
-                Lookup::Here(_) => "the cluster remembers another line of this number",
-                Lookup::Missing => "the cluster remembers this line, and it is not here",
+                Lookup::Here(_) => "the cluster has anchored a different line with this number",
+                Lookup::Missing => {
+                    "the cluster has anchored this line, but it is missing from this node's \
+                     audit log"
+                }
             };
             return Ok(Some(format!(
                 "line {sequence}, hash {}: {problem}",
@@ -200,7 +203,8 @@ impl NodeAudit {
                 sequence: anchored_sequence,
             }))) if anchored_sequence > sequence => {
                 let reason = format!(
-                    "the cluster remembers line {anchored_sequence} of this chain, which ends at {sequence}"
+                    "the cluster has anchored line {anchored_sequence} of this audit chain, but \
+                     the chain on this node ends at line {sequence}"
                 );
                 self.begin_segment(anchored_sequence, reason).await;
                 false
@@ -245,13 +249,13 @@ impl NodeAudit {
 pub fn describe() {
     describe_counter!(
         LINES,
-        "Lines of the audit that are on this node's disk, checkpoints included"
+        "Audit log lines on this node's disk, including checkpoints"
     );
     describe_counter!(
         DROPPED_LINES,
-        "Lines of the audit that were not written: queue full, or the disk failed"
+        "Audit log lines dropped because the queue was full or the disk failed"
     );
-    describe_counter!(WRITE_ERRORS, "Writes of the audit that failed");
+    describe_counter!(WRITE_ERRORS, "Failed writes to the audit log");
     describe_counter!(
         BREAKS,
         "Times that the audit log's hash chain failed verification; investigate any increase"
@@ -262,12 +266,12 @@ pub fn describe() {
     );
     describe_gauge!(
         FAILING,
-        "1 while the audit cannot be written: changes are refused"
+        "1 while the audit log cannot be written: changes are refused"
     );
-    describe_gauge!(QUEUE, "Lines of the audit that wait for the disk");
+    describe_gauge!(QUEUE, "Audit log lines waiting to be written to disk");
     describe_gauge!(
         SEQUENCE,
-        "Number of the newest line of the audit on this node's disk"
+        "Sequence number of the newest audit log line on this node's disk"
     );
     describe_gauge!(
         ANCHORED,

@@ -29,7 +29,8 @@ pub(super) fn read(file: &Path, reader: &FileUser) -> Result<[u8; 32], String> {
     let (opened, _) = open_secret_for(reader, file, LoosePermissions::Refuse)
         .map_err(|error| consigner_base::error::one_line(&error))?;
     let text = text::read_open(&opened, FILE_BYTES_MAX);
-    let text = text.map_err(|error| format!("{} holds no join token: {error}", file.display()))?;
+    let text =
+        text.map_err(|error| format!("{} does not contain a join token: {error}", file.display()))?;
 
     if text.trim().is_empty() {
         return Err(format!("{} is empty", file.display()));

@@ -58,7 +58,9 @@ impl RunningListener {
         let task = tokio::spawn(async move {
             let result = tokio::spawn(serving).await;
             if !stopped.is_cancelled() {
-                on_fatal(&format!("the {name} listener ended: {result:?}"));
+                on_fatal(&format!(
+                    "the {name} listener stopped unexpectedly: {result:?}"
+                ));
             }
             result.unwrap_or_default()
         });

@@ -96,7 +96,7 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
             "genesis-validators-root",
             format!(
                 "{root} is the root of {owner}, not of {name}, so {name} duties are refused; \
-                 remove the key unless this is a chain of your own"
+                 remove this setting unless you run a custom chain"
             ),
         ));
     }
@@ -117,7 +117,8 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
         warnings.push((
             "genesis-time",
             format!(
-                "{} does not fit network {name}, which began at {}; the network's own time is used: remove the key",
+                "{} does not match network {name}, whose genesis time is {}; the network's \
+                 genesis time is used instead: remove this setting",
                 with_date(configured),
                 with_date(builtin)
             ),
@@ -313,7 +314,7 @@ mod tests {
 
         let (time, message) = loaded("hoodi", None);
         assert!(
-            time == 1_742_213_400 && message.contains("does not fit network hoodi"),
+            time == 1_742_213_400 && message.contains("does not match network hoodi"),
             "{time} {message}"
         );
 

@@ -80,7 +80,7 @@ impl Reload {
         let token = self.token.as_ref()?;
         let result = token.read_again().map_err(|error| error.to_string());
         let (outcome, reason) = match &result {
-            Ok(()) => (Outcome::Done, "keymanager.token-file read again".to_owned()),
+            Ok(()) => (Outcome::Done, "keymanager.token-file reloaded".to_owned()),
             Err(error_text) => (
                 Outcome::Failed,
                 format!("{error_text}: the old token stays in use"),
@@ -147,7 +147,7 @@ fn audit_tls_reload(audit: &Auditor, reload: &TlsReload) {
     let (outcome, reason) = match &reload.result {
         Ok(()) => (
             Outcome::Done,
-            format!("the {} listener: TLS files read again", reload.listener),
+            format!("the {} listener: TLS files reloaded", reload.listener),
         ),
         Err(error) => (
             Outcome::Failed,

@@ -55,8 +55,8 @@ impl Watchdog {
                 if stall.tick(progress) >= timeout {
                     let cure = stall_advice(progress.phase, &data_dir);
                     return on_fatal(&format!(
-                        "the start has made no progress for {timeout:?} while {progress}; {cure}; if the disk is only \
-                         slow, raise node.start-timeout"
+                        "startup has made no progress for {timeout:?} while {progress}; {cure}; \
+                         if the disk is only slow, raise node.start-timeout"
                     ));
                 }
                 if throttle.is_due(progress, Instant::now()) {

@@ -105,7 +105,7 @@ fn exit_on_fatal() -> OnFatal {
     Arc::new(|reason: &str| {
         // The guard is dropped even if logging panics, so the process always exits.
         let _exit = Exit;
-        tracing::error!(reason, "the node must not go on");
+        tracing::error!(reason, "fatal error: the node is exiting");
     })
 }
 

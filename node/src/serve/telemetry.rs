@@ -51,15 +51,18 @@ fn describe() {
         CLUSTER_INFO,
         "Always 1; the label names this node's cluster"
     );
-    describe_gauge!(SIGNING_QUEUE, "Permits that wait for a signing thread");
+    describe_gauge!(
+        SIGNING_QUEUE,
+        "Approved signing requests waiting for a signing thread"
+    );
     describe_gauge!(MEMORY_LOCKED, "1 while all secrets are in locked memory");
     describe_gauge!(
         SEALER_UP,
-        "0 while a sealer does not open its data keys, or would not after a restart"
+        "0 while a sealer cannot decrypt its data keys, or could not after a restart"
     );
     describe_gauge!(
         KEYS_CLOSED,
-        "Keys of the cluster that are not open on this node"
+        "Keys of the cluster that are not decrypted on this node"
     );
     describe_gauge!(
         KEYHOLDER_UP,
@@ -71,11 +74,11 @@ fn describe() {
     );
     describe_counter!(
         keyholder::REFUSALS,
-        "Refusals by the keyholder, and of the keyholder by this node, by reason"
+        "Times that the keyholder refused this node, or this node refused the keyholder, by reason"
     );
     describe_counter!(
         "consigner_keys_not_opened_total",
-        "Sealed keys of the cluster that this node cannot open"
+        "Sealed keys of the cluster that this node cannot decrypt"
     );
     describe_counter!(
         "consigner_source_keys_total",

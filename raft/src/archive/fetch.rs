@@ -49,7 +49,7 @@ impl PeerAnswers {
         tracing::error!(
             node,
             index,
-            "a member's outbox row differs from another node's; its rows are not used"
+            "a member's outbox row differs from another node's; ignoring that member's rows"
         );
         self.0.insert(node, MemberRows::Contradicts(index));
     }
@@ -193,9 +193,9 @@ impl RowFetcher {
 
 fn member_status(reply: &Result<Rows, String>) -> MemberRows {
     match reply {
-        Ok(rows) if rows.since == u64::MAX => {
-            MemberRows::Silent("it does not know which rows it has".to_owned())
-        }
+        Ok(rows) if rows.since == u64::MAX => MemberRows::Silent(
+            "it cannot determine from which log index its outbox is complete".to_owned(),
+        ),
         Ok(rows) => MemberRows::Since(rows.since),
         Err(reason) => MemberRows::Silent(reason.clone()),
     }

@@ -56,10 +56,7 @@ impl OutboxKeeper {
 
             if let Some(error) = failure {
                 metrics::counter!("consigner_outbox_failures_total").increment(1);
-                tracing::error!(
-                    error = one_line(&error),
-                    "housekeeping of the outbox failed"
-                );
+                tracing::error!(error = one_line(&error), "outbox maintenance failed");
             }
 
             self.outbox

@@ -10,7 +10,7 @@ const DIGESTS_KEPT: usize = 4_096;
 
 /// The point at which a log and the state that it produces diverge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("after index {index} the state has digest {here}, the leader wrote {there}")]
+#[error("after index {index} the state has digest {here}, but the leader recorded digest {there}")]
 pub struct Divergence {
     pub index: u64,
     /// The digest that the entries produce.

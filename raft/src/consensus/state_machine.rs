@@ -46,7 +46,8 @@ pub struct AppliedMeta {
 
 /// The applied state, shared with readers.
 pub struct SharedState {
-    /// The standard library's lock, because `save` must know whether `apply` panicked while it held it.
+    /// The standard library's lock, because `save` must know whether `apply` panicked while it held
+    /// it.
     applied: RwLock<AppliedState>,
     /// Index of the last applied entry, published after its effects are visible.
     index: watch::Sender<Option<LogPosition>>,
@@ -260,7 +261,7 @@ impl StateMachine {
             ..
         } = applied.map_err(|apply_error| {
             self.fatal(
-                &format!("entry {} is not applied", entry.log_id),
+                &format!("failed to apply log entry {}", entry.log_id),
                 &apply_error,
             );
             StorageIOError::apply(entry.log_id, &apply_error)
@@ -346,9 +347,10 @@ impl StateMachine {
 pub enum ApplyError {
     /// A node whose state differs from the proposer's at the same index (invariant S8) must stop.
     #[error(
-        "state differs from the proposer's: after index {index} the digest here is {here}, there \
-         {there}; compare the digests in `consigner cluster status`: start the nodes that are in \
-         the majority with --accept-digest {index}, and replace the node that differs",
+        "state differs from the proposer's: after index {index} the digest here is {here}, but \
+         the proposer's was {there}; compare the digests in `consigner cluster status`: start the \
+         nodes that are in the majority with --accept-digest {index}, and replace the node that \
+         differs",
         index = .0.index, here = .0.here, there = .0.there
     )]
     Divergence(Divergence),

@@ -234,8 +234,8 @@ impl DiskGuard {
             let used = disk.used_percent;
             let free = disk.free_bytes >> 20;
             format!(
-                "the disk of this node is {used} % full, {free} MiB are free: from {stop} % on it takes no proposals \
-                 and does not lead"
+                "the disk of this node is {used} % full, {free} MiB are free: at {stop} % or \
+                 more, the node rejects proposals and cannot be the leader"
             )
         })
     }
@@ -371,7 +371,7 @@ mod tests {
         guard.record_measurement(&space(96), Some(&data), 7);
         let refusal = guard.refusal().unwrap_or_default();
         assert!(
-            refusal.contains("96 % full, 4096 MiB are free: from 95 % on"),
+            refusal.contains("96 % full, 4096 MiB are free: at 95 % or more"),
             "{refusal}"
         );
 

@@ -94,7 +94,7 @@ pub fn recover(
     if let Some(reason) = dir
         .note(ROLLED_BACK)
         .read()
-        .context("the file `rolled-back` cannot be read")?
+        .context("the marker file `rolled-back` cannot be read")?
     {
         bail!(
             "{DATA_DIR}: an earlier run of this node found that it was rolled back: {}. If a \
@@ -111,7 +111,8 @@ pub fn recover(
         bail!("{VOTE_MISSING}");
     }
     if !is_log_empty {
-        past.write().context("the file `past` cannot be written")?;
+        past.write()
+            .context("the marker file `past` cannot be written to the data directory")?;
     }
 
     Phase::Snapshots.begin(None);

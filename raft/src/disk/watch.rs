@@ -136,7 +136,8 @@ impl DiskWatch {
                 used_percent,
                 free_bytes,
                 resumes_at_percent = options.stop_percent.saturating_sub(MARGIN),
-                "the disk is too full: this node takes no proposals, does not lead and is not ready"
+                "the disk is too full: this node rejects proposals, cannot be the leader and is \
+                 not ready"
             ),
         }
     }

@@ -252,8 +252,8 @@ pub fn lacks_records(
 ) -> Option<&'static str> {
     if consensus.read(State::awaits_first_resume) {
         return Some(
-            "this cluster was restored, and does not know what was signed after its backup: first set the floor \
-             (consigner cluster resume)",
+            "this cluster was restored, and has no record of what was signed after its backup: \
+             first set the floor (consigner cluster resume)",
         );
     }
     floor

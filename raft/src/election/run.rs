@@ -321,7 +321,8 @@ impl Elector {
                 Err(error) if error.is_refused() => {
                     tracing::info!(
                         node = id,
-                        "the connection to the leader dropped, and it refuses new ones"
+                        "the connection to the leader dropped, and the leader refuses new \
+                         connections"
                     );
                     return self.liveness.elections.gone(id);
                 }

@@ -51,7 +51,9 @@ pub enum TransferError {
     #[error("this node is the only voter")]
     NobodyElse,
     /// Every other voter is stopping, may not lead, or is gone.
-    #[error("no other node may take over: they are stopping, cannot lead yet, or are down")]
+    #[error(
+        "no other node may take over: the other voters are stopping, cannot lead yet, or are down"
+    )]
     Refused,
     /// No successor was caught up, reachable and elected in time.
     #[error("no other node took over in time")]

@@ -99,7 +99,7 @@ pub async fn watch_raft(cluster: Cluster) {
         if metrics.changed().await.is_err() {
             // The core ended without an error: it panicked.
             if !cluster.liveness.is_stopping() {
-                (cluster.tasks.on_fatal)("raft's core ended unexpectedly");
+                (cluster.tasks.on_fatal)("the Raft core task ended unexpectedly");
             }
             return;
         }

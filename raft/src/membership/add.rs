@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const STAYS_A_LEARNER: &str =
-    "it stays a learner: try again, or remove it with `consigner cluster remove`";
+    "the node stays a learner: try again, or remove it with `consigner cluster remove`";
 
 impl MembershipChanger {
     pub(super) async fn add_here(
@@ -297,8 +297,9 @@ impl MembershipChanger {
             .map(|warning| format!(" ({warning})"))
             .unwrap_or_default();
         let outcome = format!(
-            "it was removed again, and its id cannot be reused; fix the cause or allow more time (--catch-up), then \
-             add it with an empty data directory, a new id and a new join token{retire_warning}"
+            "the node was removed again, and its id cannot be reused; fix the cause or allow \
+             more time (--catch-up), then add it with an empty data directory, a new id and a new \
+             join token{retire_warning}"
         );
         Err(progress.into_error(node, new.catch_up, outcome))
     }

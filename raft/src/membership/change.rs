@@ -57,7 +57,8 @@ impl MembershipChanger {
             self.gossip.follow_move(*node, peer_addr, true).await?;
             if let Some(reason) = self.rejoin.guard.waits_for() {
                 let warning = format!(
-                    "only this node knows the new address until there is a leader; {reason}"
+                    "the new address is recorded only on this node until a leader is elected; \
+                     {reason}"
                 );
                 return Ok(self.membership(0, vec![warning]));
             }
@@ -132,7 +133,7 @@ impl MembershipChanger {
         let task = tokio::spawn(async move { changer.change_exclusively(change).await });
         task.await.unwrap_or_else(|_| {
             Err(MembershipError::Unavailable(
-                "the change ended unexpectedly".to_owned(),
+                "the membership change ended unexpectedly".to_owned(),
             ))
         })
     }
@@ -211,7 +212,9 @@ impl MembershipChanger {
         change: ChangeMembers<u64, Member>,
     ) -> Result<(), MembershipError> {
         let timed_out = |_| {
-            MembershipError::Unavailable("no quorum agreed on the membership in time".to_owned())
+            MembershipError::Unavailable(
+                "no quorum committed the membership change in time".to_owned(),
+            )
         };
 
         // Nodes dropped from the voters do not stay as learners.
@@ -248,5 +251,5 @@ impl MembershipChanger {
 
 const _: () = assert!(
     VOTERS_MAX % 2 == 1,
-    "an even number of voters only adds a node that can fail"
+    "an even number of voters tolerates no more failures than the odd number below it"
 );

@@ -101,7 +101,8 @@ pub enum MembershipRefusal {
     },
     /// The node's configuration differs from the request.
     #[error(
-        "node {node} is configured with the {what} {configured}, not {asked}: change one of the two"
+        "node {node} is configured with the {what} {configured}, not {asked}: correct either the \
+         node's configuration or the command"
     )]
     Configured {
         node: u64,
@@ -119,8 +120,8 @@ pub enum MembershipRefusal {
     NotFresh { node: u64 },
     /// The node's binary is too old for the cluster's rules.
     #[error(
-        "node {node} runs {version}, which supports rules version {knows} at most; the cluster uses {needed}: upgrade \
-         it"
+        "node {node} runs {version}, which supports rules version {knows} at most; the cluster \
+         uses {needed}: upgrade the node"
     )]
     RulesTooOld {
         node: u64,
@@ -133,9 +134,10 @@ pub enum MembershipRefusal {
     },
     /// The node has no join token.
     #[error(
-        "node {node} has no join token: create one with `consigner cluster join-token --id {node}` and name its file \
-         in the node's cluster.join-token-file; if that file exists, the node cannot use it: its log and `consigner \
-         config check` say why"
+        "node {node} has no join token: create one with `consigner cluster join-token --id \
+         {node}` and set the node's cluster.join-token-file to the token's file; if that file \
+         already exists, the node cannot use it: see the node's log and `consigner config check` \
+         for the reason"
     )]
     NoToken { node: u64 },
     /// The cluster does not hold the node's join token.

@@ -25,7 +25,9 @@ pub enum InitialiseError {
     #[error("this node already belongs to an initialised cluster")]
     AlreadyInitialised,
     /// No quorum came together in time; the call may be repeated.
-    #[error("the members did not elect a leader and agree in time: {0}")]
+    #[error(
+        "timed out waiting for the members to elect a leader and commit the initialisation: {0}"
+    )]
     Unavailable(String),
     /// Raft refused.
     #[error("raft refused: {0}")]
@@ -122,8 +124,8 @@ impl Initialiser {
             .is_none_or(|member| without_disk(member) != without_disk(expected))
         {
             return Err(InitialiseError::Members(format!(
-                "the member list must name this node as it advertises itself: id {me}, name {}, peer address {}, API \
-                 URL {}",
+                "this node's entry in the member list must match what the node advertises: id \
+                 {me}, name {}, peer address {}, API URL {}",
                 expected.name, expected.peer_addr, expected.api_url
             )));
         }

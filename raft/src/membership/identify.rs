@@ -104,8 +104,9 @@ impl Identifier {
         address: &str,
     ) -> Result<(Identified, Identify), MembershipError> {
         let mut request = Identify { challenge: [0; 32] };
-        getrandom::fill(&mut request.challenge)
-            .map_err(|_| MembershipError::Unavailable("the system has no randomness".to_owned()))?;
+        getrandom::fill(&mut request.challenge).map_err(|_| {
+            MembershipError::Unavailable("the system's random number generator failed".to_owned())
+        })?;
 
         if node == self.consensus.node_id {
             return Ok((self.identify_myself(request), request));

@@ -132,7 +132,9 @@ fn random_text() -> Result<([u8; 8], Zeroizing<String>), MembershipError> {
     let mut id = [0; 8];
     let mut secret = Zeroizing::new([0; SECRET_BYTES]);
     let random = getrandom::fill(&mut id).and_then(|()| getrandom::fill(&mut *secret));
-    random.map_err(|_| MembershipError::Unavailable("the system has no randomness".to_owned()))?;
+    random.map_err(|_| {
+        MembershipError::Unavailable("the system's random number generator failed".to_owned())
+    })?;
 
     let digits = Zeroizing::new(hex::encode(*secret));
     Ok((

@@ -44,7 +44,7 @@ pub(super) fn warning(voters: usize) -> Option<String> {
         let fewer = voters - 1;
         format!(
             "{voters} voters survive the loss of {tolerated}, the same as {fewer} voters, and \
-             every signature waits for one more disk: an odd number is better"
+             every signature waits for a disk write on one more node: an odd number is better"
         )
     })
 }

@@ -300,7 +300,7 @@ impl Links {
 
     /// Stops this node, because peer `by` has found that it must not continue under its id.
     pub fn expelled(&self, by: u64, reason: &str) {
-        let reason = format!("node {by} does not let this node take part: {reason}");
+        let reason = format!("node {by} has excluded this node from the cluster: {reason}");
         self.rejoin_guard.expel_for_good(&reason);
         (self.on_fatal)(&reason);
     }
@@ -425,8 +425,9 @@ impl Links {
             // Only the peer can tell the two cases apart, by the number in the answer.
             tracing::warn!(
                 node = from,
-                "a peer's call is out of date: either the network delayed it, or the peer was \
-                 rolled back with its memory; see that peer's log"
+                "a peer's call is out of date: either the network delayed it, or the peer's \
+                 machine was rolled back to a snapshot that includes its memory; see that peer's \
+                 log"
             );
         }
 

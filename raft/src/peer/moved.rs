@@ -23,7 +23,7 @@ impl Moved {
             node,
             address = current.peer_addr,
             name = current.name,
-            "a member has moved"
+            "a member's peer address has changed"
         );
 
         self.found.lock().insert(node, (known, current));

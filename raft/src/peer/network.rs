@@ -254,7 +254,7 @@ fn transport_error<E: std::error::Error>(error: &CallError) -> RpcError<E> {
         | CallError::Stranger { .. }
         | CallError::Expelled { .. } => RPCError::Unreachable(Unreachable::new(error)),
         CallError::Refused { .. } => {
-            tracing::warn!(error = %error, "a peer refuses this node");
+            tracing::warn!(error = %error, "a peer rejected a request from this node");
             RPCError::Unreachable(Unreachable::new(error))
         }
         CallError::Decode { .. } => RPCError::Unreachable(Unreachable::new(error)),

@@ -33,8 +33,8 @@ pub enum Refusal {
     OwnId(u64),
     /// Another boot of the caller's id serves at its address.
     #[error(
-        "another start of node {node} serves at {address}: two copies of one disk; this process \
-         waits until the other one stops"
+        "another instance of node {node} serves at {address}: two copies of one disk are in use; \
+         this process waits until the other one stops"
     )]
     TwoStarts {
         node: u64,
@@ -89,8 +89,9 @@ pub enum Refusal {
     Starting(String),
     /// The certificate does not name the member with that id.
     #[error(
-        "the certificate names {certificate}, but node {node} is {member}; if that is its new name, tell the cluster: \
-         `consigner cluster move --id {node} --peer-addr HOST:PORT`"
+        "the certificate names {certificate}, but node {node} is {member}; if the node was \
+         renamed, update the membership: `consigner cluster move --id {node} --peer-addr \
+         HOST:PORT`"
     )]
     Certificate {
         /// The id claimed.
@@ -106,8 +107,8 @@ pub enum Refusal {
     /// The sender was deposed and its log now follows its successor's, so it may send entries that
     /// were never committed.
     #[error(
-        "an append under the vote of node {node} in term {term} comes from a log that ends at \
-         {last:?}, which a later leader wrote: the sender was deposed"
+        "node {node} sent an append as the leader of term {term}, but its log ends at {last:?}, \
+         which a later leader wrote: the sender was deposed"
     )]
     Deposed {
         /// The term of the vote.

@@ -386,7 +386,7 @@ impl PeerService {
             status,
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY
         ) {
-            tracing::debug!(caller, %refusal, "peer refused for now");
+            tracing::debug!(caller, %refusal, "peer refused temporarily");
         } else if self.lines.may_write() {
             let not_logged = self.lines.take_suppressed();
             if status == StatusCode::GONE || matches!(refusal, Refusal::OwnId(_)) {

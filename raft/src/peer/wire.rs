@@ -243,7 +243,7 @@ pub enum Failure {
         node: u64,
     },
     /// The outcome is unknown: leadership changed or the deadline passed on the way.
-    #[error("no quorum agreed in time")]
+    #[error("no quorum committed the request in time")]
     Unknown,
     /// Too much is waiting.
     #[error("too many requests are waiting")]
@@ -258,7 +258,7 @@ pub enum Failure {
     #[error("the leader cannot be reached: {0}")]
     Unreachable(String),
     /// The cluster, or the leader's binary, does not know the rules that the command needs.
-    #[error("the command needs rules version {needed}, the leader applies version {current}")]
+    #[error("the command needs rules version {needed}, but the leader applies version {current}")]
     NeedsRules {
         /// The version that the command needs.
         needed: u32,

@@ -84,9 +84,9 @@ pub fn awaited_resume(state: &State) -> Option<Unavailable> {
     }
 
     Some(Unavailable::because(format!(
-        "the cluster is paused: its log has a gap of over an hour, from {}, and its keys may sign elsewhere by now. Check \
-         the clocks, delete any key in `consigner keys list` that was moved, then run `consigner cluster resume \
-         --at-epoch now`",
+        "the cluster is paused: its log has a gap of over an hour, from {}, and another signer \
+         may be using its keys by now. Check the clocks, delete any key in `consigner keys list` \
+         that was moved to another signer, then run `consigner cluster resume --at-epoch now`",
         format_ms(state.timeline().paused_since_ms()?)
     )))
 }

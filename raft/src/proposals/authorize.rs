@@ -97,7 +97,9 @@ impl Authorizer {
             .into_iter()
             .map(|progress| match progress {
                 Progress::Done(answer) => answer,
-                Progress::Open(_) => Err(AuthorizeError::unavailable("there is no verdict")),
+                Progress::Open(_) => Err(AuthorizeError::unavailable(
+                    "no decision was received for this request",
+                )),
             })
     }
 
@@ -158,7 +160,7 @@ impl Authorizer {
                 }
                 Some(RetryReason::Failed(failure)) => failure.to_string(),
                 Some(RetryReason::Misdirected) => {
-                    "the verdict belongs to another request".to_owned()
+                    "the decision that was received belongs to another request".to_owned()
                 }
             };
 

@@ -82,7 +82,8 @@ fn read_outcome<T>(
 
 fn waiting(nodes: &[u64]) -> String {
     if nodes.is_empty() {
-        return "all members do, and the leader is about to raise the version".to_owned();
+        return "all members now support it, and the leader is about to raise the version"
+            .to_owned();
     }
 
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
@@ -246,7 +247,8 @@ impl Proposer {
                 Ok(outcomes) if outcomes.len() == commands.len() => return Ok(outcomes),
                 Ok(_) if remaining.is_zero() => {
                     return Err(Unavailable::because(
-                        "the leader answered a different number of commands",
+                        "the number of results from the leader does not match the number of \
+                         commands",
                     )
                     .into());
                 }

@@ -70,7 +70,7 @@ async fn raise_as_leader(proposer: &Proposer) {
 async fn name_instance(proposer: &Proposer) {
     let mut random = [0; InstanceId::LENGTH];
     if let Err(error) = getrandom::fill(&mut random) {
-        tracing::warn!(%error, "the cluster has no instance id yet: the system has no randomness");
+        tracing::warn!(%error, "the cluster has no instance id yet: the system's random number generator failed");
         return;
     }
 
@@ -93,11 +93,15 @@ async fn raise(proposer: &Proposer, version: u32) {
         .await
     {
         Ok(outcomes) if outcomes == [Outcome::RulesRaised(version)] => {}
-        Ok(outcomes) => tracing::warn!(version, ?outcomes, "the rules were not raised"),
+        Ok(outcomes) => tracing::warn!(
+            version,
+            ?outcomes,
+            "the cluster's rules version was not raised"
+        ),
         Err(error) => tracing::info!(
             version,
             error = one_line(&error),
-            "the rules could not be raised yet"
+            "the cluster's rules version could not be raised yet"
         ),
     }
 }

@@ -189,7 +189,7 @@ fn screen_request(
         }
         // `unslashable` answers `Some` for every local path; without one there is no authorization.
         (SignPath::Local(_), None) => Err(AuthorizeError::unavailable(
-            "the request is neither slashable nor unslashable",
+            "the request could not be classified as slashable or unslashable",
         )),
     }
 }

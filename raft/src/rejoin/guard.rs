@@ -53,9 +53,9 @@ struct Waiting {
 /// disk's incarnation, but only an operator can confirm the claim.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "node {by} (certificate {certificate}) says that it joined while this node was away, and \
-     that the members are {}: if that is right, run `consigner cluster accept-restart --id \
-     {here}`",
+    "node {by} (certificate {certificate}) claims to have joined while this node was offline, \
+     and that the members are {}: if both claims are correct, run `consigner cluster \
+     accept-restart --id {here}`",
     members.values().map(|member| &*member.name).collect::<Vec<_>>().join(", ")
 )]
 pub struct MembershipClaim {
@@ -75,7 +75,7 @@ pub struct MembershipClaim {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AcceptRestartError {
     /// The node is already taking part.
-    #[error("this node is not waiting: it has already rejoined")]
+    #[error("this node has already rejoined, so there is no restart to accept")]
     NotWaiting,
     /// A running member refuses this node, which the operator cannot override.
     #[error("a running member refuses to admit this node: {0}")]

@@ -127,7 +127,7 @@ impl Rejoiner {
             let reason = wait_reason(&round, &wait);
             let pause = pauses.next_pause();
             if pause >= PAUSE_MAX {
-                tracing::warn!(reason, "not admitted yet");
+                tracing::warn!(reason, "the other members have not admitted this node yet");
             }
 
             self.rejoin.guard.wait(
@@ -484,7 +484,8 @@ impl Rejoiner {
             }
             Err(wait) => tracing::error!(
                 waits_for = ?wait,
-                "no leader has the records that this node lacks; bring the silent members back, or restart this node"
+                "no leader has the records that this node lacks; bring the unreachable members \
+                 back, or restart this node"
             ),
         }
     }
@@ -517,7 +518,7 @@ impl Rejoiner {
         tracing::warn!(
             ?silent,
             ?follows,
-            "the operator accepted this restart; this node takes part"
+            "the operator accepted this restart; this node has rejoined the cluster"
         );
         self.entered();
         Ok((silent, claim))

@@ -42,9 +42,9 @@ pub enum BootRefusal {
     },
     /// An older boot.
     #[error(
-        "start {claimed} of node {node} is older than the admitted start {known}: an older copy \
-         of its disk, or a process that slept while its successor started; if no successor runs, \
-         {}",
+        "boot {claimed} of node {node} is older than the admitted boot {known}: the node runs \
+         from an older copy of its disk, or its process was suspended while a newer one started; \
+         if no newer process is running, {}",
         replacement_advice(*node)
     )]
     Older {
@@ -56,7 +56,8 @@ pub enum BootRefusal {
     },
     /// A different boot with the same counter as the admitted one.
     #[error(
-        "two starts of node {node} have the number {counter}: copies of one disk; if the other one does not run, {}",
+        "two boots of node {node} have the number {counter}, so they ran from copies of one \
+         disk; if the other copy is not running, {}",
         replacement_advice(*node)
     )]
     Copied {
@@ -65,7 +66,7 @@ pub enum BootRefusal {
         counter: u64,
     },
     /// A newer boot that has not completed the join handshake yet.
-    #[error("start {claimed} of node {node} has not been admitted yet")]
+    #[error("boot {claimed} of node {node} has not been admitted yet")]
     NotLetIn {
         node: u64,
         /// The boot counter that the node presented.
@@ -247,7 +248,7 @@ pub fn is_newer_start(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
         tracing::error!(
             node,
             counter = claimed.counter,
-            "two starts of a node have the same number: copies of one disk"
+            "two boots of a node have the same boot number, so they ran from copies of one disk"
         );
     }
 
@@ -263,8 +264,8 @@ pub fn is_rolled_back<S: PartialEq>((seen_boot, seen): (S, u64), (boot, next): (
 /// How to replace a node that must not continue under its old id.
 pub fn replacement_advice(node: u64) -> String {
     format!(
-        "move its data directory aside, give it a new one, a new id and a join token (`consigner \
-         cluster join-token --id NEW_ID`), start it, and run `consigner cluster replace --id \
-         {node} --with NEW_ID`"
+        "move its data directory aside, give the node an empty data directory, a new id and a \
+         join token (`consigner cluster join-token --id NEW_ID`), start it, and run `consigner \
+         cluster replace --id {node} --with NEW_ID`"
     )
 }

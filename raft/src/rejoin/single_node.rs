@@ -63,8 +63,8 @@ impl Rejoiner {
                     Original::Serving(address) => Refusal::TwoStarts { node, address }.to_string(),
                     Original::PossiblyRunning(address) => {
                         format!(
-                            "this disk comes from the node at {address}, where something still \
-                             answers; {remedy}"
+                            "this disk comes from the node at {address}, and a process still \
+                             answers at that address; {remedy}"
                         )
                     }
                     Original::Silent => {

@@ -18,7 +18,7 @@ pub fn wait_reason(round: &Round, wait: &Wait) -> String {
     parts.extend(reasons("no answer from", &round.silent));
     if let Some(way_out) = way_out(wait) {
         parts.push(format!(
-            "none of the members that answer can know whether records are lost: {way_out}"
+            "none of the reachable members can determine whether records are lost: {way_out}"
         ));
     }
 
@@ -27,18 +27,20 @@ pub fn wait_reason(round: &Round, wait: &Wait) -> String {
 
 /// What ends a wait that involves a floor; `None` for any other wait.
 fn way_out(wait: &Wait) -> Option<String> {
-    const MANUALLY: &str = "start the silent members or, if no disk was restored, run `consigner cluster accept-restart`";
+    const MANUALLY: &str = "start the unreachable members or, if no disk was restored, run `consigner cluster \
+         accept-restart`";
 
     Some(match wait {
         Wait::Members => return None,
         Wait::Countdown(remaining) => format!(
-            "it continues in {} s, and validators sign from the next epoch on; start the silent members to end the wait",
+            "this node continues in {} s, and validators sign from the next epoch on; start the \
+             unreachable members to end the wait",
             remaining.as_secs()
         ),
         Wait::Clocks(nodes) => {
             format!(
                 "this node's clock differs from that of node {}: set the clocks, or start the \
-                 silent members",
+                 unreachable members",
                 list(nodes)
             )
         }

@@ -111,7 +111,7 @@ pub fn read_backup(content: &[u8]) -> Result<(BackupSummary, State), Error> {
         bail!("{MISMATCH}: its records belong to another cluster");
     }
     if Maxima::of(&state) != summary.maxima {
-        bail!("{MISMATCH}: its greatest slots and epochs differ");
+        bail!("{MISMATCH}: its highest slots and epochs differ");
     }
 
     Ok((summary, state))

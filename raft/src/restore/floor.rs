@@ -82,8 +82,9 @@ pub enum FloorError {
     },
     /// The epoch is far ahead, probably mistyped.
     #[error(
-        "epoch {asked} begins at {begins}, more than {AHEAD_MAX} epochs after the earliest possible one, {least}: no \
-         validator would sign until then. Name an earlier epoch, or `now`"
+        "epoch {asked} begins at {begins}, more than {AHEAD_MAX} epochs after the earliest \
+         possible one, {least}: no validator would sign until then. Specify an earlier epoch, or \
+         `now`"
     )]
     TooLate {
         /// The requested epoch.
@@ -138,7 +139,7 @@ impl std::fmt::Display for Wait {
 
         write!(
             formatter,
-            "{epochs} epochs after the clock's {current_epoch}: at {until}, in {hours}{} min",
+            "{epochs} epochs after the current epoch {current_epoch}: at {until}, in {hours}{} min",
             minutes % 60
         )
     }

@@ -61,7 +61,7 @@ pub async fn ask_old_members(
             ProbeResult::ThirdCluster(description) => bail!(
                 "a node of another cluster is running at the address of {description}. If it \
                  comes from an earlier restore, it holds the same keys: stop that cluster for \
-                 good, and name its newest backup or disk as the source. If it has other keys, \
+                 good, and use its newest backup or disk as the source. If it has other keys, \
                  keep this machine from reaching that address. Then retry"
             ),
             ProbeResult::Unclear(description) => unidentified.push(description),

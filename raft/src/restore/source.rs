@@ -88,9 +88,9 @@ impl Source {
         };
 
         bail!(
-            "{diverged}: snapshot or log was altered, or that leader was wrong. If no other \
-             source has this survivor's last records, also pass it to --accept-digest-of to use \
-             its histories"
+            "{diverged}: the snapshot or log was altered, or that leader's state was wrong. If \
+             no other source has this survivor's last records, also pass its directory to \
+             --accept-digest-of to use its histories"
         )
     }
 
@@ -112,7 +112,8 @@ impl Source {
         let marker_cluster = ClusterId(survivor.identity.cluster_id);
         if identity.cluster_id != marker_cluster {
             bail!(
-                "its marker names cluster {marker_cluster}, its state cluster {}",
+                "its marker file belongs to cluster {marker_cluster}, but its state belongs to \
+                 cluster {}",
                 identity.cluster_id
             );
         }

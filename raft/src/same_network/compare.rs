@@ -91,7 +91,10 @@ impl NetworkWatch {
             if let Err(other) = &compatibility {
                 differing.insert(
                     node,
-                    format!("node {node} has another network than this node: {other}"),
+                    format!(
+                        "node {node} is configured for a different network than this node: \
+                         {other}"
+                    ),
                 );
             } else if !differences.is_empty() {
                 let remedy = "give all nodes the same version and network settings";

@@ -46,7 +46,7 @@ impl Readiness {
         }
         if self.liveness.elections.lacks_quorum() {
             return Err(Unavailable::because(
-                "this node leads, but no quorum has answered it lately",
+                "this node is the leader, but no quorum has answered it recently",
             ));
         }
 

@@ -32,8 +32,8 @@ fn floor_alert(local: &LocalNode, state: &State) -> Option<String> {
         && floor.is_ahead(clock, now_ms())
     {
         return Some(format!(
-            "the floor is at epoch {}, but the clock shows epoch {}. If the clocks are right now, run `consigner \
-             cluster resume --at-epoch now`",
+            "the floor is at epoch {}, but the clock shows epoch {}. If the clocks are now \
+             correct, run `consigner cluster resume --at-epoch now`",
             floor.marks.target,
             clock.epoch_at(now_ms())
         ));
@@ -60,7 +60,12 @@ fn floor_alert(local: &LocalNode, state: &State) -> Option<String> {
 /// The reason not to sign while the newest log entry is so old that the next one may reveal a
 /// gap, which would set a floor or pause the cluster.
 pub fn open_gap(local: &LocalNode, consensus: &Consensus) -> Option<&'static str> {
-    consensus.read(|state| local.time.needs_agreed_time(state) && state.timeline().is_gap(now_ms(), None)).then_some(
-        "this node has no recent log entry, so records may be missing; if that lasts, check the clocks and the disks",
-    )
+    consensus
+        .read(|state| {
+            local.time.needs_agreed_time(state) && state.timeline().is_gap(now_ms(), None)
+        })
+        .then_some(
+            "this node has no recent log entry, so records may be missing; if this persists, check \
+         the clocks and the disks",
+        )
 }

@@ -110,7 +110,7 @@ async fn a_leader_whose_disk_is_full_hands_over_and_comes_back() {
     assert!(
         not_ready
             .reason
-            .contains("takes no proposals and does not lead"),
+            .contains("rejects proposals and cannot be the leader"),
         "{not_ready}"
     );
     let status = lab.cluster(full).status();

@@ -195,8 +195,8 @@ async fn a_disk_from_before_an_earlier_start_is_noticed() {
     let older = image(&lab, behind, "older");
 
     for (starts, says) in [
-        (1, "two starts of node"),
-        (2, "is older than the admitted start"),
+        (1, "two boots of node"),
+        (2, "is older than the admitted boot"),
     ] {
         for _ in 0..starts {
             lab.stop(behind).await;
@@ -457,7 +457,7 @@ async fn a_process_that_slept_while_its_successor_started_stops() {
     .await;
 
     assert!(
-        old.fatal().contains("is older than the admitted start"),
+        old.fatal().contains("is older than the admitted boot"),
         "{}",
         old.fatal()
     );

@@ -110,7 +110,7 @@ pub enum Rejection {
     #[error("the cluster is not initialised yet")]
     NotInitialised,
     /// A sealed key names a data key that the cluster does not hold.
-    #[error("the sealed key names a data key that the cluster does not hold")]
+    #[error("the sealed key refers to a data key that the cluster does not hold")]
     UnknownDataKey,
     /// A different data key with the same id exists.
     #[error("the cluster already has another data key with this id")]
@@ -145,7 +145,7 @@ pub enum Rejection {
     },
     /// The policy would not fit into a record.
     #[error(
-        "the policy takes {bytes} bytes, more than the limit of {}",
+        "the policy is {bytes} bytes, more than the limit of {}",
         crate::policy::POLICY_BYTES_MAX
     )]
     PolicyTooLarge {
@@ -183,7 +183,8 @@ pub enum Rejection {
     TooManyAudits,
     /// The command needs a newer rules version than the cluster's.
     #[error(
-        "the command needs rules version {needed}; the cluster moves to it once every member is upgraded"
+        "the command needs rules version {needed}; the cluster switches to that version once \
+         every member is upgraded"
     )]
     NeedsRules {
         /// The version that it needs.
@@ -231,7 +232,8 @@ pub enum Rejection {
     },
     /// The operator's floor correction reached the log too late.
     #[error(
-        "the request was delayed, or the clock of the node that took it is wrong; check the clocks and repeat it"
+        "the request was delayed, or the clock of the node that received it is wrong; check the \
+         clocks and retry"
     )]
     CorrectionOutdated,
 }

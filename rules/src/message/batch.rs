@@ -59,7 +59,7 @@ fn identifiers(list: &Cursor<'_, '_>) -> Result<Vec<(String, PublicKey)>, ParseE
     let elements = list.elements()?;
     let count = elements.len();
     if count == 0 {
-        return Err(list.error("the list is empty; name at least one public key"));
+        return Err(list.error("the list is empty; specify at least one public key"));
     }
     if count > SignBatch::KEYS_MAX {
         let max = SignBatch::KEYS_MAX;
@@ -74,7 +74,7 @@ fn identifiers(list: &Cursor<'_, '_>) -> Result<Vec<(String, PublicKey)>, ParseE
         match first_positions.insert(key, position) {
             None => Ok((element.text()?.to_owned(), key)),
             Some(first) => Err(element.error(format!(
-                "{key} repeats identifiers[{first}]; name each key once"
+                "{key} repeats identifiers[{first}]; list each key only once"
             ))),
         }
     };

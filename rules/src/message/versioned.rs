@@ -90,7 +90,8 @@ pub(super) fn schema_of(
             if network.is_scheduled(*fork) && !has_expected_schema(*fork) =>
         {
             Err(version_field.error(format!(
-                "{fork} does not fit slot {slot}, which belongs to {on_chain} on this network"
+                "{fork} is the wrong fork for slot {slot}, which belongs to {on_chain} on this \
+                 network"
             )))
         }
         Some((fork, _)) => Ok(schema(*fork)),

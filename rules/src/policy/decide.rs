@@ -47,7 +47,7 @@ pub enum Denial {
         key: PublicKey,
     },
     /// Roles of the client have operation and key, but not with this fee recipient.
-    #[error("the policy does not let {client} name the fee recipient {fee_recipient}")]
+    #[error("the policy does not allow {client} to use the fee recipient {fee_recipient}")]
     FeeRecipient {
         client: String,
         /// The fee recipient in the message.

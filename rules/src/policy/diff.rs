@@ -53,7 +53,7 @@ pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
     );
 
     if order(old, new) != order(new, old) {
-        lines.push("~ the order of clients (the first that matches names the caller)".to_owned());
+        lines.push("~ the order of clients (the first match identifies the caller)".to_owned());
     }
 
     lines.0

@@ -19,7 +19,7 @@ impl Policy {
         for (name, role) in &self.roles {
             if !assigned_roles.contains(name) {
                 warnings.push(format!(
-                    "role {name} is given to no client; only tokens can have it"
+                    "role {name} is not assigned to any client; only tokens can have it"
                 ));
             }
             warnings.extend(self.role_warnings(name, role));
@@ -74,7 +74,7 @@ impl Policy {
             .flatten()
             .filter(|tag| self.tags.get(*tag).is_none_or(BTreeSet::is_empty));
         warnings.extend(
-            empty_tags.map(|tag| format!("role {name} names tag {tag}, which has no keys")),
+            empty_tags.map(|tag| format!("role {name} refers to tag {tag}, which has no keys")),
         );
 
         warnings

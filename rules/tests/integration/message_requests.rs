@@ -523,7 +523,7 @@ fn the_version_of_an_aggregate_must_fit_its_fork_info_whatever_our_calendar_says
     wrong["aggregate_and_proof"]["version"] = json!("DENEB");
     let error = parse(&wrong, &mainnet()).unwrap_err().to_string();
     assert!(
-        error.starts_with("aggregate_and_proof.version: DENEB does not fit slot"),
+        error.starts_with("aggregate_and_proof.version: DENEB is the wrong fork for slot"),
         "{error}"
     );
 

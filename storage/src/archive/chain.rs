@@ -136,7 +136,7 @@ pub(super) async fn check_head(
         None => "empty".to_owned(),
     };
     Err(ErrorKind::Behind.error(format!(
-        "the archive's head is {found}, not where this batch begins"
+        "the archive's head is {found}, which is not where this batch begins"
     )))
 }
 

@@ -164,13 +164,14 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
             untrusted_server("it does not speak TLS", error)
         }
         None if cause == "password missing" => {
-            password_error("the server asks for one, and none is configured")
+            password_error("the server requires a password, but none is configured")
         }
         None if error.to_string() == "authentication error" => {
-            let message = "the password exchange with the archive's database failed before it was sent: the server \
-                 offers no channel binding (PgBouncer), or its certificate is signed with Ed25519, RSA-PSS or ECDSA \
-                 with SHA-512, which cannot be bound (for both, set channel-binding to prefer); or it asks for another \
-                 kind of password";
+            let message = "the password exchange with the archive's database failed before the password \
+                 was sent. Either the server offers no channel binding (PgBouncer), or its \
+                 certificate is signed with Ed25519, RSA-PSS or ECDSA with SHA-512, which do not \
+                 support channel binding (in these two cases, set channel-binding to prefer), or \
+                 the server asks for a different password authentication method";
             with_cause(ErrorKind::Auth, message, error)
         }
         Some(_) | None => query_error("authenticate this node", limit, error),

@@ -86,7 +86,7 @@ impl ArchiveError {
 
     pub(super) fn content(detail: impl AsRef<str>) -> Self {
         ErrorKind::Content.error(format!(
-            "the archive holds something that is not understood: {}",
+            "the archive contains data that cannot be decoded: {}",
             detail.as_ref()
         ))
     }
@@ -105,8 +105,9 @@ impl ArchiveError {
 
     pub(super) fn damaged(detail: &str) -> Self {
         ErrorKind::Schema.error(format!(
-            "the archive's schema is damaged: {detail}; restore the database from a backup, or make an empty one and \
-             migrate that: the nodes then write again what they still have"
+            "the archive's schema is damaged: {detail}; restore the database from a backup, or \
+             create an empty database and migrate it; the nodes then write the records that they \
+             still have to the new database"
         ))
     }
 }

@@ -245,7 +245,8 @@ async fn schema_version(transaction: &Transaction<'_>) -> Result<i32, ArchiveErr
 
     if newest > VERSION {
         let message = format!(
-            "the archive has schema version {newest}, this binary knows up to {VERSION}; run a newer binary"
+            "the archive has schema version {newest}, but this binary supports only versions up \
+             to {VERSION}; run a newer binary"
         );
         return Err(ErrorKind::Schema.error(message));
     }

@@ -90,7 +90,7 @@ fn parse(bytes: &[u8]) -> Result<HeadFile, &'static str> {
     let cluster = unhex(&fields.cluster).ok_or("its cluster id is malformed")?;
 
     if !is_signed(&public_key, PURPOSE, signed, &signature) {
-        return Err("its signature does not fit: it was altered");
+        return Err("its signature is invalid: it was altered");
     }
     if fields.seq > SEQ_MAX {
         return Err("its line number is out of range");

@@ -58,7 +58,7 @@ impl AuditOptions {
             ));
         }
         if self.files_max == 1 {
-            return invalid("at least two files must be kept, or all (0)".to_owned());
+            return invalid("at least two files must be kept; use 0 to keep all files".to_owned());
         }
         if self.checkpoint_lines == 0 {
             return invalid("a checkpoint needs at least one line".to_owned());

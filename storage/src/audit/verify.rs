@@ -164,7 +164,8 @@ impl AuditFiles<'_> {
 
         if len == 0 {
             if !is_last {
-                return location.fault("this file is empty, and files follow it");
+                return location
+                    .fault("this file is empty, but it is not the last file of the log");
             }
             if self.numbers.len() == 1 {
                 return location.fault("this file is empty, and the log has no other file");

@@ -47,7 +47,8 @@ impl Survivor {
             .with_context(failed(dir, "locking it"))?
         else {
             bail!(
-                "{} is in use: stop the node first, for good; a cluster that still runs must not be restored",
+                "{} is in use: stop the node first and do not start it again; a cluster that is \
+                 still running must not be restored",
                 dir.display()
             );
         };

@@ -173,7 +173,8 @@ fn write(note: &Note, body: &str) -> Result<(), Error> {
 
 fn random() -> Result<[u8; 16], Error> {
     let mut bytes = [0; 16];
-    aws_lc_rs::rand::fill(&mut bytes).map_err(|_| Error::new("the system has no randomness"))?;
+    aws_lc_rs::rand::fill(&mut bytes)
+        .map_err(|_| Error::new("cannot get random bytes from the operating system"))?;
     Ok(bytes)
 }
 

@@ -117,8 +117,6 @@ impl Shared {
         }
     }
 
-    /// Locks the state, ignoring mutex poisoning: it guards only memory, and a panic of the writer
-    /// poisons the log anyway.
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }

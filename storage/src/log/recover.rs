@@ -70,7 +70,7 @@ pub(crate) fn recover(
 
     let suspect = disk
         .exists(&dir.join(SUSPECT_MARK))
-        .map_err(WalError::io("looking for the suspect mark"))?;
+        .map_err(WalError::io("looking for the `suspect` marker file"))?;
 
     let mut scan = Scan {
         replay: Replay::new(options),
@@ -256,7 +256,8 @@ impl Scan {
         let number = head.number;
         if self.next.is_some_and(|next| next != head.first) {
             return Err(WalError::Corrupt(format!(
-                "segment {number} does not continue the one before: frames between them are lost"
+                "segment {number} does not continue the previous segment: frames between them \
+                 are lost"
             )));
         }
 
@@ -270,7 +271,7 @@ impl Scan {
 
         if segment::is_sealed(bytes, head)? && is_last {
             return Err(WalError::Incomplete(format!(
-                "segment {number} has a successor, which is missing"
+                "segment {number} has a successor, but that segment is missing"
             )));
         }
 

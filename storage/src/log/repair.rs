@@ -52,7 +52,7 @@ pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Resu
             "rewrote the live log segments after a disk failure in an earlier run"
         );
         disk.remove(&dir.join(SUSPECT_MARK))
-            .map_err(WalError::io("removing the suspect mark"))?;
+            .map_err(WalError::io("removing the `suspect` marker file"))?;
         disk.sync_dir(dir)
             .map_err(WalError::io("syncing the log directory"))?;
     }
@@ -109,7 +109,7 @@ fn keep_copy(disk: &dyn Disk, dir: &Path, number: u64, offset: u64, torn: &Torn)
     let result = write_copy(disk, &path, &torn.bytes)
         .and_then(|()| keep_newest_copies(disk, dir, TORN_COPIES));
     if let Err(error) = result {
-        tracing::warn!(%error, path = %path.display(), "could not keep a copy of the cut bytes");
+        tracing::warn!(%error, path = %path.display(), "could not keep a copy of the bytes truncated from the log");
     }
 }
 

@@ -72,7 +72,9 @@ impl Replay {
                     found.note(&record)
                 }
                 Record::Entry(..) | Record::Truncate(_) => {
-                    return Err("an entry or a truncation in a checkpoint".into());
+                    return Err(
+                        "a checkpoint unexpectedly contains an entry or a truncation".into(),
+                    );
                 }
             }
         }
@@ -82,7 +84,7 @@ impl Replay {
             self.checkpoint = found;
         } else if found != self.checkpoint {
             return Err(format!(
-                "the checkpoint says {found:?}, the records before it {:?}",
+                "the checkpoint says {found:?}, but the records before it result in {:?}",
                 self.checkpoint
             ));
         }
@@ -104,7 +106,8 @@ impl Replay {
                     .is_some_and(|purged| *from <= purged.index)
                 {
                     return Err(format!(
-                        "truncation from {from} below the purged {:?}",
+                        "truncation from {from} would remove entries that are already purged (up \
+                         to {:?})",
                         self.checkpoint.purged
                     ));
                 }
@@ -165,13 +168,14 @@ impl Replay {
             match index.first() {
                 Some(first) if Some(first.index) != expected_first => {
                     return incomplete(format!(
-                        "the first entry is {}, purged up to {purged:?}",
+                        "the first entry is {}, but the log is purged up to {purged:?}",
                         first.index
                     ));
                 }
                 None if checkpoint.last != purged => {
                     return incomplete(format!(
-                        "entries up to {:?} are missing, purged up to {purged:?}",
+                        "entries up to {:?} are missing, but the log is only purged up to \
+                         {purged:?}",
                         checkpoint.last
                     ));
                 }

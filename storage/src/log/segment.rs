@@ -193,7 +193,10 @@ impl SegmentHeader {
         };
 
         if head.number != number {
-            return Err(corrupt(&format!("the file is segment {}", head.number)));
+            return Err(corrupt(&format!(
+                "the file's header identifies it as segment {}",
+                head.number
+            )));
         }
 
         Ok(head)

@@ -84,7 +84,7 @@ fn classify_with_header(
     let sequence = expected.sequence;
     if header.expected != expected {
         return Tail::Corrupt(format!(
-            "the frame in place of frame {sequence} belongs elsewhere: {:?}",
+            "expected frame {sequence}, but found a frame that belongs elsewhere: {:?}",
             header.expected
         ));
     }

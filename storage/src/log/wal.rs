@@ -120,7 +120,7 @@ impl Wal {
                 .is_some_and(|purged| index <= purged.index)
             {
                 return Err(WalError::Misuse(format!(
-                    "truncation from {index}, which is purged"
+                    "cannot truncate from index {index}, which is already purged"
                 )));
             }
             if state.index.last().is_none_or(|last| last.index < index) {

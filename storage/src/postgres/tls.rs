@@ -57,7 +57,7 @@ pub(super) fn config(
         return Err(file_fault(
             cert,
             format!(
-                "its first certificate is not for the key {}; name a pair",
+                "its first certificate is not for the key {}; use a matching certificate and key",
                 key.display()
             ),
         ));
@@ -109,7 +109,7 @@ mod tests {
             Verify::Full,
         );
         assert!(
-            matches!(mixed, Err(ConnectFault::File { problem, .. }) if problem.contains("name a pair"))
+            matches!(mixed, Err(ConnectFault::File { problem, .. }) if problem.contains("use a matching certificate and key"))
         );
     }
 

@@ -40,20 +40,21 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
     // password.
     let Ok(config) = Config::from_str(&url) else {
         return refuse(
-            "it is not understood as postgres://USER@HOST:PORT/DATABASE; of the parameters after \
-             a \"?\", certificates and passwords have settings of their own",
+            "it is not understood as postgres://USER@HOST:PORT/DATABASE; certificates and \
+             passwords have settings of their own and cannot be given as parameters after the \
+             \"?\"",
         );
     };
 
     if config.get_password().is_some() {
         return refuse(
-            "it holds a password, which everybody on this machine can read in the list of processes: put it \
-             into a file and change it",
+            "it holds a password, which everybody on this machine can read in the list of \
+             processes: change the password and put the new one into a file",
         );
     }
     if config.get_user().is_none() || config.get_dbname().is_none() || config.get_hosts().is_empty()
     {
-        return refuse("it must name user, host and database");
+        return refuse("it must include user, host and database");
     }
 
     let hosts = config.get_hosts().len();
@@ -61,7 +62,7 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
     let addresses = config.get_hostaddrs().len();
     if (ports > 1 && ports != hosts) || (addresses > 0 && addresses != hosts) {
         return refuse(
-            "it must name as many ports and hostaddr values as hosts: HOST:PORT,HOST:PORT",
+            "it must list as many ports and hostaddr values as hosts: HOST:PORT,HOST:PORT",
         );
     }
 
@@ -70,7 +71,7 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
         .iter()
         .any(|host| matches!(host, Host::Unix(_)));
     if is_local && *server != ServerProof::None {
-        return refuse("TLS cannot be used over a local socket; name a host");
+        return refuse("TLS cannot be used over a local socket; specify a host");
     }
 
     Ok((config, mode))

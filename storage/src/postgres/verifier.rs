@@ -121,8 +121,8 @@ pub(super) fn explain(fault: &CertificateError) -> &'static str {
         ),
         (
             CertificateError::UnknownIssuer,
-            "its certificate was not issued by a configured CA that is valid and may issue it; \
-             name the server's CA",
+            "its certificate was not issued by a configured CA, or that CA is invalid or not \
+             allowed to issue it; configure the server's CA",
         ),
         (
             CertificateError::InvalidPurpose,

@@ -218,7 +218,10 @@ impl BlockHeader {
         let compressed = u32_at(bytes, 4) as usize;
         let plain = u32_at(bytes, 8) as usize;
         if plain > BLOCK_PLAIN_MAX || compressed > BLOCK_COMPRESSED_MAX {
-            return Err(format!("it says it holds {plain} bytes in {compressed}"));
+            return Err(format!(
+                "it declares implausible sizes: {plain} bytes uncompressed and {compressed} \
+                 bytes compressed"
+            ));
         }
 
         let extent = Extent {

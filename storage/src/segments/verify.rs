@@ -168,7 +168,10 @@ impl Walk<'_> {
         // segment written after a gap is exempt, because the gap may since have been filled by a
         // file that ends with a different chain.
         if chain_break == Some(Break::Forks) && segment.header.gap_from == info.after {
-            self.fault(segment, "it does not continue the chain of the one before");
+            self.fault(
+                segment,
+                "it does not continue the chain of the previous segment",
+            );
         }
         if let Some(previous) = previous {
             self.compare_overlap(previous, segment)?;

@@ -220,7 +220,8 @@ pub(super) fn reset_store(
     RealDisk
         .sync_dir(dir)
         .map_err(failed("syncing the directory"))?;
-    retire_rescued(dir, ASIDES_KEPT).map_err(failed("renaming what was set aside"))?;
+    retire_rescued(dir, ASIDES_KEPT)
+        .map_err(failed("renaming the old database that was set aside"))?;
 
     Ok((
         store,

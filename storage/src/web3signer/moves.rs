@@ -195,7 +195,7 @@ pub async fn switch_off(
         transaction
             .execute(SWITCH_OFF, &[&ids, &cluster])
             .await
-            .map_err(failed("switching validators off"))?;
+            .map_err(failed("disabling validators"))?;
 
         let sql = format!(
             "SELECT validator_id, {ARRIVES} > 0 FROM consigner_moves
@@ -342,8 +342,7 @@ pub async fn switch_on(
             .await
             .map_err(failed("ending the moves"))?;
         if column::<bool>(&rows, 2)?.contains(&true) {
-            let message =
-                "a take-over of these validators is under way: repeat this when it has ended";
+            let message = "a take-over of these validators is under way: retry after it has ended";
             return Err(Web3SignerError::permanent(message));
         }
 
@@ -351,7 +350,7 @@ pub async fn switch_on(
         transaction
             .execute(switch_on, &[&ids])
             .await
-            .map_err(failed("switching validators on"))?;
+            .map_err(failed("enabling validators"))?;
         downtimes(&rows)
     })
     .await

@@ -117,8 +117,8 @@ pub(super) async fn check_server(transaction: &Transaction<'_>) -> Result<(), We
     )
     .await?
     {
-        let message =
-            "this server is a standby: it may lack what was signed last; read the primary";
+        let message = "this server is a standby: it may lack the most recent signatures; connect to the \
+             primary instead";
         return Err(Web3SignerError::transient(message));
     }
 

@@ -163,7 +163,8 @@ async fn versions(
     sql("ALTER TABLE consigner.gone RENAME TO refusals");
 
     sql("INSERT INTO consigner.schema_version VALUES (1000, 'of the future', 'x')");
-    let fault = format!("schema version 1000, this binary knows up to {version};");
+    let fault =
+        format!("schema version 1000, but this binary supports only versions up to {version};");
     let newer = archive.check_schema().await.unwrap_err();
     assert!(
         newer.class() == "schema" && newer.message.contains(&fault),

@@ -97,7 +97,8 @@ fn trap_5_what_fits_together_starts() {
 fn trap_5_what_does_not_fit_is_refused_with_the_reason() {
     const BEGINS: &str = "not right after the purged entries";
     const UNCOVERED: &str = "neither snapshot nor state covers the purged entries";
-    const AHEAD: &str = "the log lost its end: the state is ahead of it";
+    const AHEAD: &str =
+        "the log lost its end: the state store has applied entries that are no longer in the log";
     let refused = [
         (
             facts(at(1), at(9), None, None, None),

@@ -47,7 +47,7 @@ pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64,
     let count = init.members.len();
     if !CLUSTER_SIZES.contains(&count) {
         return Err(format!(
-            "members: a cluster has 1, 3, 5 or 7 of them, not {count}"
+            "members: a cluster has 1, 3, 5 or 7 members, not {count}"
         ));
     }
 

@@ -40,7 +40,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
     let CreateJoinToken { node, expires_in_s } = read_json(request, shape).await?;
     admin.recheck_authorization().await?;
 
-    let intent = format!("for node {node}, ends in {expires_in_s} s");
+    let intent = format!("for node {node}, expires in {expires_in_s} s");
     let created = admin.audited(
         Operation::JoinTokenCreate,
         intent.clone(),

@@ -86,7 +86,9 @@ pub(crate) fn read_promote(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let (change, intent) = match id {
         MemberIds::One(node) => (Change::Promote { node, catch_up }, format!("node {node}")),
         MemberIds::Many(nodes) if nodes.is_empty() => {
-            return Err(ApiError::BadRequest("id: names no node".to_owned()));
+            return Err(ApiError::BadRequest(
+                "id: at least one node id is required".to_owned(),
+            ));
         }
         MemberIds::Many(nodes) => {
             let intent = format!("nodes {nodes:?}");

@@ -110,7 +110,8 @@ fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError
         && decision.is_ok()
     {
         return Ok(Err(
-            "the policy grants it for some keys only, but a rewrap affects all keys".to_owned(),
+            "the policy grants this operation for some keys only, but a rewrap affects all keys"
+                .to_owned(),
         ));
     }
 
@@ -120,7 +121,8 @@ fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError
                 && !names.iter().any(|name| credentials.common_name.as_ref() == Some(name)) =>
         {
             let Permission { client, role, .. } = permission;
-            Err(format!("the policy grants it to {client} as {role}, but api.clients of this node does not name it"))
+            Err(format!("the policy grants this operation to {client} as {role}, but api.clients of this \
+                 node does not list that client"))
         }
         _ => Ok((permission, (!covers_requested_keys).then_some("for some keys only: a call that affects all keys is refused"))),
     }))

@@ -128,7 +128,9 @@ fn check_may_grant(
 
     let Some(policy) = state.policy() else {
         return Err(ApiError::Conflict(
-            "tokens get their roles from the policy, and there is none; run `consigner policy apply` first".to_owned(),
+            "tokens get their roles from the policy, but no policy has been applied; run \
+             `consigner policy apply` first"
+                .to_owned(),
         ));
     };
 
@@ -171,7 +173,8 @@ fn check_holds_role(
             .try_for_each(|decision| decision.map(drop))
             .map_err(|reason| {
                 ApiError::Forbidden(format!(
-                    "a token cannot have {operation}, which its creator lacks: {reason}"
+                    "a token cannot be granted {operation}, because its creator lacks that \
+                     permission: {reason}"
                 ))
             })?;
     }

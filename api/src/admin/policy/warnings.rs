@@ -94,7 +94,7 @@ fn rejected_callers(app: &App, policy: &Policy) -> Vec<String> {
     if warnings.len() > CALLERS_NAMED_MAX {
         let more = warnings.split_off(CALLERS_NAMED_MAX).len();
         warnings.push(format!(
-            "this policy shuts out {more} more recent callers of this node"
+            "this policy shuts out {more} other callers that recently used this node"
         ));
     }
 
@@ -131,8 +131,8 @@ fn rejection_reason(
     match purpose {
         Purpose::Health if is_balancer || may_sign_from => None,
         Purpose::Health => Some(format!(
-            "addresses.sign does not include {address}; if that is a balancer, add it there, or name it in api.balancers \
-             and let it send PROXY headers"
+            "addresses.sign does not include {address}; if that is a balancer, either add it to \
+             addresses.sign, or list it in api.balancers and configure it to send PROXY headers"
         )),
         Purpose::Duties if !may_sign_from => {
             Some(format!("addresses.sign does not include {address}; add it"))
@@ -188,8 +188,8 @@ fn unreached_keys(state: &Agreed, policy: &Policy) -> Option<String> {
     let total = cluster_keys().count();
 
     Some(format!(
-        "no client or token may attest for {count} of the cluster's {total} keys, the first is {first}: give one a role \
-         with `duties` and these keys"
+        "no client or token may attest for {count} of the cluster's {total} keys (the first is \
+         {first}): give a client or token a role with `duties` for these keys"
     ))
 }
 
@@ -197,18 +197,23 @@ fn unreached_keys(state: &Agreed, policy: &Policy) -> Option<String> {
 fn low_rates(network: &Network, state: &Agreed, policy: &Policy) -> Vec<String> {
     let epoch_seconds = (network.epoch_duration_ms() / 1000).max(1);
     let key_count = state.keys().count();
-    let too_low = policy.clients.iter().filter_map(|PolicyClient { name, roles, rate, .. }| {
-        let per_second = u64::from(rate.as_ref()?.per_second);
-        let keys = attesting_keys(policy, roles).map_or(key_count, |keys| keys.len()) as u64;
-        // One attestation and one selection proof for each key and epoch.
-        let required_rate = (2 * keys).div_ceil(epoch_seconds);
-        (per_second < required_rate).then(|| {
+    let too_low = policy.clients.iter().filter_map(
+        |PolicyClient {
+             name, roles, rate, ..
+         }| {
+            let per_second = u64::from(rate.as_ref()?.per_second);
+            let keys = attesting_keys(policy, roles).map_or(key_count, |keys| keys.len()) as u64;
+            // One attestation and one selection proof for each key and epoch.
+            let required_rate = (2 * keys).div_ceil(epoch_seconds);
+            (per_second < required_rate).then(|| {
             format!(
-                "client {name} is limited to {per_second} requests a second, but the {keys} keys that it may attest for need \
-                 {required_rate}: raise its rate, unless it runs only some of them"
+                "client {name} is limited to {per_second} requests a second, but the {keys} keys \
+                 that it may attest for need {required_rate}: raise its rate limit, unless it \
+                 uses only some of these keys"
             )
         })
-    });
+        },
+    );
     too_low.collect()
 }
 

@@ -217,10 +217,10 @@ impl Stage<'_, '_> {
             }
 
             if Instant::now() > deadline {
-                let what = "a log that the frozen node cannot use any more";
+                let what = "purging of the log entries that the frozen node needs";
                 return Err(FaultError::Late {
                     what,
-                    seen: format!("it stands at {frozen_index}; {states:?}"),
+                    seen: format!("the frozen node is at index {frozen_index}; {states:?}"),
                 });
             }
             tokio::time::sleep(POLL).await;
@@ -269,7 +269,7 @@ impl Stage<'_, '_> {
                         node.id
                     );
                     return Err(FaultError::Late {
-                        what: "the end of a deleted key in memory",
+                        what: "removal of the deleted key from memory",
                         seen,
                     });
                 }

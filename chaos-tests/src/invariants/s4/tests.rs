@@ -50,7 +50,7 @@ fn a_rival_that_was_signed_later_is_caught_for_blocks_and_votes() {
         .push(exchange(2, Phase::Storm, block(5), 7, 3, 200));
     assert_eq!(
         what(&evidence),
-        ["a rival of an acknowledged message was not refused"]
+        ["a message that conflicts with an acknowledged one was not refused"]
     );
 
     let mut evidence = sound();
@@ -61,7 +61,7 @@ fn a_rival_that_was_signed_later_is_caught_for_blocks_and_votes() {
         .push(exchange(2, Phase::Storm, vote(2, 4), 7, 3, 200));
     assert_eq!(
         what(&evidence),
-        ["a rival of an acknowledged message was not refused"]
+        ["a message that conflicts with an acknowledged one was not refused"]
     );
 }
 

@@ -27,7 +27,7 @@ pub(super) async fn read(
 
     let Some(config) = loaded.config.archive.postgres else {
         bail!(
-            "{path} names no database (archive.postgres.url); use --survivor to read the \
+            "{path} configures no database (archive.postgres.url); use --survivor to read the \
              segments of old nodes"
         )
     };

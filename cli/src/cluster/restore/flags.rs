@@ -14,7 +14,7 @@ pub(in crate::cluster) struct RestoreArgs {
     /// A file written by `cluster backup`; may be repeated
     #[arg(long = "backup", value_name = "FILE", requires = "passphrase_files")]
     pub(super) backups: Vec<PathBuf>,
-    /// Its passphrase: one file for all backups, or one for each in their order
+    /// The backup's passphrase: one file for all backups, or one for each in their order
     #[arg(long = "passphrase-file", value_name = "FILE")]
     pub(super) passphrase_files: Vec<PathBuf>,
     /// Data directory of a node of the old cluster, stopped for good; may be repeated. It is only

@@ -51,7 +51,7 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
         .find(|dir| !args.survivors.contains(dir))
     {
         return Err(usage(format!(
-            "--accept-digest-of {0}: name it with --survivor {0}, too",
+            "--accept-digest-of {0}: also pass this directory as --survivor {0}",
             dir.display()
         )));
     }
@@ -64,9 +64,10 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
     let sealer = &loaded.config.keys.sealer;
     if sealer.in_use == SealerKind::Local && sealer.local.is_none() {
         return Err(usage(format!(
-            "{} names no key file, because the keyholder gets it; but a restore seals the keys anew in this process. Name \
-             the key file for this command alone, on a machine that you trust with it: \
-             CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=FILE consigner cluster restore ..",
+            "{} names no key file, because only the keyholder receives the master key, but a \
+             restore re-encrypts the keys in this process. Set the key file for this command \
+             only, on a machine that you trust with it: CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=FILE \
+             consigner cluster restore ..",
             args.config.display()
         )));
     }

@@ -80,7 +80,7 @@ impl RestoreReport {
         if !self.deleted_keys.is_empty() {
             let keys: Vec<String> = self.deleted_keys.iter().map(ToString::to_string).collect();
             output::line(&format!(
-                "left out, because they were deleted since: {}",
+                "keys not restored, because they were deleted later: {}",
                 keys.join(" ")
             ));
         }
@@ -161,7 +161,7 @@ impl RestoreReport {
                 (Some((epoch, wait)), _) => format!("it signs from epoch {epoch} on, {wait}"),
                 (None, Some(least)) => format!("{resume} now, or an epoch from {least} on"),
                 (None, None) => {
-                    format!("{resume} now, which needs the right clock and genesis-time")
+                    format!("{resume} now (this requires a correct clock and genesis-time)")
                 }
             },
         );

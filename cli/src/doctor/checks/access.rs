@@ -21,11 +21,12 @@ pub fn clients(api: &ApiConfig, policy: Option<u64>) -> CheckResult {
         }
         Some(0) => CheckResult::fail(
             format!("{key} is \"*\" and no policy is applied: every certificate of the CA may do everything there"),
-            format!("name them in {key}, or `consigner policy apply`"),
+            format!("list the allowed common names in {key}, or run `consigner policy apply`"),
         ),
         None => CheckResult::fail(
             format!("{key} is \"*\": without a policy every certificate of the CA may do everything there"),
-            format!("name them in {key}; with --dir or --endpoint, doctor sees whether a policy is applied"),
+            format!("list the allowed common names in {key}; with --dir or --endpoint, doctor can \
+                 check whether a policy is applied"),
         ),
     }))
 }
@@ -39,7 +40,8 @@ pub fn policy(version: u64) -> CheckResult {
     }
 
     CheckResult::warn(
-        "no policy is applied: every client of api.clients may sign everything for every key, or none if it is @policy",
+        "no policy is applied: every client of api.clients may sign everything for every key (if \
+         api.clients is @policy, no client may sign)",
         "write an access policy and run `consigner policy apply policy.yaml`",
     )
 }
@@ -84,25 +86,25 @@ pub fn key_manager(config: &Config) -> CheckResult {
     let mut results = Vec::new();
     if keymanager.listener.is_none() {
         results.push(CheckResult::warn(
-            "on, on the API port",
-            "keymanager.listen: a separate listener, or off",
+            "enabled on the API port",
+            "set keymanager.listen to a separate listener, or disable the key manager API",
         ));
     }
     if is_open_to_all {
         results.push(CheckResult::warn(
-            "from any address",
-            "keymanager.ip-allowlist, or api.ip-allowlist on the API port",
+            "reachable from any address",
+            "set keymanager.ip-allowlist, or api.ip-allowlist if the key manager uses the API port",
         ));
     }
     if no_token {
         results.push(CheckResult::warn(
-            "without a token beside the certificate",
+            "no token is required in addition to the certificate",
             "keymanager.token-file: 32 random bytes",
         ));
     }
     if keymanager.rate.is_none() {
         results.push(CheckResult::warn(
-            "without a rate limit",
+            "no rate limit is set",
             "keymanager.rate.per-second",
         ));
     }
@@ -131,10 +133,10 @@ pub fn limits(config: &Config, policy: Option<u64>) -> CheckResult {
         (Some(rate), _) => {
             CheckResult::pass(format!("{} requests/s for an identity", rate.per_second))
         }
-        (None, Some(1..)) => CheckResult::pass("rates by the policy"),
+        (None, Some(1..)) => CheckResult::pass("rate limits are set by the policy"),
         (None, _) => CheckResult::warn(
             "there is no rate limit per identity",
-            "limits.identity.per-second, or `rate` of the client in the policy",
+            "set limits.identity.per-second, or the client's `rate` in the policy",
         ),
     };
 
@@ -144,9 +146,10 @@ pub fn limits(config: &Config, policy: Option<u64>) -> CheckResult {
         .any(|listener| listener.tls.client_auth == ClientAuth::Optional);
     let back_off_result = match config.limits.failed_credentials {
         _ if !tokens_can_be_guessed => CheckResult::pass("no listener where tokens can be guessed"),
-        Some(back_off) => {
-            CheckResult::pass(format!("a pause after {} wrong tokens", back_off.free))
-        }
+        Some(back_off) => CheckResult::pass(format!(
+            "callers are delayed after {} wrong tokens",
+            back_off.free
+        )),
         None => CheckResult::fail(
             "wrong tokens cause no back-off, and a listener does not require a certificate",
             "limits.failed-credentials.free: 10",
@@ -203,7 +206,8 @@ pub fn record(verified: &Result<VerifyReport, AuditError>, has_anchors: bool) ->
             None => format!("{lines} lines verified; the cluster has no anchor for this log yet"),
         }),
         Err(AuditError::Broken(failure)) => {
-            let fix = "keep a copy of the record, find out who could write there, then `consigner audit verify --from`";
+            let fix = "keep a copy of the audit log, find out who had write access to it, then run \
+                 `consigner audit verify --from`";
             CheckResult::fail(failure.to_string(), fix)
         }
         Err(error) => CheckResult::skip(consigner_base::error::one_line(error)),

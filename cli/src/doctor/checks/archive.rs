@@ -10,7 +10,9 @@ use consigner_storage::database::{ChannelBinding, PasswordSource, ServerProof};
 /// Checks TLS, client certificate and channel binding of the database connection.
 pub fn connection(postgres: Option<&PostgresConfig>) -> CheckResult {
     let Some(postgres) = postgres else {
-        return CheckResult::skip("no archive in a database: nothing goes over the wire");
+        return CheckResult::skip(
+            "no archive database is configured, so there is no connection to check",
+        );
     };
     let database = &postgres.database;
     let ServerProof::Tls { identity, .. } = &database.server else {
@@ -24,7 +26,8 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> CheckResult {
     let certificate = identity.is_none().then(|| {
         CheckResult::warn(
             "no client certificate for the database: a stolen password is enough to write",
-            "archive.postgres.cert and key, and clientcert=verify-full in pg_hba.conf",
+            "set archive.postgres.cert and archive.postgres.key, and use clientcert=verify-full \
+             in pg_hba.conf",
         )
     });
 
@@ -46,7 +49,9 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> CheckResult {
 /// Whether the records of signatures are kept permanently.
 pub fn kept(archive: &ArchiveConfig) -> CheckResult {
     if archive.postgres.is_some() {
-        return CheckResult::pass("in a database; the nodes drop rows only when it has them");
+        return CheckResult::pass(
+            "in a database; the nodes delete rows only after the database has stored them",
+        );
     }
     if archive.retention.is_none() && archive.retention_bytes.is_none() {
         return CheckResult::pass("in this node's own segments, forever");
@@ -81,7 +86,7 @@ pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> CheckResult {
         .max();
     let pass_reason = match lag {
         Some(lag) => format!("the database is {lag} entries behind at most"),
-        None => "each node keeps its own".to_owned(),
+        None => "each node keeps its own local archive".to_owned(),
     };
 
     CheckResult::worst(results, pass_reason)

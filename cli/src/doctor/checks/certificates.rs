@@ -31,7 +31,7 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> CheckResult {
         unix,
     } = expiry;
     let days_left = (unix - now).div_euclid(DAY);
-    let fix = "renew it; changed files are noticed while the node runs";
+    let fix = "renew it; the node reloads changed files without a restart";
 
     let what = match what {
         ExpiryKind::Certificate => "certificate",
@@ -138,9 +138,9 @@ pub fn files_and_lifetimes(config: &Config) -> (CheckResult, CheckResult) {
             .iter()
             .any(|(_, file)| file.as_os_str().is_empty())
         {
-            let fix = format!("{section}.tls: a certificate, its key, and the CAs of callers");
+            let fix = format!("set a certificate, its key and the callers' CAs in {section}.tls");
             files.push(CheckResult::fail(
-                format!("{section}: certificate, key or CA is not named"),
+                format!("{section}: certificate, key or CA is not configured"),
                 fix,
             ));
             continue;
@@ -247,7 +247,7 @@ fn host(key: &str, host: &str, certificate: &CertificateInfo) -> CheckResult {
     };
     CheckResult::fail(
         format!("{key} says {host}, but the certificate is issued for {names}"),
-        format!("a certificate with {host} among its alternative names"),
+        format!("use a certificate that has {host} among its subject alternative names"),
     )
 }
 
@@ -257,7 +257,7 @@ pub fn separate_cas(config: &Config) -> CheckResult {
     let clients = read(config.api.listener.tls.trust.ca());
     let peers = read(config.peer.listener.tls.trust.ca());
     if clients.is_empty() || peers.is_empty() {
-        return CheckResult::skip("no CA in PEM to compare");
+        return CheckResult::skip("no PEM CA certificate to compare");
     }
 
     let shared_ca = clients.iter().find(|ca| peers.contains(ca)).map(|ca| {
@@ -275,7 +275,10 @@ pub fn separate_cas(config: &Config) -> CheckResult {
         .filter(|api| Some(api) == leaf(&config.peer.listener).as_ref())
         .map(|_| {
             let reason = "api and peer show the same certificate: one stolen key serves for both";
-            CheckResult::warn(reason, "a separate certificate and key for each listener")
+            CheckResult::warn(
+                reason,
+                "use a separate certificate and key for each listener",
+            )
         });
 
     CheckResult::worst(
@@ -287,7 +290,7 @@ pub fn separate_cas(config: &Config) -> CheckResult {
 /// Whether administrators have a CA of their own.
 pub fn admin_ca(config: &Config) -> CheckResult {
     let tls = &config.api.listener.tls;
-    let fix = "api.tls.admin-ca: a separate CA for administrators";
+    let fix = "set api.tls.admin-ca to a separate CA for administrators";
     if tls.admin_ca.is_none() {
         return CheckResult::warn(
             "one CA issues both client and administrator certificates: anyone who obtains a \
@@ -380,7 +383,8 @@ fn missing_crl_reason(section: &str, loaded: &[Expiry], ca: &str) -> Option<Stri
         return None;
     }
     Some(format!(
-        "{section}: {ca} has no revocation list, so every certificate below it is refused"
+        "{section}: {ca} has no revocation list, so every certificate issued under that CA is \
+         refused"
     ))
 }
 

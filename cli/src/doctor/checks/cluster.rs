@@ -53,18 +53,18 @@ pub fn size(quorum: Quorum) -> CheckResult {
                 "{available} of {voters} voters are available; {needed} are needed to sign blocks \
                  and attestations"
             ),
-            "bring the others back",
+            "bring the unavailable nodes back online",
         ),
         _ if available < voters => CheckResult::warn(
             format!("{available} of {voters} voters are available; {spare} more may fail"),
-            "bring the others back",
+            "bring the unavailable nodes back online",
         ),
         even if even % 2 == 0 => CheckResult::warn(
             format!(
                 "{even} nodes tolerate no more failures than {}, but need one more for a quorum",
                 even - 1
             ),
-            "an odd number of nodes",
+            "run an odd number of nodes",
         ),
         odd => CheckResult::pass(format!("{odd} nodes, quorum {needed}; {spare} may fail")),
     }
@@ -79,10 +79,10 @@ pub fn ready(health: &ClusterHealth<'_>) -> CheckResult {
             Readiness::Ready => continue,
             Readiness::NotReady(reason) => format!("node {id} is not ready: {reason}"),
             Readiness::Unreachable(error) => {
-                format!("node {id} does not answer the others: {error}")
+                format!("node {id} does not answer its peers: {error}")
             }
         };
-        failures.push(CheckResult::fail(reason, "see its log"));
+        failures.push(CheckResult::fail(reason, "check that node's log"));
     }
 
     CheckResult::worst(failures, "all are ready")
@@ -180,7 +180,8 @@ pub fn clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> CheckRes
             "upgrade every member, remove raft.rules-max, and synchronise the clocks",
         ),
         TimeStatus { pauses: false, .. } => CheckResult::warn(
-            "after an outage of over an hour the cluster signs without `cluster resume`, even keys that were moved",
+            "after an outage of over an hour the cluster signs without waiting for `cluster \
+             resume`, even with keys that were moved to another signer meanwhile",
             "set cluster.pause-after-outage: true on all nodes",
         ),
         TimeStatus { .. } => CheckResult::pass(""),
@@ -188,7 +189,7 @@ pub fn clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> CheckRes
 
     let results: Vec<CheckResult> = nodes.into_iter().map(check_node).collect();
     if results.is_empty() {
-        CheckResult::skip("no node reports it")
+        CheckResult::skip("no node reports its clock protection status")
     } else {
         CheckResult::worst(results, "on")
     }
@@ -479,7 +480,7 @@ mod tests {
             (
                 vec![silent],
                 Fail,
-                "node 3 does not answer the others: refused",
+                "node 3 does not answer its peers: refused",
             ),
         ] {
             let verdict = judged(ready, &nodes);

@@ -65,7 +65,8 @@ pub fn logins(node: &NodeSetup) -> CheckResult {
 fn vault(settings: &Settings, section: &str, auth: &VaultAuth) -> CheckResult {
     if let VaultAuth::Token { file: Some(_) } = auth {
         let fix = format!(
-            "{section}.auth: approle, kubernetes or cert, whose logins expire and renew themselves"
+            "set {section}.auth to approle, kubernetes or cert, whose tokens expire and are \
+             renewed automatically"
         );
         return CheckResult::warn(format!("{section} has a token in a file"), fix);
     }
@@ -78,7 +79,8 @@ fn vault(settings: &Settings, section: &str, auth: &VaultAuth) -> CheckResult {
 
 fn azure(settings: &Settings, secret: Option<&ClientSecret>) -> CheckResult {
     if let Some(ClientSecret::File(_)) = secret {
-        let fix = "a managed or workload identity as auth-mode needs no secret on the disk";
+        let fix =
+            "set auth-mode to a managed or workload identity, which needs no secret on the disk";
         return CheckResult::warn("keys.source.azure-vault has a client secret in a file", fix);
     }
 
@@ -108,8 +110,10 @@ fn password_in_url(key: &str, text: &str) -> Option<CheckResult> {
 
     // A user name is normal in a database URL; only a password there is a secret.
     let is_secret = key != "archive.postgres.url" || user.contains(':');
-    let fix =
-        format!("take it out of {key}: name a file, or leave it to the environment or a role");
+    let fix = format!(
+        "remove the credentials from {key}; supply them through a file, the environment or a \
+             role"
+    );
     is_secret
         .then(|| CheckResult::fail(format!("{key} has a user or a password inside a URL"), fix))
 }
@@ -147,7 +151,7 @@ fn literals(directory: &Path) -> CheckResult {
             }
             Material::Remote(RemoteSecret::Azure(vault, _)) if vault.client_secret.is_some() => (
                 "an Azure client secret",
-                "a managed identity, or keys.source.azure-vault",
+                "use a managed identity, or keys.source.azure-vault",
             ),
             Material::Remote(_)
             | Material::Keystore { .. }
@@ -186,7 +190,7 @@ pub fn services(settings: &Settings) -> CheckResult {
             );
             Some(CheckResult::warn(
                 reason,
-                "https:// and the CA of the server",
+                "use an https:// address and configure the server's CA",
             ))
         });
     CheckResult::worst(plain, "every configured service is reached over TLS")

@@ -8,10 +8,10 @@ use consigner_node::config::Config;
 use consigner_node::config::keyholder::{KeyholderAddress, Measurements};
 use consigner_node::config::sealer::SealerKind;
 
-const IN_THE_NODE: &str =
-    "keys are decrypted in the memory of the node; keys.keyholder.address moves them out";
-const HOST_HAS_KEY: &str =
-    "its host has the key file or passphrase, so root there can open the keys without the enclave";
+const IN_THE_NODE: &str = "keys are decrypted in the memory of the node; set keys.keyholder.address to move them into \
+     a keyholder";
+const HOST_HAS_KEY: &str = "its host has the key file or passphrase, so root on that host can decrypt the keys without \
+     the enclave";
 const REMOVE_HOST_KEY: &str =
     "remove keys.sealer.local.* and the files from the host, and use `consigner keyholder unlock`";
 
@@ -42,7 +42,7 @@ pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
         _ if expects_enclave => {
             let fix = "set keys.keyholder.address, and keys.keyholder.pcr0 or keys.keyholder.pcr8";
             return CheckResult::fail(
-                "an enclave is expected, but the configuration asks for none",
+                "an enclave is expected, but the configuration does not require one",
                 fix,
             );
         }
@@ -69,8 +69,8 @@ pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
             .pcr8
             .is_some_and(|pcr8| accepted.pcr8 != Some(pcr8))
     {
-        let fix =
-            "make keys.keyholder.pcr0 and keys.keyholder.pcr8 say the same as --pcr0 and --pcr8";
+        let fix = "set keys.keyholder.pcr0 and keys.keyholder.pcr8 to the same values as --pcr0 and \
+             --pcr8";
         results.push(CheckResult::fail(
             "the configuration accepts enclaves other than those given with --pcr0 and --pcr8",
             fix,
@@ -82,7 +82,8 @@ pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
     }
 
     if config.keys.sealer.in_use == SealerKind::VaultTransit {
-        let reason = "Vault gives the data keys to the node, so root there can open the keys without the enclave";
+        let reason = "Vault gives the data keys to the node, so root on that host can decrypt the keys \
+             without the enclave";
         results.push(CheckResult::warn(
             reason,
             "use aws-kms, or a key file that only `consigner keyholder unlock` reads",
@@ -92,7 +93,7 @@ pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
     CheckResult::worst(
         results,
         format!(
-            "the keys are in an enclave at {}, whose measurements are named",
+            "the keys are in an enclave at {}, whose expected measurements are configured",
             keyholder.address
         ),
     )
@@ -114,9 +115,9 @@ pub fn running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
             true,
         ),
         Err(TrustError::Unnamed(document)) => {
-            let fix = "name your image with --pcr0, or its signer with --pcr8";
+            let fix = "specify your image with --pcr0, or its signer with --pcr8";
             weaknesses.push(CheckResult::warn(
-                "no expected measurements were given to compare these with",
+                "no expected measurements were given to compare with the reported ones",
                 fix,
             ));
             (

@@ -32,11 +32,11 @@ pub fn sealer(config: &Config) -> CheckResult {
         .is_some_and(|local| matches!(local.secret, LocalSecret::PassphraseFile(_)));
     CheckResult::warn(
         format!(
-            "a {} file on the node opens all keys of a copied disk",
+            "a {} file on the node is enough to decrypt all keys on a copied disk",
             if is_passphrase { "passphrase" } else { "key" }
         ),
-        "set up keys.sealer.aws-kms or keys.sealer.vault-transit beside it, set keys.sealer.use, then run \
-         `consigner keys rewrap`",
+        "set up keys.sealer.aws-kms or keys.sealer.vault-transit in addition to the local \
+         sealer, set keys.sealer.use, then run `consigner keys rewrap`",
     )
 }
 
@@ -69,7 +69,7 @@ pub fn at_rest(node: &NodeSetup) -> CheckResult {
 
 /// Reports publicly known keys, and keys stored in the clear.
 pub fn development(config: &Config) -> CheckResult {
-    let fix = "remove keys.import; bring real keys with `consigner keys import`";
+    let fix = "remove keys.import; import real keys with `consigner keys import`";
     let is_local = config
         .addresses()
         .iter()
@@ -121,7 +121,7 @@ pub fn rotation(node: &NodeSetup) -> CheckResult {
 
     if previous > 0 {
         return CheckResult::warn(
-            format!("{previous} earlier key files or passphrases still open keys"),
+            format!("{previous} earlier key files or passphrases can still decrypt keys"),
             "finish with `consigner keys rewrap`, then remove keys.sealer.local.previous-*",
         );
     }
@@ -133,7 +133,7 @@ pub fn rotation(node: &NodeSetup) -> CheckResult {
         ));
     }
     if local.is_none() && node.config.keys.keyholder.is_some() {
-        return CheckResult::skip("the key file is not the node's, so its age is unknown");
+        return CheckResult::skip("the node has no key file of its own, so its age is unknown");
     }
 
     let age = local.and_then(|local| {
@@ -161,13 +161,13 @@ pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
         if !key.open {
             let error = key.error.as_deref().unwrap_or("no reason given");
             return CheckResult::fail(
-                format!("data key {id} is not open: {error}"),
-                "fix the sealer that it names",
+                format!("data key {id} is not decrypted: {error}"),
+                "fix the sealer named in the error",
             );
         }
         if let Some(error) = &key.error {
-            let reason = format!("data key {id} would not open after a restart: {error}");
-            return CheckResult::fail(reason, "fix the sealer that it names");
+            let reason = format!("data key {id} could not be decrypted after a restart: {error}");
+            return CheckResult::fail(reason, "fix the sealer named in the error");
         }
         if key.sealer != in_use {
             let reason = format!(
@@ -178,7 +178,7 @@ pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
         }
         if !key.current {
             return CheckResult::warn(
-                format!("data key {id} is not under the current master key of {in_use}"),
+                format!("data key {id} is not wrapped by the current master key of {in_use}"),
                 fix,
             );
         }
@@ -213,14 +213,14 @@ pub fn opening(health: &ClusterHealth<'_>) -> CheckResult {
         }
         if description.sealing.is_none() {
             results.push(CheckResult::skip(format!(
-                "node {id} has an earlier version, which does not try its sealers"
+                "node {id} has an earlier version, which does not test its sealers"
             )));
         }
     }
 
     CheckResult::worst(
         results,
-        "all keys are open, and the sealers worked when each node last tried them",
+        "all keys are decrypted, and the sealers worked when each node last tested them",
     )
 }
 

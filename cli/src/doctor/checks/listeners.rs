@@ -21,7 +21,8 @@ pub fn allows_anybody(list: &IpAllowlist) -> bool {
 pub fn bind(node: &NodeSetup) -> CheckResult {
     let check_listener = |section: ListenerName, listen: SocketAddr, allowlist: &IpAllowlist| {
         let fix = format!(
-            "{section}.listen: an internal address; {section}.ip-allowlist: the networks that need it"
+            "set {section}.listen to an internal address, and {section}.ip-allowlist to the \
+             networks that need access"
         );
         let list = node
             .settings
@@ -32,14 +33,18 @@ pub fn bind(node: &NodeSetup) -> CheckResult {
                 CheckResult::pass(format!("{section} listens on this machine only"))
             }
             (true, true) => CheckResult::fail(
-                format!("{section} listens on every address ({listen}) for everybody"),
+                format!(
+                    "{section} listens on every address ({listen}) and accepts connections from \
+                     anywhere"
+                ),
                 fix,
             ),
             (true, false) => CheckResult::warn(
                 format!(
-                    "{section} listens on every address ({listen}); only its allowlist narrows it: {list}"
+                    "{section} listens on every address ({listen}); only its allowlist restricts \
+                     access: {list}"
                 ),
-                format!("{section}.listen: an internal address"),
+                format!("set {section}.listen to an internal address"),
             ),
             (false, true) => CheckResult::warn(
                 format!("{section} on {listen} accepts connections from anywhere"),
@@ -79,7 +84,8 @@ pub fn hosts(node: &NodeSetup) -> CheckResult {
         if allowlist.allows("any host") {
             let reason =
                 format!("{section} serves any Host: a web page in an operator's browser can reach it by DNS rebinding");
-            return CheckResult::fail(reason, format!("{key}: the names and addresses by which clients call it"));
+            return CheckResult::fail(reason, format!("set {key} to the host names and addresses that clients use to reach this \
+                 listener"));
         }
         CheckResult::pass(format!("{section} serves {}", node.settings.texts(&key).join(", ")))
     }))
@@ -108,7 +114,7 @@ pub fn mutual_tls(config: &Config) -> CheckResult {
                 "metrics is plain HTTP on {}: names of keys and clients are readable in transit",
                 metrics.listen
             ),
-            "metrics.listen on loopback behind a proxy with TLS, or on an internal network only",
+            "bind metrics.listen to loopback behind a TLS proxy, or to an internal network only",
         )
     });
 

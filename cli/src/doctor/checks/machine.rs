@@ -15,7 +15,8 @@ pub struct Volume {
 
 /// Encryption below the file system.
 pub fn volume(directory: &str, volume: Option<&Volume>) -> CheckResult {
-    let fix = "dm-crypt (LUKS) below the data directory, or a volume that its provider encrypts";
+    let fix =
+        "put the data directory on dm-crypt (LUKS), or on a volume that its provider encrypts";
     let Some(Volume {
         file_system,
         source,
@@ -32,7 +33,7 @@ pub fn volume(directory: &str, volume: Option<&Volume>) -> CheckResult {
     }
 
     let reason = format!(
-        "no dm-crypt below {directory} ({file_system} on {source}); encryption by a cloud \
+        "{directory} is not on dm-crypt ({file_system} on {source}); encryption by a cloud \
          provider cannot be detected from here"
     );
     CheckResult::warn(reason, fix)
@@ -59,7 +60,10 @@ pub fn swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> CheckResul
         "swap on {}: what is not locked in memory may be written there",
         unencrypted.join(", ")
     );
-    CheckResult::warn(reason, "swapoff, zram, or swap on dm-crypt")
+    CheckResult::warn(
+        reason,
+        "turn swap off (swapoff), use zram, or put swap on dm-crypt",
+    )
 }
 
 /// Whether the clock is synchronised.
@@ -79,7 +83,9 @@ pub fn clock(sync: &ClockSync) -> CheckResult {
     let fix = "run chrony or systemd-timesyncd";
     match sync {
         ClockSync::Yes(who) => CheckResult::pass(format!("synchronised, says {who}")),
-        ClockSync::No(who) => CheckResult::fail(format!("not synchronised, says {who}"), fix),
+        ClockSync::No(who) => {
+            CheckResult::fail(format!("not synchronised, according to {who}"), fix)
+        }
         ClockSync::Unknown => CheckResult::warn(
             "neither chrony nor systemd says whether the clock is synchronised",
             fix,

@@ -54,14 +54,15 @@ fn status_field<'a>(status: &'a str, name: &str) -> Option<Vec<&'a str>> {
 
 /// Core dumps: the limit, the flag of the process, and where the kernel sends dumps.
 pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> CheckResult {
-    let fix = "LimitCORE=0 (systemd), ulimit -c 0; a node also sets both itself at its start";
+    let fix = "set LimitCORE=0 (systemd) or ulimit -c 0; a node also disables core dumps itself at \
+         startup";
     match (process.core_max, process.undumpable) {
         (Some(0), Some(true)) => {
             CheckResult::pass("the limit is 0 and the process is not dumpable")
         }
-        (_, Some(true)) => {
-            CheckResult::pass("the process is not dumpable: no core, whatever the limit")
-        }
+        (_, Some(true)) => CheckResult::pass(
+            "the process is not dumpable: no core dump is written, whatever the limit",
+        ),
         // A pipe handler gets the core even with a limit of 0, unless the process is not dumpable.
         (Some(0), _) if core_pattern.is_some_and(|pattern| pattern.starts_with('|')) => {
             CheckResult::warn(

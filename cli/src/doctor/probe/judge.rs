@@ -4,7 +4,7 @@ use super::ProbeResult;
 use crate::doctor::report::CheckResult;
 
 const NOT_OURS: &str = "another program listens at this address, or is a proxy in front of it";
-const USE_TLS: &str = "TLS on every listener but metrics";
+const USE_TLS: &str = "enable TLS on every listener except metrics";
 
 /// Whether a caller without a certificate gets in.
 pub fn mutual_tls(listener: &str, probe: &ProbeResult) -> CheckResult {
@@ -17,7 +17,8 @@ pub fn mutual_tls(listener: &str, probe: &ProbeResult) -> CheckResult {
             "{listener}: a handshake without a certificate is refused"
         )),
         None if probe.tls13 => CheckResult::skip(format!(
-            "{listener} speaks TLS 1.3 only, whose handshake does not show this"
+            "{listener} speaks TLS 1.3 only, whose handshake does not reveal whether a client \
+             certificate is required"
         )),
         None => CheckResult::fail(format!("{listener} speaks no TLS"), USE_TLS),
     }
@@ -36,7 +37,7 @@ pub fn versions(listener: &str, probe: &ProbeResult) -> CheckResult {
         (false, true) => CheckResult::pass(format!("{listener}: TLS 1.3 only")),
         (true, false) => CheckResult::warn(
             format!("{listener} does not speak TLS 1.3"),
-            "enable it in the proxy in front",
+            "enable TLS 1.3 in the proxy in front of the listener",
         ),
         (false, false) => CheckResult::fail(format!("{listener} speaks no TLS"), USE_TLS),
     }

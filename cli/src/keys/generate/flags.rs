@@ -47,7 +47,7 @@ pub(in crate::keys) struct GenerateArgs {
     /// File with an existing mnemonic [default: a new one is made and shown once on the terminal]
     #[arg(long, value_name = "FILE")]
     pub(super) mnemonic_file: Option<PathBuf>,
-    /// File with the passphrase of the mnemonic, for those that have one
+    /// File with the passphrase of the mnemonic, if it has one
     #[arg(long, value_name = "FILE")]
     mnemonic_passphrase_file: Option<PathBuf>,
     /// How to read that file if it has a byte-order mark or several lines [default: the way the

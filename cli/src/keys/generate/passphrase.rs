@@ -115,8 +115,9 @@ impl Passphrase {
         };
 
         let explanation = format!(
-            "{} holds more than was typed (a byte-order mark, UTF-16 or blank lines), so it has two readings: key {start} \
-             is {} as typed, and {} as saved, which is how earlier versions read it",
+            "{} holds more than was typed (a byte-order mark, UTF-16 or blank lines), so it can \
+             be read in two ways: key {start} is {} as typed, and {} as saved, which is how \
+             earlier versions read it",
             self.path.display(),
             short_name(&typed, start)?,
             short_name(&saved, start)?,
@@ -172,8 +173,9 @@ impl Passphrase {
         }
 
         bail!(
-            "the keys that exist were made with a byte-order mark before the passphrase, which {} does not have: go on \
-             with --mnemonic-passphrase-as marked, or make other keys with typed",
+            "the keys that exist were made with a byte-order mark before the passphrase, which \
+             {} does not have: use --mnemonic-passphrase-as marked to continue those keys, or \
+             --mnemonic-passphrase-as typed to derive different keys",
             self.path.display()
         )
     }

@@ -367,8 +367,9 @@ fn compiled(is_enabled: bool, flag: &str, feature: &str) -> Result<(), String> {
 }
 
 fn service_url(text: &str) -> Result<String, String> {
-    values::service_url(text)
-        .ok_or_else(|| "https://HOST[:PORT], or http:// to this machine".to_owned())
+    values::service_url(text).ok_or_else(|| {
+        "expected https://HOST[:PORT]; http:// is allowed only for this machine".to_owned()
+    })
 }
 
 fn azure_auth_mode(text: &str) -> Result<AzureAuthMode, String> {

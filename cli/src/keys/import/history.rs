@@ -64,7 +64,7 @@ impl History {
     /// A warning if the file names validators without any record.
     pub(super) fn unrecorded_warning(&self) -> Option<String> {
         let count = self.unrecorded;
-        let what = "validators that it names: their keys count as keys without a history";
+        let what = "validators that it lists: their keys are treated as having no signing history";
         (count > 0)
             .then(|| format!("warning: the slashing protection holds no record of {count} {what}"))
     }

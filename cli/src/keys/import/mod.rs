@@ -267,7 +267,7 @@ async fn decrypt_all(
     {
         match opened {
             Ok(key) if conflicting.contains(&key.public_key) => {
-                let reason = format!("{TWO_SIGNERS}, then name the key with --accept");
+                let reason = format!("{TWO_SIGNERS}, then pass the key with --accept");
                 unsent.push(KeyOutcome::failed(key.origin, Some(key.public_key), reason));
             }
             Ok(key) => batch.push(key),
@@ -324,7 +324,7 @@ pub(super) async fn open_next(
         Outcome::Known => Err(KeyOutcome::duplicate(
             origin,
             public_key,
-            "the cluster has it".to_owned(),
+            "already in the cluster".to_owned(),
         )),
         Outcome::Duplicate { of } => Err(KeyOutcome::duplicate(
             origin,

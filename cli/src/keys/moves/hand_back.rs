@@ -94,7 +94,7 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     for batch in already_moved.chunks(BATCH) {
         let merged = merge(&sides, batch)
             .await
-            .context("Web3Signer may sign without the cluster's history, repeat the command");
+            .context("Web3Signer may sign without the cluster's history; repeat the command");
         for key in batch {
             report.add(match &merged {
                 Ok(()) => MoveOutcome::new(*key, UNCHANGED, None),

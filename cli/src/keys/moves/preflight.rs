@@ -130,7 +130,7 @@ pub(super) async fn check(
     let behind: Vec<PublicKey> = arrived.iter().copied().filter(is_behind).collect();
     if !behind.is_empty() {
         report.warn(format!(
-            "{} sign in {} without their newest records from {}. Continuing merges them",
+            "{} sign in {} without their newest records from {}. Continuing merges those records",
             validators(&behind),
             destination.name,
             origin.name
@@ -170,7 +170,7 @@ fn warn_of_other_signers(
     let (included, others): (Vec<_>, Vec<_>) = doubled.partition(|key| moving.contains(key));
     for (keys, advice) in [
         (included, "Continuing resolves this"),
-        (others, "Move these too"),
+        (others, "Move these validators too"),
     ] {
         if !keys.is_empty() {
             report.warn(format!(

@@ -103,7 +103,8 @@ pub(super) async fn fetch_cluster_history(
     let cluster_root = signed.genesis_validators_root();
     if let Some(database_root) = chain.filter(|database_root| database_root != cluster_root) {
         bail!(
-            "the cluster signs for the chain {}, Web3Signer's database is of the chain {}: check --web3signer-db",
+            "the cluster signs for the chain {}, but Web3Signer's database belongs to the chain \
+             {}: check --web3signer-db",
             Network::describe_root(cluster_root),
             Network::describe_root(&database_root)
         );

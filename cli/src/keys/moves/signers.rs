@@ -71,13 +71,13 @@ impl Signers {
             Some(false) if is_held => MoveDecision::Unchanged,
             Some(false) => MoveDecision::Left(
                 "it is switched off in Web3Signer's database, but not by a move in the last \
-                 hour: it may sign elsewhere. If it does not, import it with `consigner history \
-                 import --web3signer-db`, then `consigner keys import`"
+                 hour: it may be signing elsewhere. If you are sure that it is not, import it \
+                 with `consigner history import --web3signer-db`, then `consigner keys import`"
                     .to_owned(),
             ),
             None if is_held => MoveDecision::Unchanged,
             None => MoveDecision::Left(
-                "Web3Signer's database does not know it; if no other signer has this key, use \
+                "this key is not in Web3Signer's database; if no other signer has this key, use \
                  `consigner keys import`"
                     .to_owned(),
             ),
@@ -99,7 +99,7 @@ impl Signers {
         if arrives_for > 0 {
             return MoveDecision::Left(format!(
                 "an interrupted `take-over` may still deliver this key to the cluster: repeat \
-                 this in {arrives_for} s"
+                 the command in {arrives_for} s"
             ));
         }
 
@@ -112,7 +112,7 @@ impl Signers {
         MoveDecision::Left(
             "the cluster does not hold it, and no move of this key was interrupted in the last \
              hour: it may sign elsewhere. If it does not, Web3Signer needs the history that \
-             `consigner keys delete` wrote, and the keystore by its key manager API"
+             `consigner keys delete` wrote, and the keystore, imported through its key manager API"
                 .to_owned(),
         )
     }
@@ -167,9 +167,10 @@ impl Signers {
         };
         let other = self.moves.get(key).filter(is_elsewhere)?;
         Some(format!(
-            "a move of this key between Web3Signer and another cluster was interrupted: repeat the \
-             command there (instance {}). If that cluster is gone for good, bring the key here \
-             with `consigner history import --web3signer-db`, then `consigner keys import`",
+            "a move of this key between Web3Signer and another cluster was interrupted: repeat \
+             the command against that cluster (instance {}). If that cluster is gone for good, \
+             bring the key here with `consigner history import --web3signer-db`, then `consigner \
+             keys import`",
             other.cluster
         ))
     }

@@ -140,7 +140,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
                 .merge(&sides.web3signer_history_of(batch, root).to_json())
                 .await;
             if let Err(error) =
-                merged.context("the cluster signs without Web3Signer's history, repeat the command")
+                merged.context("the cluster signs without Web3Signer's history; repeat the command")
             {
                 unchanged.retain(|line| line.pubkey.is_none_or(|key| !batch.contains(&key)));
                 batch.iter().for_each(|key| {

@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 const CALL_MAX: Duration = Duration::from_secs(400);
 
 /// The message for a key that left Web3Signer and that the cluster refused.
-pub(super) const REFUSED: &str =
-    "it is without a signer: repeat the command, or give it back with `consigner keys hand-back`";
+pub(super) const REFUSED: &str = "this validator has no signer: repeat the command, or give it back with `consigner keys \
+     hand-back`";
 
 /// The message for a key whose import got no answer.
 const UNKNOWN: &str = "this key is switched off in Web3Signer, and the cluster may have it: do not enable it \
@@ -45,7 +45,7 @@ impl Transfer<'_> {
     pub(super) async fn batch(&self, batch: &[OpenedKey]) -> Vec<MoveOutcome> {
         let keys: Vec<PublicKey> = batch.iter().map(|ready| ready.public_key).collect();
         if let Err(reason) = self.cluster_is_ready().await {
-            let reason = format!("not moved, because the cluster would not take it: {reason}");
+            let reason = format!("not moved, because the cluster rejected the key: {reason}");
             return keys
                 .iter()
                 .map(|key| MoveOutcome::new(*key, LEFT, Some(reason.clone())))
@@ -107,7 +107,7 @@ impl Transfer<'_> {
         {
             Ok(result) => result.map(drop).map_err(|error| one_line(&error)),
             Err(_) => Err(format!(
-                "an endpoint gave no answer within {} s; leave it out",
+                "an endpoint gave no answer within {} s; omit that endpoint",
                 RETRY_TIMEOUT.as_secs()
             )),
         }
@@ -200,7 +200,10 @@ impl Transfer<'_> {
             .zip(&answers)
             .filter(|(_, answer)| is_held(&answer.status));
         let held: Vec<PublicKey> = held.map(|(ready, _)| ready.public_key).collect();
-        output::complain(&format!("{} validators: the cluster has them", held.len()));
+        output::complain(&format!(
+            "{} validators: imported into the cluster",
+            held.len()
+        ));
 
         let finished = moves::finish(self.database, &held, import_arrives)
             .await

@@ -122,7 +122,7 @@ async fn rights_and_tables(site: &mut Site<'_>, postgres: &Postgres) {
     postgres.end_sessions();
     site.sign(1).await;
     site.paused("foreign", "another cluster").await;
-    site.paused("foreign", "keys that both may sign with: 1 (0x")
+    site.paused("foreign", "keys that both clusters may sign with: 1 (0x")
         .await;
     let own = site.lineage().await;
     postgres.sql(

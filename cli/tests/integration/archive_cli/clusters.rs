@@ -202,7 +202,7 @@ fn adopted(postgres: &Postgres, cluster: &ClusterId) {
     let (exit, stdout, stderr) = archive(&arguments);
     assert_eq!((exit, clusters().as_str()), (0, "2"), "{stdout} {stderr}");
     assert!(
-        stderr.contains("both may sign with: 2 (") && stderr.contains(&IDLE.to_string()),
+        stderr.contains("both clusters may sign with: 2 (") && stderr.contains(&IDLE.to_string()),
         "{stderr}"
     );
     assert!(stderr.contains("must be stopped"), "{stderr}");

@@ -147,6 +147,6 @@ fn a_cluster_without_a_policy_keeps_its_clients_and_an_administrator() {
     site.write("cluster/shared.yaml", "api: {clients: [\"@policy\"]}\n");
     assert_says(
         &site.ends(2, UPDATE),
-        &["the cluster has none, so all signing would stop"],
+        &["the cluster has no policy, so all signing would stop"],
     );
 }

@@ -48,7 +48,7 @@ async fn a_cluster_is_formed_once_and_a_lost_node_is_replaced() {
             1,
             &format!("cluster init {PROFILE} --member {}", first_member(&site)),
         ),
-        &["none is formed"],
+        &["so no new cluster was formed: start every node"],
     );
 
     let form = format!("cluster init {PROFILE} --wait 2m");
@@ -127,7 +127,7 @@ fn no_second_cluster_beside_an_empty_node(site: &Site, form: &str) {
     let alone = first_member(site);
     assert_says(
         &site.ends(1, &format!("cluster init {PROFILE} --member {alone}")),
-        &["no other is formed"],
+        &["initialised cluster, so no new cluster was formed"],
     );
 }
 
@@ -314,7 +314,7 @@ fn a_backup_names_its_master_key_and_is_tried_with_it() {
     let refused = site.ends(1, &format!("{verify} --key-file other.key"));
     assert_says(
         &refused,
-        &["do not open with this master key", &fingerprint],
+        &["cannot be decrypted with this master key", &fingerprint],
     );
     assert!(!refused.contains("is good"), "{refused}");
 }

@@ -63,7 +63,10 @@ fn a_wrong_setting_is_named_and_changes_nothing() {
     for (settings, reason) in [
         ("log: {level: debug}\nlgo: 1", "shared.yaml:2: lgo"),
         ("raft: {heartbeat: 10s}", "raft.heartbeat"),
-        ("node: {id: 1}", "node.id: `consigner init` chooses it"),
+        (
+            "node: {id: 1}",
+            "node.id: `consigner init` manages this setting",
+        ),
         ("api: {clients: [teku]}", "lacks the client validator"),
         (
             "api: {host-allowlist: [a, c, localhost]}",
@@ -144,7 +147,7 @@ fn a_master_key_is_not_overwritten_and_a_replaced_one_may_be_destroyed() {
 
     assert_says(
         &site.ends(2, "init restore --dir cluster --to cluster/inner"),
-        &["name a directory beside it"],
+        &["choose a directory outside it"],
     );
 
     site.ends(0, "init restore --dir cluster --to cluster/../restored");

@@ -357,7 +357,10 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
     assert!(code == 1 && printed.contains("--unattested"), "{printed}");
 
     let (code, _, printed) = unlock(&site, "sealing.key", &["--unattested"]);
-    assert!(code == 0 && printed.contains("is its own"), "{printed}");
+    assert!(
+        code == 0 && printed.contains("is the keyholder's own"),
+        "{printed}"
+    );
 
     site.initialise().await;
     let (code, _, printed) = site.run(
@@ -441,7 +444,7 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
 
     let (code, _, printed) = unlock(&site, "sealing.key", &["--unattested"]);
     assert!(
-        code == 0 && printed.contains("is its own; all 3 keys are open"),
+        code == 0 && printed.contains("is the keyholder's own; all 3 keys are decrypted"),
         "{printed}"
     );
     assert_signs(&site, 1, &interop_secret(4)).await;

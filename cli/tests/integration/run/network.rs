@@ -148,7 +148,7 @@ async fn a_node_of_another_network_neither_founds_a_cluster_nor_starts_in_it() {
 
     let odd = site.start(3, "network: hoodi\ngenesis-time: 1606824023");
     assert!(
-        odd.log().contains("does not fit network hoodi"),
+        odd.log().contains("does not match network hoodi"),
         "{}",
         odd.log()
     );

@@ -152,7 +152,10 @@ fn what_was_printed_gets_its_files_and_nothing_is_overwritten() {
             data.to_str().unwrap(),
         ];
         let (code, _, stderr) = output(&run);
-        assert!(code == 0 && stderr.contains("lies in memory"), "{stderr}");
+        assert!(
+            code == 0 && stderr.contains("is on an in-memory file system"),
+            "{stderr}"
+        );
     }
 }
 
@@ -171,7 +174,7 @@ fn what_starts_no_node_names_our_counterpart() {
         ),
         (
             "--key-store-path=k eth1 --chain-id 1",
-            "only validators' keys",
+            "only validator signing",
         ),
         (
             "config from-web3signer -- eth2 --netwrok=hoodi",

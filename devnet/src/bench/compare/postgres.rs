@@ -154,7 +154,8 @@ async fn check_refusals(protection: &mut Protection, validator: i32) -> Result<(
             .await?;
         if verdict != expected {
             bail!(
-                "Postgres judged the vote from epoch {source} to {target} as {verdict:?}, not {expected:?}"
+                "Postgres returned {verdict:?} for the vote from epoch {source} to {target}, \
+                 expected {expected:?}"
             );
         }
     }

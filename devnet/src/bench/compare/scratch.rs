@@ -241,7 +241,7 @@ pub fn free_ports(count: u16) -> Result<u16> {
         }
     }
     bail!(
-        "127.0.0.1 has no {count} free ports in a row between {} and {}",
+        "cannot find {count} consecutive free ports on 127.0.0.1 between {} and {}",
         PORTS.start,
         PORTS.end
     );

@@ -160,7 +160,7 @@ impl Installation {
         standby
             .until(async |_| has_synchronous_standby(&primary.db).await.unwrap_or(false))
             .await?;
-        standby.pid().context("the standby ended")
+        standby.pid().context("the Postgres standby exited")
     }
 
     fn serve<'s>(
@@ -241,5 +241,8 @@ fn unprivileged() -> Result<(u32, u32)> {
         .into_iter()
         .find_map(|name| User::parse(name).ok());
     let ids = user.and_then(|user| Some((user.reader.uid, *user.reader.groups.first()?)));
-    ids.context("Postgres does not run as root, and there is no user postgres or nobody: run this as another user")
+    ids.context(
+        "Postgres cannot run as root, and neither the user `postgres` nor `nobody` exists: run \
+         this command as another user",
+    )
 }

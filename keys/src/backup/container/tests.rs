@@ -121,7 +121,7 @@ fn every_cut_is_noticed() {
     let longer = [full.as_slice(), &[0; 20]].concat();
     assert_eq!(
         decrypt(&good(), &longer).unwrap_err(),
-        Error::new("bytes follow the end of the backup, after part 2")
+        Error::new("unexpected bytes follow the end of the backup, after part 2")
     );
 }
 

@@ -110,7 +110,7 @@ async fn what_does_not_open_is_named_and_nothing_is_taken_over() {
         keys.clone(),
     )
     .await;
-    assert_fails(refused, "of the old cluster does not open");
+    assert_fails(refused, "of the old cluster cannot be unwrapped");
 
     let refused = reseal_for(side(&right, OLD), side(&right, NEW), &[], keys.clone()).await;
     assert_fails(refused, "which is missing");

@@ -76,7 +76,7 @@ impl Connector {
             signed
                 .body()
                 .bytes()
-                .ok_or("the request is a stream")?
+                .ok_or("streaming request bodies are not supported")?
                 .to_vec()
                 .into(),
         );

@@ -159,8 +159,8 @@ impl Session {
         }
 
         bail!(
-            "endpointOverride: {host} is not below {} and would get this machine's token; name it under keys.source \
-             instead",
+            "endpointOverride: {host} is not a subdomain of {} and would get this machine's \
+             token; configure the endpoint under keys.source instead",
             domains.join(" or ")
         )
     }
@@ -206,7 +206,7 @@ impl Session {
                 (Failure::NotFound, caller_hints.not_found),
                 (
                     Failure::Disabled,
-                    "enable its latest version, or leave the secret out",
+                    "enable its latest version, or exclude the secret",
                 ),
             ];
             let hint = hints

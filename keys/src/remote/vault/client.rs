@@ -188,7 +188,7 @@ pub(super) fn check(config: &VaultConfig, pins: Option<&Pins>) -> Result<(), Err
     }
 
     if url.scheme() == "http" && !http::is_loopback(&url) {
-        tracing::warn!(address = %url, "tokens and secrets travel to this Vault server in clear: use https");
+        tracing::warn!(address = %url, "tokens and secrets are sent to this Vault server unencrypted: use https");
     }
 
     http_client(config, pins, None).map(drop)

@@ -82,7 +82,9 @@ pub(super) fn hint(
             "the key is soft-deleted; restore it: bao write -f MOUNT/keys/NAME/soft-delete-restore"
                 .to_owned()
         }
-        Failure::Disabled => "min_decryption_version of the key excludes this record".to_owned(),
+        Failure::Disabled => "the data was encrypted with a key version older than the key's \
+             min_decryption_version"
+            .to_owned(),
         Failure::Lagging => {
             "a standby lags behind, or Vault was restored from before the key's rotation".to_owned()
         }

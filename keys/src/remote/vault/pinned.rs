@@ -48,7 +48,7 @@ impl Pins {
         }
 
         if pins.is_empty() {
-            Err(format!("it does not name this server: add {server}"))
+            Err(format!("it does not list this server: add {server}"))
         } else {
             Ok(Self(pins))
         }
@@ -88,7 +88,7 @@ mod tests {
 
         assert_eq!(
             Pins::parse(&text, "vault:8201"),
-            Err("it does not name this server: add vault:8201".to_owned())
+            Err("it does not list this server: add vault:8201".to_owned())
         );
         assert!(
             Pins::parse("# known\r\nvault:8200", "vault:8200")

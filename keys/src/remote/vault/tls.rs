@@ -43,7 +43,8 @@ impl Trust {
         }
         if roots.is_empty() {
             bail!(
-                "Vault client: this system has no CA certificates; name the server's CA (ca, --vault-ca)"
+                "Vault client: this system has no CA certificates; specify the server's CA (ca, \
+                 --vault-ca)"
             );
         }
         Ok(Self::Authorities(certificates, roots))

@@ -34,7 +34,7 @@ async fn every_key_of_a_wallet_is_a_result_of_its_own() {
         [
             "wallet: secret",
             &format!(
-                "wallet: the source names {} but holds the key of {}",
+                "wallet: the source declares the public key {} but holds the key of {}",
                 public_key(1),
                 public_key(0)
             ),

@@ -78,7 +78,7 @@ fn a_dripped_head_is_cut() {
         case.activity.read(1);
         assert_eq!(
             case.after(1),
-            TimeoutAction::Cut("request head took too long")
+            TimeoutAction::Cut("timed out reading the request headers")
         );
     }
 }
@@ -111,7 +111,7 @@ fn a_request_in_flight_may_take_long_but_not_without_a_byte_for_ever() {
     assert_eq!(case.after(119), TimeoutAction::Keep);
     assert_eq!(
         case.after(1),
-        TimeoutAction::Cut("no byte moved while a request was in flight")
+        TimeoutAction::Cut("timed out: no data was sent or received while a request was in flight")
     );
 }
 

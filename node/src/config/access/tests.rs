@@ -140,7 +140,7 @@ const MISTAKES: &[(&str, &str, &str)] = &[
     (
         "oauth: {issuer: i, audience: a, jwks-file: f, jwks-url: \"https://idp\"}",
         "oauth.jwks-url",
-        "from one place",
+        "one source for the issuer's keys",
     ),
     (
         "oauth: {jwks-file: f}",

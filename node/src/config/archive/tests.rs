@@ -85,7 +85,7 @@ fn a_database_is_verified_and_its_password_bound_unless_said_otherwise() {
             .database
             .channel_binding,
         ChannelBinding::Prefer,
-        "nothing to bind"
+        "channel binding is impossible"
     );
 
     let clear = postgres(&format!("{url}, insecure-no-tls: true, password-file: pw")).database;
@@ -193,7 +193,7 @@ const MISTAKES: &[(&str, &str, &str)] = &[
     (
         "postgres: {%, ca: c, channel-binding: require}",
         "archive.postgres.channel-binding",
-        "nothing to bind",
+        "channel binding is impossible",
     ),
     (
         "postgres: {%, ca: c, batch-rows: 50001}",

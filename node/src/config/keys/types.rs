@@ -242,7 +242,9 @@ pub(super) fn hosts() -> Type<HostAllowlist> {
 
 pub(super) fn addresses() -> Type<IpAllowlist> {
     Type::new(Form::Addresses, |entries, _| match entries {
-        [] => Err("an empty list lets nobody in; use \"*\" to allow every address".to_owned()),
+        [] => {
+            Err("an empty list rejects every client; use \"*\" to allow every address".to_owned())
+        }
         entries => IpAllowlist::parse(entries).map_err(|error| error.to_string()),
     })
 }

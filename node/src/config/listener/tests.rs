@@ -191,7 +191,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
         "{cert: a, key: k, client-ca: c, cipher-suites: [TLS_AES_256_GCM_SHA384]}",
         "",
         "api.tls.cipher-suites",
-        "TLS 1.2 is allowed by min-version, but no suite of it is listed",
+        "TLS 1.2 is allowed by min-version, but no TLS 1.2 cipher suite is listed",
     ),
     (
         "{cert: a, key: k, client-ca: c, min-version: \"1.3\", cipher-suites: \
@@ -232,7 +232,7 @@ const MISTAKES_BESIDE: &[(&str, &str, &str)] = &[
     (
         "admin: {listen: 127.0.0.1:9004, ip-allowlist: []}",
         "admin.ip-allowlist",
-        "lets nobody in",
+        "rejects every client",
     ),
     (
         "admin: {ip-allowlist: [10.0.0.1/8]}",

@@ -150,7 +150,7 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
         ),
         (
             "key: |\n  -----BEGIN PRIVATE KEY-----\n  c2VjcmV0\n",
-            "key: holds PEM text; put that into a file and give its path",
+            "key: holds PEM text instead of a path; save the text in a file and give its path",
         ),
         (
             "CONSIGNER_CA=a",

@@ -243,7 +243,8 @@ fn unknown_flag(name: &str) -> String {
         .collect();
 
     if matches!(name, "to" | "from") {
-        return "belongs to `config from-web3signer`, before Web3Signer's command line".to_owned();
+        return "is an option of `config from-web3signer`: put it before Web3Signer's command line"
+            .to_owned();
     }
 
     match nearest(
@@ -288,7 +289,8 @@ pub(super) fn variables(environment: &[(String, String)]) -> (Vec<OptionValue>, 
                     .unwrap_or_default();
                 let name = name.escape_debug();
                 remarks.push(format!(
-                    "environment variable {name} names no option of Web3Signer's eth2{hint}"
+                    "environment variable {name} matches no option of Web3Signer's eth2 \
+                     command{hint}"
                 ));
             }
         }
@@ -330,7 +332,9 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
 
     let Value::Map(entries) = &tree.value else {
         let what =
-            "Web3Signer's file is YAML with lines such as `eth2.network: mainnet`".to_owned();
+            "Web3Signer's configuration file must be YAML with lines such as `eth2.network: \
+             mainnet`"
+                .to_owned();
         problems.push(Problem::new(origin_at(tree.line), "", what));
         return Vec::new();
     };

@@ -69,7 +69,7 @@ impl Launch {
             _ if is_yaml && text.contains("{{") && text.contains(".Values") => {
                 return Err(problem(
                     0,
-                    "is a template: pass what `helm template` makes of the chart",
+                    "is a template: render the chart with `helm template` and pass the output",
                 ));
             }
             Ok(documents)
@@ -145,7 +145,9 @@ impl Launch {
             } else {
                 Err(problem(
                     0,
-                    "the manifest has several files of this name: name a copy of it in --config-file".into(),
+                    "the manifest has several files of this name: pass a copy of the file with \
+                     --config-file"
+                        .into(),
                 ))
             };
             return (path, tree);
@@ -161,7 +163,7 @@ impl Launch {
         {
             problem
                 .what
-                .push_str("; name a copy of it in --config-file, before any --");
+                .push_str("; pass a copy of the file with --config-file, before any --");
         }
 
         (file, tree)
@@ -225,7 +227,7 @@ impl Launch {
                     .is_none_or(|last| last.contains('=') || last == MODE);
             if is_unset || word == "$@" || word == "$*" {
                 self.remarks.push(format!(
-                    "{} has no value here: options in it are not read",
+                    "{} has no value here, so any options that it would expand to are not read",
                     word.escape_debug()
                 ));
             } else if !word.is_empty()

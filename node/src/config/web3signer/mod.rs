@@ -67,7 +67,7 @@ pub fn gather(
     if !line.is_eth2 && web3signer_file.is_none() {
         for variable in &variables {
             settings.remarks.push(format!(
-                "{} is not read: only a command line with `eth2` reads it",
+                "{} is not read: it applies only if the command line contains `eth2`",
                 variable.origin
             ));
         }
@@ -204,7 +204,8 @@ fn merged(
     add(&mut given, variables);
     match file {
         Some((file, Ok(tree))) if given::has_our_keys(&tree) => {
-            let what = "has keys of Consigner's own file, which goes after --config; Web3Signer's is expected here";
+            let what = "contains Consigner settings, but Web3Signer's configuration file is expected \
+                 here; pass Consigner's own file with --config";
             problems.push(Problem::new(
                 Origin::File { file, line: 0 },
                 "",

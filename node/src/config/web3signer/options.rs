@@ -79,24 +79,26 @@ const fn same(names: &'static str, shape: Shape, key: &'static keys::Key) -> Opt
     opt(names, shape, Key(key, Part::Whole))
 }
 
-const ANY_CLIENT: &str = "not supported, because anyone who reaches the port could sign. Name the clients' CA in \
+const ANY_CLIENT: &str = "not supported, because anyone who reaches the port could sign. Set the clients' CA in \
      api.tls.client-ca (--api-tls-client-ca), or their certificates in api.tls.known-clients";
 /// Web3Signer means all CAs that its Java runtime trusts.
-const CA_CLIENTS: &str = "not supported, because any public CA could issue a client certificate. Name the clients' CA \
+const CA_CLIENTS: &str = "not supported, because any public CA could issue a client certificate. Set the clients' CA \
      in api.tls.client-ca (--api-tls-client-ca)";
 const LOADER: &str =
-    "not needed: keys.decrypt.threads and keys.decrypt.memory-max say how keys are loaded";
+    "not needed: keys.decrypt.threads and keys.decrypt.memory-max control how keys are loaded";
 const PUSH: &str = "metrics are not pushed: let Prometheus read them at metrics.listen";
 const NO_DATABASE: &str =
     "not needed: the cluster keeps the slashing protection itself, without a database";
-const PRUNING: &str = "not needed: the cluster keeps only the newest block and vote of each validator; archive.* has the rest";
-const FORK: &str = "a fork cannot be moved by a flag: write its epoch into a network file and name that in network";
+const PRUNING: &str = "not needed: the cluster keeps only the newest block and vote of each validator; the full \
+     history goes to the archive (archive.*)";
+const FORK: &str = "a fork epoch cannot be overridden by a flag: write the epoch into a network file and set \
+     `network` to that file";
 const COMMIT_BOOST: &str =
     "it has no effect: grant COMMIT_BOOST in the policy to serve the Commit-Boost API";
 const PROXY_KEYS: &str =
     "Commit-Boost's proxy keys are not supported: modules must sign with the consensus key";
 const TAGS: &str =
-    "name the tags as pairs: --aws-secrets-tag NAME=VALUE (keys.source.aws-secrets.tags)";
+    "give the tags as pairs: --aws-secrets-tag NAME=VALUE (keys.source.aws-secrets.tags)";
 const ENCLAVE: &str =
     "there is no enclave signer here: keys are sealed by keys.sealer, which can be AWS KMS";
 
@@ -198,14 +200,15 @@ pub(super) static ETH2: LazyLock<Vec<Opt>> = LazyLock::new(|| {
         opt(
             "Xtrusted-setup",
             One,
-            Ignored("not needed: signing takes no trusted setup"),
+            Ignored("not needed: signing does not use a trusted setup"),
         ),
         opt(
             "slashing-protection-enabled",
             Switch,
             Off(
-                "slashing protection is always on here and needs no database: leave the option out, and bring the \
-             validator client's history along with `consigner history import --from FILE`",
+                "slashing protection is always on here and needs no database: leave the option \
+                 out, and import the validator client's history with `consigner history import \
+                 --from FILE`",
             ),
         ),
         opt("slashing-protection-db-url", One, Database),
@@ -325,7 +328,7 @@ pub(super) static ETH2: LazyLock<Vec<Opt>> = LazyLock::new(|| {
         opt(
             "aws-connection-cache-size",
             One,
-            Ignored("not needed: connections to AWS are kept"),
+            Ignored("not needed: connections to AWS are reused"),
         ),
         same(
             "azure-vault-enabled",
@@ -396,7 +399,8 @@ pub(super) static ETH2: LazyLock<Vec<Opt>> = LazyLock::new(|| {
 pub(super) const COMMANDS: [(&str, &str); 4] = [
     (
         "eth1",
-        "only validators' keys sign here (`eth2`): keep Web3Signer for transactions of the execution layer",
+        "only validator signing (`eth2`) is supported: keep Web3Signer for execution-layer \
+         transactions",
     ),
     (
         "export",

@@ -96,7 +96,10 @@ impl<'s> Translation<'s> {
         if text.contains("://") && (text.contains(['@', '?']) || key.form == Form::Network) {
             return self.complain(
                 given,
-                &format!("this URL is not accepted; {path} is {}", key.form.allowed()),
+                &format!(
+                    "this URL is not accepted; {path} must be {}",
+                    key.form.allowed()
+                ),
             );
         }
 
@@ -128,7 +131,8 @@ impl<'s> Translation<'s> {
         {
             self.note(
                 given,
-                "a relative path starts at the directory in which this command runs: check it in the file",
+                "a relative path is resolved against this command's working directory: check the \
+                 path in the generated file",
             );
         }
 
@@ -178,8 +182,8 @@ impl<'s> Translation<'s> {
     }
 
     fn data_path(&mut self, given: &OptionValue) {
-        const WHY: &str = "Web3Signer keeps temporary files there, but a node's data directory holds the slashing \
-                           protection and must last";
+        const WHY: &str = "Web3Signer keeps temporary files there, but a node's data directory holds the \
+             slashing protection history and must be persistent";
 
         let key: &Key = &TABLE.node.data_dir;
         let text = given.text.trim().to_owned();
@@ -190,7 +194,8 @@ impl<'s> Translation<'s> {
         let has_state = dir.join("initialized").try_exists().unwrap_or(true);
         if self.purpose == Purpose::Conversion || !has_state {
             let what = format!(
-                "{WHY}. Leave this out, and name a directory on a lasting disk in {key} (--node-data-dir)"
+                "{WHY}. Remove this option, and set a directory on persistent storage in {key} \
+                 (--node-data-dir)"
             );
             return self.refuse(given, &what);
         }
@@ -201,7 +206,7 @@ impl<'s> Translation<'s> {
             self.warn(
                 given,
                 &format!(
-                    "{WHY}: make sure that nothing deletes files from {dir}, and name that \
+                    "{WHY}: make sure that nothing deletes files from {dir}, and set that \
                      directory in {key} (--node-data-dir)"
                 ),
             );
@@ -219,8 +224,9 @@ impl<'s> Translation<'s> {
         self.settings.has_slashing_database = true;
         let url = import_url(self.given).unwrap_or_default();
         let what = format!(
-            "THE HISTORY IN THIS DATABASE IS NOT READ, and nothing here stops a Web3Signer that uses it, so its keys \
-             do not sign here yet. Move them with `consigner keys take-over --web3signer-db {url}`, then leave this \
+            "THE HISTORY IN THIS DATABASE IS NOT READ, and Consigner cannot stop a Web3Signer \
+             that still uses the database, so Consigner does not sign with those keys yet. Move \
+             the keys with `consigner keys take-over --web3signer-db {url}`, then leave this \
              option out (docs/getting-started/migration.md)"
         );
 
@@ -321,7 +327,10 @@ impl<'s> Translation<'s> {
                 let ours = self.settings.text(key.path).unwrap_or_default();
                 self.note(
                     enabled,
-                    &format!("metrics are at {ours}, because {other} has port {METRICS_PORT}"),
+                    &format!(
+                        "metrics are served at {ours}, because {other} already uses port \
+                         {METRICS_PORT}"
+                    ),
                 );
             }
             None => self.set(enabled, key, Part::Port, METRICS_PORT.to_owned()),

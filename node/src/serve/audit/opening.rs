@@ -142,7 +142,8 @@ impl LazyLog {
                 operation: "audit_open",
                 outcome: "done",
                 reason: format!(
-                    "the record was opened late, {left_out} lines were left out before: {reason}"
+                    "the audit log was opened late, and {left_out} lines were left out before it \
+                     opened: {reason}"
                 ),
                 ..AuditEntry::default()
             });

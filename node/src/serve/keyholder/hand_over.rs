@@ -108,7 +108,7 @@ pub(super) async fn request_missing_keys(
                     tracing::warn!(
                         node,
                         why = reason,
-                        "could not get keys for this enclave from a member"
+                        "could not fetch the keys for this node's enclave from another member"
                     );
                     last_errors.insert(node, reason);
                 }

@@ -38,9 +38,12 @@ pub(super) async fn transfer_leadership_without_keys(cluster: &Cluster, key_load
         let mut candidates =
             members.filter(|member| member.id != cluster.node_id() && member.may_lead());
         if let Some(node) = candidates.next().map(|member| member.id) {
-            tracing::warn!(node, "this leader has no keys: moving leadership");
+            tracing::warn!(
+                node,
+                "this node is the leader but has no keys; transferring leadership"
+            );
             if let Err(error) = cluster.hand_over(Some(node), TRANSFER_DEADLINE).await {
-                tracing::warn!(node, %error, "leadership could not be moved");
+                tracing::warn!(node, %error, "leadership could not be transferred");
             }
         }
     }

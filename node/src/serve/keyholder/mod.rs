@@ -89,7 +89,8 @@ impl Link {
         let file = data_dir.join(NODE_KEY_FILE);
         let node_key = node_key(&file).with_context(|| {
             format!(
-                "{}, the node's key for its keyholder (remove it and restart the keyholder)",
+                "cannot use {}, the node's key for its keyholder (remove the file and restart \
+                 the keyholder)",
                 file.display()
             )
         })?;
@@ -156,7 +157,7 @@ impl Link {
                 Some(label) => counter!(REFUSALS, "reason" => label).increment(1),
                 None if is_new => tracing::error!(
                     why,
-                    "no keyholder: this node signs nothing until it is back"
+                    "no keyholder: this node cannot sign until the keyholder is available again"
                 ),
                 None => {}
             }

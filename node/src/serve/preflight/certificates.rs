@@ -121,8 +121,10 @@ fn peers(
         .filter(|_| certificate.may_call)
     {
         let warning = format!(
-            "nodes that trust {} refuse the certificate of {} ({reason}): it must come from a CA in that file, be followed \
-             by its intermediate CAs, and with peer.tls.crl be covered and not revoked by their lists",
+            "nodes that trust {} refuse the certificate of {} ({reason}): the certificate must \
+             be issued by a CA in that file and be followed by its intermediate CAs; if \
+             peer.tls.crl is set, each of those CAs needs a revocation list that does not revoke \
+             it",
             peer.outgoing.files.ca.display(),
             certificate.name
         );
@@ -133,7 +135,8 @@ fn peers(
         let name = &config.node.name;
         let common_name = &certificate.name;
         let warning = format!(
-            "is {name}, but the common name of peer.tls.cert is {common_name}: other nodes refuse this one until they are equal"
+            "is {name}, but the common name of peer.tls.cert is {common_name}: other nodes \
+             refuse this node until the two names match"
         );
         diagnostics.warn("node.name", warning);
     }
@@ -195,8 +198,9 @@ fn check_chains(
 
         if certificate.hosts.is_empty() {
             warn(format!(
-                "the certificate of {name} has no subjectAltName, and most clients do not look at the common name: issue \
-                 it with the names and addresses that they call"
+                "the certificate of {name} has no subjectAltName, and most clients do not look \
+                 at the common name: issue it with the host names and addresses that clients \
+                 connect to"
             ));
         }
 
@@ -265,8 +269,9 @@ fn check_host(
             certificate.hosts.join(", ")
         };
         let warning = format!(
-            "{host} is not among the alternative names of the certificate ({hosts}), so {consequence}: advertise one of them, \
-             or issue it with {host} in subjectAltName"
+            "{host} is not among the alternative names of the certificate ({hosts}), so \
+             {consequence}: advertise one of those names, or issue the certificate with {host} in \
+             subjectAltName"
         );
         diagnostics.warn(key, warning);
     }

@@ -31,8 +31,8 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
 
     if is_in_memory(data_dir) {
         let warning = format!(
-            "{} lies in memory (tmpfs or ramfs): after a reboot the node would forget what it \
-             voted for and signed. Name a directory on a disk",
+            "{} is on an in-memory file system (tmpfs or ramfs): after a reboot the node would \
+             lose its Raft votes and signing history. Use a directory on a persistent disk",
             data_dir.display()
         );
         diagnostics.warn("node.data-dir", warning);
@@ -66,7 +66,7 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
 
     let problem = if file.is_dir() {
         Some(format!(
-            "{} is a directory: name a file in it",
+            "{} is a directory: give the path of a file",
             file.display()
         ))
     } else if dir.try_exists().unwrap_or(true) {
@@ -112,7 +112,7 @@ fn refuse(key: &str, dir: &Path, problem: String, diagnostics: &mut Diagnostics<
     {
         diagnostics.warn(
             key,
-            format!("{problem}, unless systemd makes it (RuntimeDirectory=, StateDirectory=)"),
+            format!("{problem}, unless systemd creates it (RuntimeDirectory=, StateDirectory=)"),
         );
     } else {
         diagnostics.refuse_transient(key, problem);
@@ -147,7 +147,7 @@ fn unusable(dir: &Path, user: &User) -> Option<String> {
     Some(if existing == dir {
         problem
     } else {
-        format!("{} cannot be made: {problem}", dir.display())
+        format!("{} cannot be created: {problem}", dir.display())
     })
 }
 

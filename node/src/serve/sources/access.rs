@@ -70,7 +70,7 @@ pub(super) fn record_startup_files(audit: &Auditor, config: &Config) {
                 "keymanager.token-file" | "keys.import.raw-keys-file"
             )
         {
-            let reason = format!("{} opened at the start ({key})", path.display());
+            let reason = format!("{} opened at startup ({key})", path.display());
             audit.record(&Event::new(
                 &actor,
                 Operation::KeyFile,

@@ -132,7 +132,8 @@ impl Sources {
             (Outcome::Secret(_) | Outcome::Known, Some(known)) if self.was_deleted(&known) => {
                 summary.left_alone += 1;
                 if summary.left_alone <= NAMED_MAX {
-                    let why = "it was deleted from the cluster and may sign elsewhere; `consigner keys import` brings it back";
+                    let why = "it was deleted from the cluster and may now be signing elsewhere; \
+                         `consigner keys import` imports it again";
                     tracing::info!(validator = %known, origin, why, "skipped a key from a key source");
                 }
             }

@@ -57,7 +57,7 @@ impl Collector {
         if config.headers_file.is_some() && !config.is_tls() {
             diagnostics.warn(
                 "traces.headers-file",
-                "its headers travel unencrypted; use an https:// endpoint",
+                "the headers are sent unencrypted; use an https:// endpoint",
             );
         }
 

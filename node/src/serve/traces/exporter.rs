@@ -201,7 +201,7 @@ impl Exporter {
         self.log(
             rejected,
             &format!(
-                "the collector rejected them: {:.200}",
+                "the collector rejected the spans: {:.200}",
                 partial.error_message
             ),
         );

@@ -31,7 +31,7 @@ impl Traces {
         tracing::info!(
             endpoint = collector.config.endpoint,
             sample_ratio,
-            "traces are on"
+            "tracing is enabled"
         );
 
         let stop = CancellationToken::new();

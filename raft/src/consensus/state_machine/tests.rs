@@ -162,7 +162,7 @@ async fn a_node_whose_digest_differs_from_the_proposers_stops() {
     let reasons = bench.last_words();
     assert_eq!(reasons.len(), 1);
     for part in [
-        "is not applied",
+        "failed to apply log entry",
         "differs from the proposer's",
         "after index 2",
         &Root([9; 32]).to_string(),

@@ -294,17 +294,17 @@ fn another_disk_an_older_start_and_a_copy_are_refused_on_every_path_for_good() {
         (
             boot(2, 2, 0xAA),
             "an older start",
-            "start 2 of node 2 is older than the admitted start 3",
+            "boot 2 of node 2 is older than the admitted boot 3",
         ),
         (
             boot(2, 2, 0xBB),
             "an older start",
-            "start 2 of node 2 is older than the admitted start 3",
+            "boot 2 of node 2 is older than the admitted boot 3",
         ),
         (
             boot(2, 3, 0xBC),
             "a second nonce for one counter",
-            "two starts of node 2 have the number 3",
+            "two boots of node 2 have the number 3",
         ),
     ];
 

@@ -693,7 +693,7 @@ fn a_floor_lies_a_little_above_the_clock() {
     );
     assert_eq!(
         wait.to_string(),
-        "2 epochs after the clock's 500: at 1970-01-03T05:49:28Z, in 13 min"
+        "2 epochs after the current epoch 500: at 1970-01-03T05:49:28Z, in 13 min"
     );
     assert!(
         floor(ResumeAt::Epoch(727))

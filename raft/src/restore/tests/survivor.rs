@@ -291,7 +291,7 @@ fn a_disk_without_a_cluster_of_another_or_of_the_future_is_refused() {
 
     let dir = tempfile::tempdir().unwrap();
     drop(disk(dir.path(), &[born(ClusterId([2; 16]))], 0, None));
-    assert!(refusal(dir.path()).starts_with("its marker names cluster"));
+    assert!(refusal(dir.path()).starts_with("its marker file belongs to cluster"));
 
     let dir = tempfile::tempdir().unwrap();
     let future = batch(vec![Command::RaiseRules { version: u32::MAX }]);

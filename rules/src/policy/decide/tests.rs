@@ -785,7 +785,7 @@ fn what_changes_is_said() {
             "~ role validator: operations - VALIDATOR_REGISTRATION".to_owned(),
             "~ client dns: certificate DNS vc.example -> certificate CN x".to_owned(),
             "~ client spiffe: roles - lister".to_owned(),
-            "~ the order of clients (the first that matches names the caller)".to_owned(),
+            "~ the order of clients (the first match identifies the caller)".to_owned(),
         ]
     );
 
@@ -815,7 +815,7 @@ fn what_is_probably_not_meant_is_said() {
     assert!(
         warnings
             .iter()
-            .any(|warning| warning.contains("names tag pool-b, which has no keys")),
+            .any(|warning| warning.contains("refers to tag pool-b, which has no keys")),
         "{warnings:?}"
     );
     assert!(
@@ -844,7 +844,7 @@ fn what_is_probably_not_meant_is_said() {
     assert!(
         warnings
             .iter()
-            .any(|warning| warning.contains("role proposer is given to no client")),
+            .any(|warning| warning.contains("role proposer is not assigned to any client")),
         "{warnings:?}"
     );
 }

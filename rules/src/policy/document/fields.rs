@@ -129,7 +129,7 @@ impl Node {
             if let Some(first) = first_lines.insert(item.clone(), node.at.line()) {
                 return Err(node
                     .at
-                    .error(format!("{what} already lists this in line {first}")));
+                    .error(format!("{what} already lists this item in line {first}")));
             }
             items.push(item);
         }

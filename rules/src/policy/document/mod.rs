@@ -56,7 +56,8 @@ impl Policy {
         // The canonical text must fit too, so that it can be edited and applied again.
         if text_bytes > POLICY_TEXT_BYTES_MAX {
             let problem = format!(
-                "written out, the policy has {text_bytes} bytes, more than {POLICY_TEXT_BYTES_MAX}"
+                "when formatted as YAML, the policy has {text_bytes} bytes, more than \
+                 {POLICY_TEXT_BYTES_MAX}"
             );
             return Err(At::TOP.error(problem));
         }

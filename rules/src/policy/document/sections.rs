@@ -113,8 +113,8 @@ fn role(node: &Node, tags: &Tags) -> Result<Role, YamlError> {
 }
 
 /// `keys` has no default for a signing role: both "all" and "none" would surprise somebody.
-const NO_KEYS: &str = "a role that signs or lists keys must name them: \"keys: all\", a list of keys, or \
-                       \"keys: {tags: [..]}\"";
+const NO_KEYS: &str = "a role that signs or lists keys must specify which keys: \"keys: all\", a list of keys, or \
+     \"keys: {tags: [..]}\"";
 
 fn unknown_operation(name: &str) -> String {
     let names: Vec<&str> = Grant::names().collect();

@@ -250,7 +250,10 @@ fn files_are_said_to_follow_an_empty_file_only_if_they_do() {
     rewrite(&disk, 1, Vec::clear);
     let failure = broken(&disk);
     assert_eq!(place(&failure), (path(1), 0, None));
-    assert_eq!(failure.what, "this file is empty, and files follow it");
+    assert_eq!(
+        failure.what,
+        "this file is empty, but it is not the last file of the log"
+    );
 
     for number in numbers(&disk).into_iter().skip(1) {
         disk.remove(&path(number)).unwrap();

@@ -81,7 +81,11 @@ fn what_is_wrong_is_named() {
             json!({"id": 4, "catch_up_s": 201}),
             "catch_up_s: must be from 1 to 200",
         ),
-        (read_promote, json!({"id": []}), "id: names no node"),
+        (
+            read_promote,
+            json!({"id": []}),
+            "id: at least one node id is required",
+        ),
         (read_promote, json!({"id": "4"}), "data did not match"),
         (
             read_move,

@@ -237,7 +237,7 @@ fn what_is_no_policy_is_refused_with_its_place() {
             "version: 1\nhosts: [a, b, A]",
             2,
             15,
-            "already lists this in line 2",
+            "already lists this item in line 2",
         ),
         ("version: 1\nhosts: ['*']", 2, 9, "is not a host"),
         ("version: 1\nhosts: ['a:9000']", 2, 9, "no port"),
@@ -299,8 +299,8 @@ fn roles_name_what_there_is() {
     let cases: &[(&str, usize, &str)] = &[
         ("{keys: all}", 6, "a role needs the field \"operations\""),
         ("{operations: []}", 19, "empty list"),
-        ("{operations: [ATTESTATION]}", 6, "must name them"),
-        ("{operations: [list-keys]}", 6, "must name them"),
+        ("{operations: [ATTESTATION]}", 6, "must specify which keys"),
+        ("{operations: [list-keys]}", 6, "must specify which keys"),
         (
             "{operations: [attestation], keys: all}",
             20,
@@ -597,7 +597,7 @@ fn sizes_and_counts_are_bounded() {
         .collect();
     let keys = format!("version: 1\ntags: {{t: [{}]}}", keys.join(","));
     assert!(keys.len() < POLICY_TEXT_BYTES_MAX);
-    refused(&keys, 1, 1, "written out, the policy has");
+    refused(&keys, 1, 1, "when formatted as YAML, the policy has");
 
     let long = format!("version: 1\n{}: 1", "x".repeat(10_000));
     assert!(
