@@ -35,16 +35,30 @@ pub fn create(path: &Path, content: &[u8], mode: Mode) -> io::Result<()> {
     Ok(())
 }
 
-/// Like [`create`], but even a crash leaves no partial file at `path`. The file system must support
-/// hard links.
+/// Like [`create`], but even a crash leaves no partial file at `path`, provided that the file system
+/// has hard links.
 pub fn create_atomically(path: &Path, content: &[u8], mode: Mode) -> io::Result<()> {
+    // Unlike a rename, a hard link fails if the name is taken.
+    create_by_linking(path, content, mode, |from, to| fs::hard_link(from, to))
+}
+
+fn create_by_linking(
+    path: &Path,
+    content: &[u8],
+    mode: Mode,
+    link: fn(&Path, &Path) -> io::Result<()>,
+) -> io::Result<()> {
     let temporary_path = temporary_path(path)?;
     let mut temporary = NewFile::create_temporary(&temporary_path, mode)?;
     temporary.file.write_all(content)?;
     temporary.file.sync_all()?;
 
-    // Unlike a rename, a hard link fails if the name is taken.
-    fs::hard_link(&temporary_path, path)?;
+    if link(&temporary_path, path).is_err() {
+        // Shared folders and some FUSE mounts have no hard links. If the name is taken, this fails too.
+        drop(temporary);
+        return create(path, content, mode);
+    }
+
     fs::remove_file(&temporary_path)?;
     temporary.keep();
     sync_parent(path)
@@ -165,9 +179,15 @@ mod tests {
         fs::read_dir(dir).unwrap().count()
     }
 
+    fn create_without_hard_links(path: &Path, content: &[u8], mode: Mode) -> io::Result<()> {
+        create_by_linking(path, content, mode, |_, _| {
+            Err(io::ErrorKind::Unsupported.into())
+        })
+    }
+
     #[test]
     fn creating_never_overwrites() {
-        for write in [create, create_atomically] {
+        for write in [create, create_atomically, create_without_hard_links] {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("key");
             write(&path, b"first", SECRET).unwrap();
