@@ -38,10 +38,11 @@ const EXAMPLES: &str = "Examples:
   consigner cluster status --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem --json
 
 The first line is the verdict of the status page.
-LAG is the number of entries that a node has not applied yet; BOOT is how often it has started with its data directory; ARCHIVE is what
-waits for the archive; SEALERS says whether every data key can be decrypted; CERTIFICATE is the first to expire; WRITE is how long
-the disk takes for a write, ROUND TRIPS the latency to each peer, TIMEOUTS each peer's timeout for an append or a vote;
-LEASE is raft.lease. Why a node is not ready, and warnings about links and disks, follow the tables.
+LAG is the number of entries that a node has not applied yet; BOOT is how often it has started with its data
+directory; ARCHIVE is what waits for the archive; SEALERS says whether every data key can be decrypted; CERTIFICATE is
+the first to expire; WRITE is how long the disk takes for a write, ROUND TRIPS the latency to each peer, TIMEOUTS each
+peer's timeout for an append or a vote; LEASE is raft.lease. Why a node is not ready, and warnings about links and
+disks, follow the tables.
 Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member is not ready, a floor
 needs `cluster resume`, or the endpoints belong to different clusters.";
 

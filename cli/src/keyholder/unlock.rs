@@ -26,7 +26,8 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner keyholder unlock --profile mainnet --key-file sealing.key --unattested
 
 It reaches every endpoint and every member. Run it again after a keyholder has restarted; repeating it is harmless.
-Exit codes: 0 every keyholder has the master key and has decrypted all keys, 1 none has, 2 usage, 3 some have (each node is reported).";
+Exit codes: 0 every keyholder has the master key and has decrypted all keys, 1 none has, 2 usage, 3 some have (each
+node is reported).";
 
 #[derive(Debug, Args)]
 pub(super) struct UnlockArgs {

@@ -109,7 +109,7 @@ mod tests {
             Verify::Full,
         );
         assert!(
-            matches!(mixed, Err(ConnectFault::File { problem, .. }) if problem.contains("use a matching certificate and key"))
+            matches!(mixed, Err(ConnectFault::File { problem, .. }) if problem.contains("a matching certificate and key"))
         );
     }
 
