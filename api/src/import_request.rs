@@ -23,8 +23,8 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 const NEEDS_JUSTIFIED: &str = "the key has no recent history, and the cluster's records show that the chain is not \
-     justifying, so the key's floor would stop its attestations: give the highest epoch that any \
-     of its beacon nodes has justified in \"justified_epoch\" (--justified-epoch)";
+     justifying, so the key's floor would stop its attestations. Give the highest epoch that any \
+     of the validator's beacon nodes has justified in \"justified_epoch\" (--justified-epoch)";
 
 /// One key of a request.
 pub(crate) enum Item {
@@ -264,8 +264,8 @@ impl Protection {
         {
             return Some(
                 "the key was deleted here and may have signed elsewhere since: import it with \
-                 its up-to-date signing history (slashing_protection); if no other signer has the \
-                 key, list it in \"accept\" (--accept)"
+                 its up-to-date signing history (slashing_protection). If no other signer has the \
+                 key, list the key in \"accept\" (--accept)"
                     .to_owned(),
             );
         }
@@ -277,8 +277,8 @@ impl Protection {
     fn second_signer(&self, key: &PublicKey) -> Option<String> {
         let is_proved = self.two_signers.contains(key) && !self.accepted.contains(key);
         is_proved.then(|| {
-            "the key's slashing protection data proves that two signers ran with it: stop the \
-             other signer"
+            "the key's slashing protection data proves that two signers ran with this key: stop \
+             the other signer"
                 .to_owned()
         })
     }

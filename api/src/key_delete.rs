@@ -134,8 +134,9 @@ async fn disable_and_export(
     if !keys.is_empty() {
         wait_until_enforced(cluster, "deletion").await.map_err(|reason| {
             ApiError::Unavailable(format!(
-                "the keys are disabled in the cluster, but not every node has confirmed that it stopped signing with \
-                 them; repeat the call to be certain before they sign elsewhere: {reason}"
+                "the keys are disabled in the cluster, but not every node has confirmed that it \
+                 stopped signing with them; repeat the call to be certain before the keys sign \
+                 elsewhere: {reason}"
             ))
         })?;
     }
@@ -146,7 +147,8 @@ async fn disable_and_export(
     if let Some(reason) = cluster.lacks_records() {
         return Err(ApiError::Conflict(format!(
             "the keys are disabled on all nodes, but their signing history is not known: \
-             {reason}; then repeat the call, and do not sign with them anywhere until it succeeds"
+             {reason}; then repeat the call, and do not sign with these keys anywhere until the \
+             call succeeds"
         )));
     }
 

@@ -21,7 +21,7 @@ const EXAMPLES: &str = "Examples:
   consigner config check --config /etc/consigner/consigner.yaml
   consigner config check --config consigner.yaml --user consigner --strict --json
 
-Exit codes: 0 the node would start (warnings are on stderr), 2 every problem with file, line, key and what is allowed.";
+Exit codes: 0 the node would start (warnings are on stderr), 2 every problem with file, line, setting and what is allowed.";
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {

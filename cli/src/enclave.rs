@@ -55,8 +55,8 @@ impl EnclaveArgs {
         let measurements = self.measurements(access)?;
         if measurements.pcr8.is_some() && measurements.pcr0.is_empty() {
             return Err(usage(
-                "PCR8 alone would also accept the signer's older images, and its images for \
-                 other master keys; specify the image with --pcr0",
+                "PCR8 alone would also accept the signer's older images, and the signer's images \
+                 for other master keys; specify the image with --pcr0",
             ));
         }
 
@@ -144,8 +144,8 @@ impl std::fmt::Display for TrustError {
             Self::Unnamed(document) => write!(
                 formatter,
                 "its keyholder shows an attestation document with {}, but no expected \
-                 measurement was given; compare that with what `consigner keyholder image` prints \
-                 for your image, and pass the measurement with --pcr0",
+                 measurement was given. Compare the document's measurements with what `consigner \
+                 keyholder image` prints for your image, and pass the measurement with --pcr0",
                 measured(document)
             ),
             Self::Distrusted(reason) => reason.fmt(formatter),

@@ -67,7 +67,7 @@ const EXAMPLES: &str = "Examples:
   consigner config from-web3signer --config-file web3signer.yaml
   helm template signer ./chart > all.yaml && consigner config from-web3signer --from all.yaml
 
-The configuration goes to stdout; what has no counterpart and the next steps go to stderr, and into it as comments.
+The configuration goes to stdout; what has no counterpart and the next steps go to stderr, and into the configuration as comments.
 Passwords are never written. Exit codes: 0 written, 1 failed, 2 usage (every problem is named).";
 
 /// The configuration of the cluster's first node.
@@ -363,8 +363,8 @@ impl Node {
                 )
             }
             None => format!(
-                "run this command again with `--to DIR`: it writes {} and makes {MASTER_KEY} and {CERTS}/ beside it, \
-                 which the node needs",
+                "run this command again with `--to DIR`: it writes {} and makes {MASTER_KEY} and \
+                 {CERTS}/ beside that file. The node needs them all",
                 path(CONFIG)
             ),
         };

@@ -53,7 +53,7 @@ pub(super) enum KeyManagerError {
     #[error("no node accepted the call, and nothing was changed: {0}; try again")]
     NotTaken(String),
     #[error(
-        "the call may or may not have been carried out: {0}; repeat the call: an import skips \
+        "the call may or may not have been carried out: {0}; repeat the call. An import skips \
          keys that the cluster already has, and a deletion returns the slashing protection data \
          again"
     )]

@@ -112,7 +112,7 @@ impl Nodes {
                 Some(pinned) => tracing::error!(
                     node, %instance, other, other_instance = %pinned,
                     "this endpoint belongs to another cluster and receives no requests: remove \
-                     it from --endpoint; if a restore replaced the cluster, restart this sidecar"
+                     it from --endpoint. If a restore replaced the cluster, restart this sidecar"
                 ),
                 None if is_alone => tracing::warn!(
                     node, %instance,

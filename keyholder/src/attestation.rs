@@ -83,8 +83,8 @@ pub enum AttestationError {
     ForeignChain,
     /// The signature does not match the document's content.
     #[error(
-        "the signature of the attestation document is wrong: it was altered; check any proxy \
-         between the node and the keyholder"
+        "the signature of the attestation document is wrong: the document was altered; check any \
+         proxy between the node and the keyholder"
     )]
     BadSignature,
     /// A certificate in the chain is expired or not yet valid.
@@ -95,8 +95,8 @@ pub enum AttestationError {
     ExpiredChain,
     /// The document was created for another request.
     #[error(
-        "the attestation document has the wrong nonce: it is a replay; check any proxy between \
-         the node and the keyholder"
+        "the attestation document has the wrong nonce: the document is a replay; check any proxy \
+         between the node and the keyholder"
     )]
     OtherNonce,
     /// The document was created this many seconds ago.

@@ -100,7 +100,8 @@ impl Watermarks {
         {
             let Some((public_key, history)) = decode(slot) else {
                 bail!(
-                    "slot {number} is damaged; move the file away: the cluster's slashing protection does not need it"
+                    "slot {number} is damaged; move the file away. The cluster's slashing \
+                     protection does not need this file"
                 );
             };
             state.histories.insert(public_key, (number, history));

@@ -174,7 +174,7 @@ impl<'t> Reader<'t> {
             let name = match event {
                 Event::MappingEnd => return Ok(Value::Map(entries)),
                 Event::Scalar(text, _, 0, None) => text.into_owned(),
-                _ => return Err(at.error("a key must be a plain word")),
+                _ => return Err(at.error("a field name must be a plain word")),
             };
             if let Some(first) = lines.insert(name.clone(), at.line) {
                 return Err(at.error(format!("{} is already set in line {first}", quoted(&name))));

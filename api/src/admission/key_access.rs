@@ -43,7 +43,7 @@ impl<'a> KeyAccess<'a> {
     pub(crate) fn denial(&self, state: &State, key: &PublicKey) -> String {
         let decision = self.authorizer.may(state, self.operation, Some(key));
         decision.err().unwrap_or_else(|| {
-            format!("the policy has changed during the call: retry it for {key}")
+            format!("the policy has changed during the call: retry the call for {key}")
         })
     }
 

@@ -24,8 +24,8 @@ use http::request::Parts;
 use std::sync::Arc;
 use std::time::Instant;
 
-const DISABLED: &str = "the key manager API is not served here: set keymanager.enabled to true; it is then served \
-     on keymanager.listen or, if that is unset, to administrators on this port";
+const DISABLED: &str = "the key manager API is not served here: set keymanager.enabled to true. The API is then \
+     served on keymanager.listen or, if that setting is unset, to administrators on this port";
 
 const NO_TOKEN: &str = "a bearer token is required: Authorization: Bearer ..";
 

@@ -161,8 +161,8 @@ impl MemberViews {
 
         format!(
             "there is no data key that every member can open: {}; give all members the same \
-             keys.sealer, with both the old and the new master key, and make sure that they can \
-             access the sealer; then import again",
+             keys.sealer, with both the old and the new master key. Make sure that every member \
+             can access the sealer, then import again",
             reasons.join("; ")
         )
     }

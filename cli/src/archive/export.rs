@@ -239,7 +239,7 @@ fn export_local(
             export.missing.extend(disk_caveats(disk));
             export.notes.push(format!(
                 "{} was last written at {}, unless copying changed its file times: later \
-                 signatures are not included; other nodes' disks may have them",
+                 signatures are not included. Other nodes' disks may have them",
                 disk.name,
                 format_ms(disk.restored.newest_ms)
             ));
@@ -261,7 +261,7 @@ fn disk_caveats(disk: &restore::Source) -> Vec<String> {
         .map(|diverged| format!("{}: {diverged}: its snapshot or log was altered", disk.name));
     let never_resumed = disk.state.awaits_first_resume().then(|| {
         format!(
-            "{}: the cluster was restored and never resumed; what its predecessor signed after \
+            "{}: the cluster was restored and never resumed. What its predecessor signed after \
              the newest backup is missing: also export from the predecessor's disks or archive, \
              or raise the watermarks of the next signer",
             disk.name

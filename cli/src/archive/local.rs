@@ -126,7 +126,7 @@ impl ReadSummary {
             }
             Tail::Running => format!(
                 "the node is running: its rows after log index {} are in its store and were not \
-                 read; `consigner history export --complete` has them",
+                 read. `consigner history export --complete` has those rows",
                 self.last
             ),
             Tail::Absent => {

@@ -64,9 +64,9 @@ impl Origins {
 
         Some(format!(
             "cluster {cluster} was restored, or has written nothing yet: what was signed before \
-             its first row is missing for all validators without a row{listed}; also export its \
-             predecessor cluster (without --lineage, from its own database, or from the disk of a \
-             node), or raise the watermarks of the next signer"
+             its first row is missing for all validators without a row{listed}. Also export its \
+             predecessor cluster (without --lineage, from the predecessor's database, or from the \
+             disk of a node), or raise the watermarks of the next signer"
         ))
     }
 }

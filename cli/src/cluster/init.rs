@@ -81,8 +81,8 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
         Outcome::Found { url, .. } => {
             return Err(failed(format!(
                 "{url} already belongs to an initialised cluster, so no new cluster was formed. \
-                 `consigner cluster status` shows it; a node with an empty disk joins by `cluster \
-                 add` or `cluster replace`"
+                 `consigner cluster status` shows the existing cluster. A node with an empty disk \
+                 joins by `cluster add` or `cluster replace`"
             )));
         }
     };

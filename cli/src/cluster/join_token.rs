@@ -45,7 +45,7 @@ const EXAMPLES: &str = "Examples:
   consigner cluster join-token --dir cluster --list
   consigner cluster join-token --dir cluster --revoke 0123456789abcdef
 
-The token is printed once. Set the new node's cluster.join-token-file to its file, then run `consigner cluster add`.
+The token is printed once. Set the new node's cluster.join-token-file to the token's file, then run `consigner cluster add`.
 Exit codes: 0 done, 1 failed, 2 usage, 3 nothing to revoke.";
 
 pub(super) async fn main(args: &JoinTokenArgs) -> CommandResult {

@@ -19,7 +19,7 @@ const EXAMPLES: &str = "Examples:
   consigner history import --dir cluster --web3signer-db postgres://signer@db.example:5432/web3signer \\
       --db-ca ca.pem --db-cert signer.pem --db-key signer-key.pem --db-password-file password
 
-Stop the old signer first: the cluster will not know what it signs after its history was read.
+Stop the old signer first: the cluster will not know what that signer signs after its history was read.
 `consigner keys take-over` moves validators out of a Web3Signer that keeps running.
 
 Exit codes: 0 all validators merged, 1 nothing merged, 2 usage, 3 done in part (each item reported), no record found,
@@ -80,7 +80,7 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
         output::complain(&format!(
             "WARNING: the file has no record at all of {unrecorded} validators: nothing is known \
              of what they signed. Web3Signer's export looks like this after `watermark-repair`; \
-             its database has what the export lacks (--web3signer-db)"
+             Web3Signer's database has what the export lacks (--web3signer-db)"
         ));
     }
 

@@ -207,8 +207,9 @@ pub(super) fn check_empty(dir: &Path) -> CommandResult<()> {
             "--to {path}: {error}; choose a new directory"
         ))),
         Ok(false) if dir.join(PLAN_FILE).exists() => Err(usage(format!(
-            "--to {path} holds a cluster's keys already, and nothing is overwritten. The subcommands of `consigner \
-             init` work on it; another cluster needs another directory"
+            "--to {path} holds a cluster's keys already, and nothing is overwritten. The \
+             subcommands of `consigner init` work on that directory. Another cluster needs \
+             another directory"
         ))),
         Ok(false) => Err(usage(format!(
             "--to {path} is not empty, and nothing is overwritten: choose a new directory"

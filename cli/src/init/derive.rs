@@ -59,8 +59,8 @@ pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> Co
             {
                 return Err(usage(format!(
                     "{file} is a master key, and differs from its copy in {}, which may be the \
-                     only one left. Restore it from that copy, and use a new file name for a new \
-                     key",
+                     only one left. Restore the file from that copy, and use a new file name for \
+                     a new key",
                     path.display()
                 )));
             }

@@ -523,8 +523,8 @@ impl Steps<'_> {
         step(
             "With Consigner installed on each host, restore the first node. Fill in your backup \
              and its passphrase file, and\nadd every other source that is left (consigner cluster \
-             restore --help). The backup's policy comes back with\nevery client that it allowed: \
-             if you have revoked access since, pass the current policy with --policy.",
+             restore --help). The backup's policy comes back with\nevery client that it allowed. \
+             If you have revoked access since, pass the current policy with --policy.",
             self.restore_commands(first),
         );
 

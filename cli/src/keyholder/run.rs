@@ -9,7 +9,7 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner keyholder run --listen keyholder.sock --watermarks watermarks
   consigner keyholder run --listen keyholder.sock --watermarks watermarks --key-file sealing.key
 
-It writes no log: what it refuses is in the log, metrics and audit of its node.
+It writes no log: what the keyholder refuses is in the log, metrics and audit of the node.
 Exit codes: 0 the connection to its node has ended, 1 failed, 2 usage.";
 
 #[derive(Debug, Args)]

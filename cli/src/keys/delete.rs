@@ -38,7 +38,7 @@ const EXAMPLES: &str = "Examples:
   consigner keys delete --dir cluster --pubkey 0x93247f.. --slashing-protection-out history.json
   consigner keys delete --dir cluster --pubkey-file leaving.txt --slashing-protection-out history.json
 
-When the command returns, no node signs with the keys any more. It may be repeated: the cluster keeps the history.
+When the command returns, no node signs with the keys any more. The command may be repeated: the cluster keeps the history.
 Exit codes: 0 every key is gone, 1 nothing was done, 2 usage, 3 some keys failed or are not known.";
 
 pub(super) async fn main(args: &DeleteArgs) -> CommandResult {

@@ -240,8 +240,8 @@ async fn erase_on_members(
             Ok(()) => report.erased_on.push(node),
             Err(error) if error.is_unknown_path() => output::complain(&format!(
                 "warning: node {node} runs an earlier release and cannot erase old data keys, so \
-                 a retired master key can still decrypt the keys on its disk; upgrade it and \
-                 repeat the command"
+                 a retired master key can still decrypt the keys on its disk. Upgrade the node \
+                 and repeat the command"
             )),
             Err(error) => failures.push(format!("node {node}: {}", one_line(&error))),
         }
@@ -249,8 +249,8 @@ async fn erase_on_members(
 
     if !failures.is_empty() {
         bail!(
-            "all keys are under the new data key, but a retired master key may still decrypt \
-             them on the disks of these members: {}; repeat the command when that is fixed",
+            "all keys are under the new data key, but a retired master key may still decrypt the \
+             keys on the disks of these members: {}; repeat the command when that is fixed",
             failures.join("; ")
         );
     }
@@ -418,8 +418,8 @@ fn check_master_keys_agree(kind: &str, views: &[View]) -> Result<()> {
         Some(format!("node {node} has {}", sealer_of(view, kind)?.master))
     });
     bail!(
-        "the members disagree on the master key of sealer {kind}: {}; no key was moved: \
-         configure the same keys.sealer.{kind} on all nodes, restart the changed nodes (except \
+        "the members disagree on the master key of sealer {kind}: {}; no key was moved. \
+         Configure the same keys.sealer.{kind} on all nodes, restart the changed nodes (except \
          any on which a sealer is failing), and repeat the command",
         lines.collect::<Vec<_>>().join(", ")
     )

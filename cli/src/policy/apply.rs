@@ -44,7 +44,7 @@ const EXAMPLES: &str = "Examples:
     --key admin-key.pem policy.yaml --replaces 7
 
 When the command returns, no node uses the old policy any more. A policy that would lock you out is refused. The command
-is safe to repeat, but --withdraw fails for a name that the policy lacks, which may be misspelled.
+is safe to repeat, but --withdraw fails for a name that the policy lacks, since the name may be misspelled.
 Exit codes: 0 applied, 1 refused or outcome unknown, 2 usage or an invalid document.";
 
 pub(super) async fn main(args: &ApplyArgs) -> CommandResult {

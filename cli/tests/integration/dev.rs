@@ -232,7 +232,7 @@ fn an_overlay_that_no_node_would_take_is_said_at_once() {
     ]);
     assert_eq!(code, 2, "{stdout}{stderr}");
     assert!(
-        stderr.contains("unknown key; did you mean \"api.listen\"?"),
+        stderr.contains("unknown setting; did you mean \"api.listen\"?"),
         "{stderr}"
     );
 }

@@ -119,7 +119,7 @@ fn bad() -> (Place, PathBuf) {
 
 /// Every FAIL expected for the configuration, with a part of its reason.
 const DESERVED: &[(&str, &str)] = &[
-    ("keys.at-rest", "sealing.key lies in the data directory"),
+    ("keys.at-rest", "sealing.key is inside the data directory"),
     (
         "keys.credentials",
         "1 key configuration document(s) with a private key in the clear",

@@ -49,7 +49,7 @@ fn a_bad_configuration_stops_the_start_with_every_problem() {
         let line = |number: usize| format!("{}:{number}: ", file.display());
         assert!(
             stderr.contains(&format!(
-                "{}peer.lisen: unknown key; did you mean \"peer.listen\"?",
+                "{}peer.lisen: unknown setting; did you mean \"peer.listen\"?",
                 line(7)
             )),
             "{stderr}"

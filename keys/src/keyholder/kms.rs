@@ -100,7 +100,8 @@ pub enum KmsFault {
     BadRequest,
     /// The call is unknown or has expired.
     #[error(
-        "the keyholder has dropped the call to KMS: it took too long, or too many were under way"
+        "the keyholder has dropped the call to KMS: the call took too long, or too many calls \
+         were under way"
     )]
     Dropped,
     /// The server's certificate was rejected.

@@ -11,9 +11,9 @@ pub enum Refusal {
     #[error("a connection to the keyholder did not complete its TLS handshake")]
     Handshake,
     #[error(
-        "the keyholder serves another node key: it accepts only the first node that connected to \
-         it. If this node's data directory is new, restart the keyholder; otherwise find out who \
-         else connects to the keyholder"
+        "the keyholder serves another node key: a keyholder accepts only the first node that \
+         connects. If this node's data directory is new, restart the keyholder; otherwise find \
+         out who else connects to the keyholder"
     )]
     ForeignNode,
     #[error("a frame between node and keyholder was truncated")]
@@ -51,7 +51,9 @@ pub enum Refusal {
          set keys.sealer.use to that key's sealer, then run `consigner keys rewrap`"
     )]
     ForeignMasterKey,
-    #[error("the keyholder cannot decrypt a key: it was altered, or belongs to another cluster")]
+    #[error(
+        "the keyholder cannot decrypt a key: the key was altered, or belongs to another cluster"
+    )]
     Damaged,
     #[error(
         "a secret was encrypted for another keyholder, or for this keyholder before it \
@@ -70,11 +72,12 @@ pub enum Refusal {
     UntrustedDocument,
     #[error("refusing to hand keys to an enclave whose attestation document is too old")]
     OldDocument,
-    #[error("refusing to hand keys to a debug enclave, whose memory its host can read")]
+    #[error("refusing to hand keys to a debug enclave: the host can read the enclave's memory")]
     DebugEnclave,
     #[error(
         "refusing to hand keys to an enclave whose image signer (PCR8) differs from the one set \
-         in this keyholder's image or, if no signer is set, that runs a different image (PCR0)"
+         in this keyholder's image. If no signer is set, both enclaves must run the same image \
+         (PCR0)"
     )]
     WrongMeasurement,
     #[error(
@@ -84,7 +87,7 @@ pub enum Refusal {
     OtherSettings,
     #[error(
         "refusing to hand keys to an enclave whose host has no IAM role or a different IAM role \
-         (PCR3); give all hosts the same role (the image's --host-role, if it has one) and \
+         (PCR3); give all hosts the same role (the image's --host-role, if set) and \
          restart the enclave"
     )]
     OtherRole,

@@ -31,7 +31,8 @@ impl KeyFileError {
     pub(crate) fn changed(path: &Path) -> Self {
         let path = path.display();
         Self::Unusable(format!(
-            "{path} holds a different key than when this node started; keep a copy of the old one"
+            "{path} holds a different key than when this node started; keep a copy of the old \
+             key file"
         ))
     }
 

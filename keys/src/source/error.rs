@@ -36,8 +36,8 @@ pub enum SourceError {
     },
     /// The validator is disabled in this Lighthouse definitions file.
     #[error(
-        "disabled in {}, perhaps because the validator moved elsewhere; if it no longer signs \
-         anywhere, pass the path of the keystore file itself to import it",
+        "disabled in {}, perhaps because the validator moved elsewhere. If the validator no \
+         longer signs anywhere, pass the path of the keystore file itself to import the key",
         .0.display()
     )]
     Disabled(PathBuf),

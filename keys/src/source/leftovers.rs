@@ -65,7 +65,7 @@ impl fmt::Display for Leftover {
             }
             LeftoverKind::Configuration => {
                 "looks like a key configuration; to import it, pass its folder to \
-                 --web3signer-config, which reads *.yaml and *.yml"
+                 --web3signer-config. That flag reads *.yaml and *.yml"
             }
             LeftoverKind::History => {
                 "looks like a signing history; merge it with `consigner history import --from`"

@@ -111,8 +111,8 @@ impl Balancers {
         (!missing.is_empty()).then(|| {
             format!(
                 "{list_setting} leaves out the balancer {} ({balancers_setting}): its health \
-                 checks are still answered, and clients behind it must call from {}; add the \
-                 balancer to silence this warning",
+                 checks are still answered, and clients behind the balancer must call from {}. \
+                 Add the balancer to silence this warning",
                 format_networks(&missing),
                 format_networks(allowed)
             )

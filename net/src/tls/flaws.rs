@@ -98,8 +98,8 @@ fn of_leaf(leaf: &X509Certificate<'_>) -> Vec<String> {
         .is_some_and(|usage| !usage.value.digital_signature())
     {
         flaws.push(
-            "lacks digitalSignature in its key usage, so clients such as Teku refuse it: issue it with \
-             keyUsage=digitalSignature",
+            "lacks digitalSignature in its key usage, so clients such as Teku refuse the \
+             certificate: issue it with keyUsage=digitalSignature",
         );
     }
 

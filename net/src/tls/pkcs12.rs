@@ -42,8 +42,8 @@ pub(super) fn certified_key(
     // a byte-order mark or carriage return as part of the password, and `echo` on Windows adds a
     // space.
     let raw = std::str::from_utf8(&password_bytes).unwrap_or(password);
-    let keep_mark_advice =
-        "the byte-order mark or carriage return of this file is part of the password: keep it";
+    let keep_mark_advice = "the byte-order mark or carriage return of this file is part of the password: keep that \
+         character";
     let remove_spaces_advice =
         "the spaces around the password in this file are not part of the password: remove them";
 

@@ -195,7 +195,7 @@ fn warn_about_shared_cas(clients: &Authorities, admins: &Authorities) {
         tracing::warn!(
             ca,
             "this CA is in both bundles (client CAs and admin CAs): every client with a \
-             certificate from it is an administrator"
+             certificate from this CA is an administrator"
         );
     }
 }

@@ -323,7 +323,7 @@ fn waiting_for_members_error(
 
     ErrorKind::Behind.error(format!(
         "the archive is at log index {}, the cluster's cursor at {}, and no member that answers \
-         has the records of the log indexes {}{}; the export resumes once all members answer. To \
+         has the records of the log indexes {}{}. The export resumes once all members answer. To \
          resume now and leave a gap, run `consigner archive backfill --accept-gap`",
         head.index,
         cursor.index,
@@ -347,7 +347,8 @@ fn chain_conflict_error(
 
     if has_more_rows {
         error.message += "; if the database was restored from a backup that still has the rows of an earlier \
-             gap, run `consigner archive backfill --accept-gap` to continue from it";
+             gap, run `consigner archive backfill --accept-gap` to continue from the restored \
+             database";
     } else if !plan.sources.is_empty() {
         let sources: Vec<String> = plan.sources.iter().map(ToString::to_string).collect();
         error.message += &format!(

@@ -14,8 +14,8 @@ pub(super) fn superseded(newer: &ClusterId) -> ArchiveError {
     ErrorKind::Superseded.error(format!(
         "cluster {newer} was restored from this one, or adopted in its place, and writes to the \
          archive: stop one of the two at once, because two clusters that sign with the same keys \
-         get them slashed; this cluster resumes its export {} minutes after the other cluster's \
-         last record",
+         get the validators slashed. This cluster resumes its export {} minutes after the other \
+         cluster's last record",
         SUCCESSOR_SILENT.as_secs() / 60
     ))
 }

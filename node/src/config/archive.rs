@@ -100,7 +100,7 @@ impl Resolver<'_> {
         }
 
         let message = format!(
-            "cannot be set together with {}, which replaces it: remove it",
+            "cannot be set together with {}, which replaces it: remove the old setting",
             setting.path
         );
         self.require(!self.is_set(setting), legacy, message);

@@ -158,7 +158,7 @@ impl Profile {
             return Err(Problem::new(
                 origin_at(tree.line),
                 "",
-                format!("a profile is YAML with the keys {}", KEYS.join(", ")),
+                format!("a profile is YAML with the settings {}", KEYS.join(", ")),
             ));
         };
 
@@ -211,7 +211,7 @@ impl Profile {
                 let hint =
                     nearest(key, KEYS.into_iter()).map(|near| format!("; did you mean {near}?"));
                 return Err(format!(
-                    "unknown key; a profile has {}{}",
+                    "unknown setting; a profile has {}{}",
                     KEYS.join(", "),
                     hint.unwrap_or_default()
                 ));

@@ -144,7 +144,7 @@ impl Settings {
                 file,
                 tree.line,
                 path,
-                "a mapping of keys is expected here".to_owned(),
+                "a mapping of settings is expected here".to_owned(),
             );
             return;
         };
@@ -216,7 +216,7 @@ impl Settings {
                 .map(|near| format!("; did you mean {near}?"))
                 .unwrap_or_default();
             self.remarks.push(format!(
-                "environment variable {name} matches no configuration key{hint}"
+                "environment variable {name} matches no setting{hint}"
             ));
         }
     }
@@ -274,8 +274,8 @@ fn unknown(path: &str) -> String {
         .or_else(|| same_last_word(path));
 
     match near {
-        Some(near) => format!("unknown key; did you mean \"{near}\"?"),
-        None => format!("unknown key; expected one of {}", siblings.join(", ")),
+        Some(near) => format!("unknown setting; did you mean \"{near}\"?"),
+        None => format!("unknown setting; expected one of {}", siblings.join(", ")),
     }
 }
 

@@ -55,8 +55,8 @@ impl Watchdog {
                 if stall.tick(progress) >= timeout {
                     let cure = stall_advice(progress.phase, &data_dir);
                     return on_fatal(&format!(
-                        "startup has made no progress for {timeout:?} while {progress}; {cure}; \
-                         if the disk is only slow, raise node.start-timeout"
+                        "startup has made no progress for {timeout:?} while {progress}; {cure}. \
+                         If the disk is only slow, raise node.start-timeout"
                     ));
                 }
                 if throttle.is_due(progress, Instant::now()) {
@@ -110,9 +110,9 @@ fn stall_advice(phase: Phase, data_dir: &Path) -> String {
         Phase::Log => check(&data_dir.join("log")),
         Phase::Snapshots | Phase::Rebuild => check(&data_dir.join("snapshots")),
         Phase::StateStore => format!(
-            "{}; if they are intact and the node hangs here again after a restart, move that \
-             directory away and keep it: the node then rebuilds its state, but can recover its \
-             newest archive rows only from other members",
+            "{}. If all of these are intact and the node hangs here again after a restart, move \
+             that directory away and keep it. The node then rebuilds its state, but can recover \
+             its newest archive rows only from other members",
             check(&data_dir.join("state"))
         ),
         Phase::Outbox | Phase::Replay | Phase::Listeners => check(data_dir),

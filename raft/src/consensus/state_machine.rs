@@ -348,7 +348,7 @@ pub enum ApplyError {
     /// A node whose state differs from the proposer's at the same index (invariant S8) must stop.
     #[error(
         "state differs from the proposer's: after index {index} the digest here is {here}, but \
-         the proposer's was {there}; compare the digests in `consigner cluster status`: start the \
+         the proposer's was {there}. Compare the digests in `consigner cluster status`, start the \
          nodes that are in the majority with --accept-digest {index}, and replace the node that \
          differs",
         index = .0.index, here = .0.here, there = .0.there

@@ -297,9 +297,9 @@ impl MembershipChanger {
             .map(|warning| format!(" ({warning})"))
             .unwrap_or_default();
         let outcome = format!(
-            "the node was removed again, and its id cannot be reused; fix the cause or allow \
-             more time (--catch-up), then add it with an empty data directory, a new id and a new \
-             join token{retire_warning}"
+            "the node was removed again, and its id cannot be reused. Fix the cause or allow \
+             more time (--catch-up), then add the node with an empty data directory, a new id and \
+             a new join token{retire_warning}"
         );
         Err(progress.into_error(node, new.catch_up, outcome))
     }

@@ -77,8 +77,9 @@ pub enum MembershipRefusal {
     IdUsed { node: u64 },
     /// Two members must not be mistaken for each other.
     #[error(
-        "node {member} already has the {what} {value}: give the new node its own, or, to replace node {member}, stop \
-         it and use `consigner cluster replace --id {member} --with NEW_ID`"
+        "node {member} already has the {what} {value}: give the new node its own. To replace \
+         node {member} instead, stop that node and use `consigner cluster replace --id {member} \
+         --with NEW_ID`"
     )]
     Taken {
         /// The member that has the value.
@@ -135,7 +136,7 @@ pub enum MembershipRefusal {
     /// The node has no join token.
     #[error(
         "node {node} has no join token: create one with `consigner cluster join-token --id \
-         {node}` and set the node's cluster.join-token-file to the token's file; if that file \
+         {node}` and set the node's cluster.join-token-file to the token's file. If that file \
          already exists, the node cannot use it: see the node's log and `consigner config check` \
          for the reason"
     )]

@@ -160,8 +160,8 @@ impl Identifier {
         if certificate != identified.member.name {
             let name = &identified.member.name;
             return Err(wrong_identity(format!(
-                "its certificate (peer.tls.cert) names {certificate}, but its node.name is {name}: make them equal and \
-                 start it again"
+                "its certificate (peer.tls.cert) names {certificate}, but its node.name is \
+                 {name}: make the two names equal and start that node again"
             ))
             .into());
         }

@@ -132,9 +132,9 @@ pub enum Refusal {
     /// The leader's log contradicts entries that this node has committed.
     #[error(
         "the cluster has lost records that were committed and that this disk holds, up to log \
-         index {}: keep this disk, it may be the only one that has them. This node no longer \
-         takes part; restore its histories into a new cluster with `consigner cluster restore \
-         --survivor DATA_DIR`", committed.index
+         index {}: keep this disk, it may be the only one that has those records. This node no \
+         longer takes part; restore its histories into a new cluster with `consigner cluster \
+         restore --survivor DATA_DIR`", committed.index
     )]
     AgreedIsLost {
         /// The committed position.

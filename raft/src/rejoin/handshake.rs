@@ -192,7 +192,7 @@ impl Rejoiner {
             tracing::error!(
                 away = ?round.silent.keys(),
                 "continuing although records may be lost: validators sign from the next epoch \
-                 on; if a disk was rolled back, keys deleted since then may have reappeared: see \
+                 on. If a disk was rolled back, keys deleted since then may have reappeared: see \
                  `consigner keys list`"
             );
             self.consensus.enter_branch_term().await;

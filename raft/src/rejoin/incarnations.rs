@@ -43,8 +43,8 @@ pub enum BootRefusal {
     /// An older boot.
     #[error(
         "boot {claimed} of node {node} is older than the admitted boot {known}: the node runs \
-         from an older copy of its disk, or its process was suspended while a newer one started; \
-         if no newer process is running, {}",
+         from an older copy of its disk, or its process was suspended while a newer one started. \
+         If no newer process is running, {}",
         replacement_advice(*node)
     )]
     Older {
@@ -265,7 +265,7 @@ pub fn is_rolled_back<S: PartialEq>((seen_boot, seen): (S, u64), (boot, next): (
 pub fn replacement_advice(node: u64) -> String {
     format!(
         "move its data directory aside, give the node an empty data directory, a new id and a \
-         join token (`consigner cluster join-token --id NEW_ID`), start it, and run `consigner \
-         cluster replace --id {node} --with NEW_ID`"
+         join token (`consigner cluster join-token --id NEW_ID`), start the node, and run \
+         `consigner cluster replace --id {node} --with NEW_ID`"
     )
 }

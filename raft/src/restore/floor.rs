@@ -64,7 +64,7 @@ pub enum FloorError {
     #[error(
         "epoch {asked} is too early, or the clock is behind: it shows {now}, but {ahead} of \
          {validators} validators have records for that epoch or a later one. Check the clock and \
-         genesis-time, and retry; if both are right, {}pass --allow-future (\"allow_future\": \
+         genesis-time, and retry. If both are right, {}pass --allow-future (\"allow_future\": \
          true), so that only these validators wait",
         least.map(|least| format!("resume at epoch {least}, or ")).unwrap_or_default()
     )]
@@ -165,7 +165,8 @@ impl std::fmt::Display for Ahead {
         } = self;
         write!(
             formatter,
-            "{pubkey} has records in the future, up to epoch {epoch} ({date}), and signs nothing below them"
+            "{pubkey} has records in the future, up to epoch {epoch} ({date}), and signs nothing \
+             below those records"
         )
     }
 }
@@ -174,8 +175,8 @@ impl std::fmt::Display for Ahead {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the history of {public_key} ends in epoch {epoch}{}, but by the clock the last plausible \
-     epoch is {latest}: it would keep the validator from signing until then, and a history can \
-     never be lowered again",
+     epoch is {latest}: this history would keep the validator from signing until then, and a \
+     history can never be lowered again",
     date.as_ref().map(|date| format!(" ({date})")).unwrap_or_default()
 )]
 pub struct FarAhead {

@@ -59,10 +59,10 @@ pub async fn ask_old_members(
             ProbeResult::Nobody => {}
             ProbeResult::OldCluster(description) => old_nodes.push(description),
             ProbeResult::ThirdCluster(description) => bail!(
-                "a node of another cluster is running at the address of {description}. If it \
-                 comes from an earlier restore, it holds the same keys: stop that cluster for \
-                 good, and use its newest backup or disk as the source. If it has other keys, \
-                 keep this machine from reaching that address. Then retry"
+                "a node of another cluster is running at the address of {description}. If that \
+                 cluster comes from an earlier restore, it holds the same keys: stop that cluster \
+                 for good, and use its newest backup or disk as the source. If that cluster has \
+                 other keys, keep this machine from reaching that address. Then retry"
             ),
             ProbeResult::Unclear(description) => unidentified.push(description),
             ProbeResult::Unresolved(description) => bail!(
@@ -83,8 +83,8 @@ pub async fn ask_old_members(
     if !unidentified.is_empty() {
         bail!(
             "something answers at an address of the old cluster, and cannot be identified: {}. \
-             If it is a node of the old cluster, stop it for good; if it is something else, keep \
-             this machine from reaching that address; then retry",
+             If it is a node of the old cluster, stop that node for good. If it is something \
+             else, keep this machine from reaching that address. Then retry",
             unidentified.join(", ")
         );
     }
@@ -193,7 +193,7 @@ impl ResumeCheck {
         };
         bail!(
             "some validators have records above the floor, and node {node} does not answer or \
-             runs a version that cannot resume in that case: start it, upgrade it or remove it, \
+             runs a version that cannot resume in that case: start, upgrade or remove that node, \
              and retry"
         )
     }
@@ -240,7 +240,7 @@ impl ResumeCheck {
         Err(error).with_context(|| {
             format!(
                 "cannot check that it is safe to resume: only one node has the record of the \
-                 restore, and node {node} does not answer: start it and retry"
+                 restore, and node {node} does not answer: start the unreachable node and retry"
             )
         })
     }

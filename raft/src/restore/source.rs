@@ -89,8 +89,8 @@ impl Source {
 
         bail!(
             "{diverged}: the snapshot or log was altered, or that leader's state was wrong. If \
-             no other source has this survivor's last records, also pass its directory to \
-             --accept-digest-of to use its histories"
+             no other source has this survivor's last records, also pass the survivor's directory \
+             to --accept-digest-of to use its histories"
         )
     }
 

@@ -19,14 +19,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub enum WrongNetwork {
     /// It differs from the state, or from most voters.
     #[error(
-        "this node is configured for a different network than its cluster: {0}. Give it the \
-         cluster's network, genesis-validators-root and genesis-time"
+        "this node is configured for a different network than its cluster: {0}. Give this node \
+         the cluster's network, genesis-validators-root and genesis-time"
     )]
     Cluster(Box<OtherNetwork>),
     /// It differs from the network recorded in the data directory.
     #[error(
         "the configuration is for a different network than the data in {dir}: {other}. Set \
-         network, genesis-validators-root and genesis-time back to their previous values; to \
+         network, genesis-validators-root and genesis-time back to their previous values. To \
          correct a wrong value without changing the chain, stop all nodes and remove \
          {dir}/network on each",
         dir = dir.display()

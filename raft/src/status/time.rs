@@ -51,9 +51,10 @@ fn floor_alert(local: &LocalNode, state: &State) -> Option<String> {
     }
 
     Some(format!(
-        "attestations with source epoch {source} are refused only because of a floor. If your beacon nodes are synced and \
-         the chain is not justifying, run `consigner cluster resume --justified-epoch EPOCH` with the highest epoch \
-         that any of them has justified"
+        "attestations with source epoch {source} are refused only because of a floor. If your \
+         beacon nodes are synced and the chain is not justifying, run `consigner cluster resume \
+         --justified-epoch EPOCH` with the highest epoch that any of those beacon nodes has \
+         justified"
     ))
 }
 

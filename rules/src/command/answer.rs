@@ -169,7 +169,8 @@ pub enum Rejection {
     BadToken(BadToken),
     /// The audit log is already anchored at a later line, or at the same line with another hash.
     #[error(
-        "this audit log is already anchored at line {sequence}; the new anchor is older or conflicts with it"
+        "this audit log is already anchored at line {sequence}; the new anchor is older or \
+         conflicts with the existing anchor"
     )]
     AuditWentBack {
         /// The anchored line.

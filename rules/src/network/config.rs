@@ -30,9 +30,9 @@ pub enum NetworkError {
     Invalid(String),
     /// The signatures of an unknown fork cannot be computed, and it may change the chain's clock.
     #[error(
-        "{fork}_FORK_EPOCH schedules the fork {fork} for epoch {epoch}, which this version of \
-         Consigner does not know; upgrade Consigner. If that epoch is still in the future, you \
-         can remove the key for now, but you must upgrade before the epoch begins"
+        "{fork}_FORK_EPOCH schedules the fork {fork} for epoch {epoch}. This version of \
+         Consigner does not know that fork; upgrade Consigner. If the epoch is still in the \
+         future, you can remove the setting for now, but you must upgrade before the epoch begins"
     )]
     UnknownFork {
         /// The fork's name in the file.
@@ -42,10 +42,10 @@ pub enum NetworkError {
     },
     /// With a wrong slot length, floors would not cover what was signed.
     #[error(
-        "{key} changes the slot length at epoch {epoch}, which this version of Consigner cannot \
-         follow; upgrade Consigner. If that epoch is still in the future, you can remove the key \
-         for now, but you must upgrade before the epoch begins: with a wrong slot length, a \
-         validator could sign twice after a restore or an import"
+        "{key} changes the slot length at epoch {epoch}. This version of Consigner cannot follow \
+         that change; upgrade Consigner. If the epoch is still in the future, you can remove the \
+         setting for now, but you must upgrade before the epoch begins. With a wrong slot length, \
+         a validator could sign twice after a restore or an import"
     )]
     SlotLengthChanges {
         /// The key that has the new length.
@@ -371,7 +371,7 @@ impl<'de> Deserialize<'de> for ConfigValues {
             type Value = ConfigValues;
 
             fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                formatter.write_str("a mapping of configuration keys to values")
+                formatter.write_str("a mapping of settings to values")
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<ConfigValues, A::Error> {

@@ -59,8 +59,8 @@ pub(super) fn query_error(action: &str, limit: Duration, error: &Error) -> Archi
         ),
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
             let message = format!(
-                "the role lacks the right to {action}: the owner of the archive can grant it \
-                 with `consigner archive migrate --writer ROLE --reader ROLE`"
+                "the role lacks the right to {action}: the owner of the archive can grant that \
+                 right with `consigner archive migrate --writer ROLE --reader ROLE`"
             );
             with_cause(ErrorKind::Auth, &message, error)
         }
@@ -150,9 +150,10 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
         .as_db_error()
         .map(|error| (error.code(), error.message()))
     {
-        Some((_, text)) if text.contains("valid client certificate") => {
-            certificate_rejected("it requires one and received none that it trusts", error)
-        }
+        Some((_, text)) if text.contains("valid client certificate") => certificate_rejected(
+            "the server requires a client certificate and received none that it trusts",
+            error,
+        ),
         Some((code, text))
             if code.code().starts_with("28") || text.contains("authentication failed") =>
         {
@@ -168,10 +169,11 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
         }
         None if error.to_string() == "authentication error" => {
             let message = "the password exchange with the archive's database failed before the password \
-                 was sent. Either the server offers no channel binding (PgBouncer), or its \
-                 certificate is signed with Ed25519, RSA-PSS or ECDSA with SHA-512, which do not \
-                 support channel binding (in these two cases, set channel-binding to prefer), or \
-                 the server asks for a different password authentication method";
+                 was sent. If the server offers no channel binding (PgBouncer), set \
+                 channel-binding to prefer. Do the same if the server's certificate is signed \
+                 with Ed25519, RSA-PSS or ECDSA with SHA-512, which do not support channel \
+                 binding. Otherwise, the server asks for a different password authentication \
+                 method";
             with_cause(ErrorKind::Auth, message, error)
         }
         Some(_) | None => query_error("authenticate this node", limit, error),
@@ -189,12 +191,12 @@ fn alert_reason(alert: AlertDescription) -> Option<&'static str> {
     [
         (
             AlertDescription::CertificateRequired,
-            "it requires one and received none",
+            "the server requires a client certificate and received none",
         ),
         // The TLS 1.2 equivalent.
         (
             AlertDescription::HandshakeFailure,
-            "it requires one and received none that it trusts",
+            "the server requires a client certificate and received none that it trusts",
         ),
         (
             AlertDescription::UnknownCA,
@@ -216,7 +218,7 @@ fn alert_reason(alert: AlertDescription) -> Option<&'static str> {
         ),
         (
             AlertDescription::AccessDenied,
-            "the server denies access to it",
+            "the server denies access with this certificate",
         ),
         (
             AlertDescription::DecryptError,

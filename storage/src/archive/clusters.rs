@@ -115,8 +115,8 @@ fn admitted(
             .map(|cluster| cluster.cluster_id.to_string())
             .collect();
         return Err(ErrorKind::Foreign.error(format!(
-            "the archive holds the records of another cluster ({}); if this cluster replaces it, \
-             run `consigner archive migrate --adopt {}`",
+            "the archive holds the records of another cluster ({}); if this cluster replaces \
+             that cluster, run `consigner archive migrate --adopt {}`",
             others.join(", "),
             identity.cluster_id
         )));

@@ -106,8 +106,8 @@ impl ArchiveError {
     pub(super) fn damaged(detail: &str) -> Self {
         ErrorKind::Schema.error(format!(
             "the archive's schema is damaged: {detail}; restore the database from a backup, or \
-             create an empty database and migrate it; the nodes then write the records that they \
-             still have to the new database"
+             create an empty database and migrate it. The nodes then write their remaining \
+             records to the new database"
         ))
     }
 }

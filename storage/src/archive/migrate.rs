@@ -106,14 +106,16 @@ impl Archive {
             .await?;
         if !may_create {
             return Err(ErrorKind::Schema.error(
-                "the database has no archive schema, and this role may not create it: restore a backup, run `consigner \
-                 archive migrate` as the owner, or GRANT CREATE ON DATABASE to this role",
+                "the database has no archive schema, and this role may not create the schema: \
+                 restore a backup, run `consigner archive migrate` as the owner, or GRANT CREATE \
+                 ON DATABASE to this role",
             ));
         }
 
         apply(self, &Roles::default()).await?;
         tracing::warn!(
-            "the database had no archive schema; it was created, and belongs to the role of the nodes"
+            "the database had no archive schema; the schema was created, and belongs to the role \
+             of the nodes"
         );
         Ok(())
     }

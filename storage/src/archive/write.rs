@@ -18,8 +18,8 @@ use super::session::{Parameter, Transaction, column};
 use super::validators::validator_ids;
 use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind};
 
-/// The maximum number of rows in one batch: a transaction of about a second, with some ten megabytes of
-/// parameters.
+/// The maximum number of rows in one batch: a transaction of about a second, with some ten
+/// megabytes of parameters.
 ///
 /// Entries are never split, so a batch ends after the entry that reaches the configured size (at
 /// most 50,000). The worst case is 49,999 rows plus one entry of up to 1,024 commands, which seldom
@@ -251,7 +251,7 @@ fn place(row: &Row) -> Result<(u64, u32), ArchiveError> {
 
 fn conflict((index, ordinal): (u64, u32)) -> ArchiveError {
     ErrorKind::Conflict.error(format!(
-        "the archive holds different content at log index {index}, place {ordinal}: it was \
-         altered, or belongs to another cluster; see `consigner archive verify`"
+        "the archive holds different content at log index {index}, place {ordinal}: the archive \
+         was altered, or belongs to another cluster; see `consigner archive verify`"
     ))
 }

@@ -25,8 +25,8 @@ use crate::records::{ChainHead, Directory, FileError, Progress, Witness};
 
 /// How findings name the source of an anchor.
 const CLUSTER: &str = "the cluster";
-const FILE_GONE: &str = "this file is missing, and the log has no record of its deletion; if you removed it, restore it or \
-    verify --from a later line; to delete old files, set audit.files-max";
+const FILE_GONE: &str = "this file is missing, and the log has no record of its deletion. If you removed the file, \
+     restore it or verify --from a later line. To delete old files, set audit.files-max";
 const BEING_WRITTEN: &str = "the node was still writing, so the end of this file was not verified";
 
 /// The pause between checks of whether a file is growing. A write in progress finishes within

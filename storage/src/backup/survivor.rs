@@ -47,7 +47,7 @@ impl Survivor {
             .with_context(failed(dir, "locking it"))?
         else {
             bail!(
-                "{} is in use: stop the node first and do not start it again; a cluster that is \
+                "{} is in use: stop the node first and do not start it again. A cluster that is \
                  still running must not be restored",
                 dir.display()
             );

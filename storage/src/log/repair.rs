@@ -98,7 +98,7 @@ fn report_cut(segment: &Segment, offset: u64, torn: &Torn) {
         offset,
         bytes = torn.bytes.len(),
         why = torn.why,
-        "truncating an interrupted write at the end of the log; it was never acknowledged"
+        "truncating an interrupted write at the end of the log; the write was never acknowledged"
     );
 }
 

@@ -122,7 +122,7 @@ pub(super) fn explain(fault: &CertificateError) -> &'static str {
         (
             CertificateError::UnknownIssuer,
             "its certificate was not issued by a configured CA, or that CA is invalid or not \
-             allowed to issue it; configure the server's CA",
+             allowed to issue this certificate; configure the server's CA",
         ),
         (
             CertificateError::InvalidPurpose,

@@ -218,8 +218,8 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
         let Some(index) = keys::row_index(&key) else {
             all_indexes_known = false;
             tracing::error!(
-                "a key of the old state store's outbox is damaged: the log index of its row is \
-                 unknown"
+                "a database key of the old state store's outbox is damaged: the log index of \
+                 that row is unknown"
             );
             continue;
         };

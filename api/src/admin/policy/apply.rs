@@ -106,8 +106,8 @@ fn plan(
             .map_err(|reason| ApiError::Conflict(format!("this policy would lock you out: {reason}")))?;
         if write_access(policy, state.tokens().map(AsRef::as_ref), now_ms()) < WriteAccess::Lasting {
             return Err(ApiError::Conflict(
-                "this policy would lock everybody out: only expiring tokens could change it again; give \
-                 admin.policy-write to a client"
+                "this policy would lock everybody out: only expiring tokens could change the \
+                 policy again; give admin.policy-write to a client"
                     .to_owned(),
             ));
         }

@@ -40,7 +40,8 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
         };
         for role in token.roles.iter().filter(is_added) {
             warnings.push(format!(
-                "token {} has role {role} already, so it gains the rights that this policy gives that role",
+                "token {} has role {role} already, so the token gains the rights that this \
+                 policy gives that role",
                 token.name
             ));
         }
@@ -132,7 +133,8 @@ fn rejection_reason(
         Purpose::Health if is_balancer || may_sign_from => None,
         Purpose::Health => Some(format!(
             "addresses.sign does not include {address}; if that is a balancer, either add it to \
-             addresses.sign, or list it in api.balancers and configure it to send PROXY headers"
+             addresses.sign, or list it in api.balancers and configure the balancer to send PROXY \
+             headers"
         )),
         Purpose::Duties if !may_sign_from => {
             Some(format!("addresses.sign does not include {address}; add it"))

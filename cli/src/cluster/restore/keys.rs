@@ -20,7 +20,7 @@ pub(super) fn exclude_deleted(combined: &mut Combined, deleted: &[PublicKey]) {
         deleted.iter().partition(|key| combined.state.holds(key));
     for key in unknown {
         output::complain(&format!(
-            "--deleted {key}: no source holds this key; none will bring it"
+            "--deleted {key}: no source holds this key, so it will not be restored"
         ));
     }
 

@@ -66,8 +66,8 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
         return Err(usage(format!(
             "{} names no key file, because only the keyholder receives the master key, but a \
              restore re-encrypts the keys in this process. Set the key file for this command \
-             only, on a machine that you trust with it: CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=FILE \
-             consigner cluster restore ..",
+             only, on a machine that you trust with the master key: \
+             CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=FILE consigner cluster restore ..",
             args.config.display()
         )));
     }

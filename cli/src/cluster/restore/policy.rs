@@ -78,7 +78,7 @@ pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Ad
             bail!(
                 "the policy does not give admin.cluster and admin.policy-write to any client, \
                  and the old cluster's tokens are not restored: nobody could resume the new \
-                 cluster. Use --policy FILE with a policy that grants them"
+                 cluster. Use --policy FILE with a policy that grants both permissions"
             );
         }
         clients.extend(allowed);

@@ -69,7 +69,7 @@ impl RestoreReport {
             )
         } else {
             "no key and no policy was restored: load the keys from their key sources or with \
-             `consigner keys import`; the restored histories will apply to them"
+             `consigner keys import`; the restored histories will apply to those keys"
                 .to_owned()
         });
 
@@ -145,7 +145,7 @@ impl RestoreReport {
         let config = self.config.display();
         let mut steps = vec![format!(
             "make sure that no node of {} ever starts again: revoke its access to KMS or Vault, \
-             lock its disks and its key file away; keep the old disks until the new cluster is \
+             lock its disks and its key file away. Keep the old disks until the new cluster is \
              signing",
             self.old()
         )];

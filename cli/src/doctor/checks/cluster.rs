@@ -29,7 +29,7 @@ pub fn one(endpoints: &[Endpoint]) -> CheckResult {
                 "the endpoints belong to different clusters: {}",
                 ids.join("; ")
             ),
-            "stop all clusters but one: each of them may sign; wipe the disks of the stopped \
+            "stop all clusters but one: each cluster may sign. Wipe the disks of the stopped \
              nodes and add those nodes to the remaining cluster",
         ),
     }
@@ -43,8 +43,9 @@ pub fn size(quorum: Quorum) -> CheckResult {
     match voters {
         0 => CheckResult::fail("there is no cluster yet", "`consigner cluster init`"),
         1 => CheckResult::warn(
-            "one node: every duty is missed while it is down; its disk is the only record, and if \
-             it is restored from an older copy, only its clock keeps it from signing twice",
+            "one node: every duty is missed while it is down. Its disk is the only record. If \
+             that disk is restored from an older copy, only the clock keeps the node from signing \
+             twice",
             "run three nodes on three machines; until then, never start this node from a \
              restored disk, but use `consigner cluster restore`",
         ),

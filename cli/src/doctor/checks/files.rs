@@ -162,7 +162,8 @@ pub fn owners(node: &NodeSetup, sources: &SourceFiles) -> CheckResult {
         let owner = Some(path.metadata().ok()?.uid()).filter(|owner| ![0, uid].contains(owner))?;
         let path = path.display();
         let reason = format!(
-            "{path} belongs to user {owner}, the node runs as {uid}: that user can replace it"
+            "{path} belongs to user {owner}, the node runs as {uid}: the file's owner can \
+             replace it"
         );
         Some(CheckResult::fail(
             reason,

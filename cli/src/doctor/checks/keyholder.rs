@@ -155,7 +155,7 @@ pub fn running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
     };
     let may_have_own_file = !is_enclave && status.is_some_and(|status| !status.node_has_master_key);
     let caveat = if may_have_own_file {
-        "; cannot check whether its own --key-file still exists"
+        "; cannot check whether the keyholder's --key-file still exists"
     } else {
         ""
     };

@@ -16,7 +16,7 @@ pub fn sealer(config: &Config) -> CheckResult {
     let sealer = &config.keys.sealer;
     if sealer.in_use != SealerKind::Local {
         return CheckResult::pass(format!(
-            "{} wraps the data keys; a copied disk is useless without it",
+            "{} wraps the data keys; a copied disk is useless without that sealer",
             sealer.in_use.word()
         ));
     }
@@ -54,7 +54,7 @@ pub fn at_rest(node: &NodeSetup) -> CheckResult {
     {
         return CheckResult::fail(
             format!(
-                "{} lies in the data directory: every copy of it holds the key as well",
+                "{} is inside the data directory, so every copy of that directory contains the key",
                 file.path.display()
             ),
             "move the key file to other media and keep it out of the backup of the data directory",
@@ -133,7 +133,9 @@ pub fn rotation(node: &NodeSetup) -> CheckResult {
         ));
     }
     if local.is_none() && node.config.keys.keyholder.is_some() {
-        return CheckResult::skip("the node has no key file of its own, so its age is unknown");
+        return CheckResult::skip(
+            "the node has no key file of its own, so the age of the master key is unknown",
+        );
     }
 
     let age = local.and_then(|local| {

@@ -117,7 +117,7 @@ impl Passphrase {
         let explanation = format!(
             "{} holds more than was typed (a byte-order mark, UTF-16 or blank lines), so it can \
              be read in two ways: key {start} is {} as typed, and {} as saved, which is how \
-             earlier versions read it",
+             earlier versions read the file",
             self.path.display(),
             short_name(&typed, start)?,
             short_name(&saved, start)?,
@@ -142,7 +142,7 @@ impl Passphrase {
         };
 
         output::complain(&format!(
-            "warning: {explanation}; it is read as {reading}; {CHOOSE}"
+            "warning: {explanation}. Here it is read as {reading}; {CHOOSE}"
         ));
         Ok(seed)
     }
@@ -173,8 +173,8 @@ impl Passphrase {
         }
 
         bail!(
-            "the keys that exist were made with a byte-order mark before the passphrase, which \
-             {} does not have: use --mnemonic-passphrase-as marked to continue those keys, or \
+            "the keys that exist were made with a byte-order mark before the passphrase, but {} \
+             has no such mark: use --mnemonic-passphrase-as marked to continue those keys, or \
              --mnemonic-passphrase-as typed to derive different keys",
             self.path.display()
         )

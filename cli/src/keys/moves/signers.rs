@@ -71,8 +71,9 @@ impl Signers {
             Some(false) if is_held => MoveDecision::Unchanged,
             Some(false) => MoveDecision::Left(
                 "it is switched off in Web3Signer's database, but not by a move in the last \
-                 hour: it may be signing elsewhere. If you are sure that it is not, import it \
-                 with `consigner history import --web3signer-db`, then `consigner keys import`"
+                 hour: it may be signing elsewhere. If you are sure that no other signer uses \
+                 this key, import it with `consigner history import --web3signer-db`, then \
+                 `consigner keys import`"
                     .to_owned(),
             ),
             None if is_held => MoveDecision::Unchanged,
@@ -111,8 +112,9 @@ impl Signers {
         }
         MoveDecision::Left(
             "the cluster does not hold it, and no move of this key was interrupted in the last \
-             hour: it may sign elsewhere. If it does not, Web3Signer needs the history that \
-             `consigner keys delete` wrote, and the keystore, imported through its key manager API"
+             hour: it may sign elsewhere. If no other signer uses this key, Web3Signer needs the \
+             history that `consigner keys delete` wrote, and the keystore, imported through its \
+             key manager API"
                 .to_owned(),
         )
     }

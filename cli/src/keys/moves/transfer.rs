@@ -22,7 +22,7 @@ pub(super) const REFUSED: &str = "this validator has no signer: repeat the comma
 
 /// The message for a key whose import got no answer.
 const UNKNOWN: &str = "this key is switched off in Web3Signer, and the cluster may have it: do not enable it \
-     anywhere by hand; repeat the command, or give it back with `consigner keys hand-back`";
+     anywhere by hand. Repeat the command, or give the key back with `consigner keys hand-back`";
 
 /// The message for a key that is enabled on both sides.
 const DOUBLED: &str = "IT MAY SIGN IN BOTH PLACES: somebody has switched it on in Web3Signer again while the \

@@ -155,7 +155,8 @@ impl Credentials {
                     "urn:ietf:params:oauth:grant-type:jwt-bearer".to_owned(),
                 )];
                 let secret = assertions(key, self.private_key_id, email, token_uri);
-                let hint = "is its key deleted, its service account disabled, or the clock of this node wrong?";
+                let hint = "is the service account's key deleted, the account disabled, or the clock of \
+                     this node wrong?";
                 (
                     Credential::Form {
                         fields,

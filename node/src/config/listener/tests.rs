@@ -262,7 +262,7 @@ const MISTAKES_BESIDE: &[(&str, &str, &str)] = &[
     (
         "token-door: {tls: {client-certificate: required}}",
         "token-door.tls.client-certificate",
-        "unknown key",
+        "unknown setting",
     ),
     (
         "genesis-time: now",

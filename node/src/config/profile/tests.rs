@@ -138,7 +138,8 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
     for (text, expected) in [
         (
             "ca: a\nendpoints: a:1",
-            "profile.yaml:2: endpoints: unknown key; a profile has endpoint, ca, cert, key, members, policy, pcr0, pcr8, root-ca; did you mean endpoint?",
+            "profile.yaml:2: endpoints: unknown setting; a profile has endpoint, ca, cert, key, \
+             members, policy, pcr0, pcr8, root-ca; did you mean endpoint?",
         ),
         (
             "endpoint: http://a:1",
@@ -154,7 +155,8 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
         ),
         (
             "CONSIGNER_CA=a",
-            "a profile is YAML with the keys endpoint, ca, cert, key, members, policy, pcr0, pcr8, root-ca",
+            "a profile is YAML with the settings endpoint, ca, cert, key, members, policy, pcr0, \
+             pcr8, root-ca",
         ),
         (
             "members: [\"1,a\"]",

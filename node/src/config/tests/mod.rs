@@ -303,7 +303,7 @@ const MISTAKES: &[(&str, usize, &str, &str)] = &[
         "metrics: 9002",
         1,
         "metrics",
-        "a mapping of keys is expected",
+        "a mapping of settings is expected",
     ),
     (
         "metrics: {enabled: maybe}",

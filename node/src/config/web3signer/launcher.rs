@@ -419,7 +419,8 @@ fn constants(commands: &[Vec<String>], environment: &[(String, String)]) -> Vari
 
 fn not_read(what: &str) -> String {
     format!(
-        "{} is not read: if it sets options of Web3Signer, export them and run this again",
+        "{} is not read: if it sets options of Web3Signer, export those variables and run this \
+         command again",
         what.escape_debug()
     )
 }

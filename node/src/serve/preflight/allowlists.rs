@@ -30,8 +30,8 @@ pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) {
 
     if let Some(host) = advertised.filter(|host| !api.host_allowlist.allows(host)) {
         let warning = format!(
-            "does not include the host of api.advertise-url ({host}), so clients that call it \
-             get 403: add it"
+            "does not include the host of api.advertise-url ({host}), so clients that call that \
+             URL get 403: add the host"
         );
         diagnostics.warn("api.host-allowlist", warning);
     } else if is_default && !api.listen.ip().is_loopback() {

@@ -122,9 +122,9 @@ fn peers(
     {
         let warning = format!(
             "nodes that trust {} refuse the certificate of {} ({reason}): the certificate must \
-             be issued by a CA in that file and be followed by its intermediate CAs; if \
-             peer.tls.crl is set, each of those CAs needs a revocation list that does not revoke \
-             it",
+             be issued by a CA in that file and be followed by its intermediate CAs. If \
+             peer.tls.crl is set, each of those CAs needs a revocation list, and no list may \
+             revoke the certificate",
             peer.outgoing.files.ca.display(),
             certificate.name
         );
@@ -199,8 +199,8 @@ fn check_chains(
         if certificate.hosts.is_empty() {
             warn(format!(
                 "the certificate of {name} has no subjectAltName, and most clients do not look \
-                 at the common name: issue it with the host names and addresses that clients \
-                 connect to"
+                 at the common name: issue the certificate with the host names and addresses that \
+                 clients connect to"
             ));
         }
 
@@ -209,8 +209,9 @@ fn check_chains(
             .filter(|issuer| !authorities.contains(issuer))
         {
             warn(format!(
-                "the certificate of {name} comes without its issuer {}, which is in no CA file of this node: if that is \
-                 an intermediate CA, clients refuse it; append the issuer's certificate{}",
+                "the certificate of {name} comes without its issuer {}, and no CA file of this \
+                 node contains that issuer. If the issuer is an intermediate CA, clients refuse \
+                 the certificate: append the issuer's certificate{}",
                 issuer.escape_debug(),
                 Diagnostics::NOT_STRICT
             ));
@@ -235,7 +236,8 @@ pub fn usage_flaws(certificate: &OwnCertificate, is_peer: bool) -> Vec<String> {
     let flaw = |(usage, _)| {
         let name = &certificate.name;
         format!(
-            "the certificate of {name} lacks {usage}, so {verifiers} refuse it: issue it with extendedKeyUsage={required_usages}"
+            "the certificate of {name} lacks {usage}, so {verifiers} refuse the certificate: \
+             issue it with extendedKeyUsage={required_usages}"
         )
     };
 

@@ -141,7 +141,7 @@ impl Sources {
             // only that command also disables the key in Web3Signer.
             (Outcome::Secret(_) | Outcome::Known, _) if self.config.awaits_history => {
                 let why = "its history is still in Web3Signer's database: migrate the key and its \
-                     history with `consigner keys take-over`; once all keys are migrated, remove \
+                     history with `consigner keys take-over`. Once all keys are migrated, remove \
                      --slashing-protection-db-url";
                 summary.key_failed(&origin, why, true);
                 return None;

@@ -23,8 +23,8 @@ use crate::records::{Directory, Finding};
 /// Timeout for expected events.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-const FILE_GONE: &str = "this file is missing, and the log has no record of its deletion; if you removed it, restore it or \
-    verify --from a later line; to delete old files, set audit.files-max";
+const FILE_GONE: &str = "this file is missing, and the log has no record of its deletion. If you removed the file, \
+     restore it or verify --from a later line. To delete old files, set audit.files-max";
 
 const NODE: u64 = 3;
 const CLUSTER: [u8; 16] = [7; 16];
