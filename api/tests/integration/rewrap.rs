@@ -278,7 +278,11 @@ async fn what_cannot_be_moved_to_is_refused() {
 
     let answer = call(&node, DATA_KEYS, &json!({"sealer": "vault-transit"})).await;
     assert_eq!(answer.status, 400, "{}", answer.body);
-    assert!(answer.error().contains("only local"), "{}", answer.body);
+    assert!(
+        answer.error().ends_with("configured sealers: local"),
+        "{}",
+        answer.body
+    );
 
     assert_eq!(
         call(&node, REMOVE, &json!({"ids": ["zz"]})).await.status,

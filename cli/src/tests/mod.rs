@@ -189,10 +189,12 @@ fn flags_reach_the_configuration() {
         panic!("not run")
     };
     let flags = format!("{run:?}");
+    let (_, port_flag) = flags.split_once("--http-listen-port: ").unwrap();
     assert!(
-        flags.contains("\"api.listen\", Port") && flags.contains("node.id"),
+        port_flag.starts_with("Key(Key { path: \"api.listen\"") && port_flag.contains(", Port)"),
         "{flags}"
     );
+    assert!(flags.contains("node.id"), "{flags}");
 }
 
 #[test]

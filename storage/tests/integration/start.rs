@@ -145,7 +145,7 @@ fn trap_5_what_does_not_fit_is_refused_with_the_reason() {
                 committed: at(12),
                 ..facts(at(0), at(9), None, None, at(3))
             },
-            "the log lost its end: index 12 was committed",
+            "the log lost its end: index 12 was committed but is no longer in the log",
             "purged none, log 9, snapshot none, state 3",
         ),
     ];
