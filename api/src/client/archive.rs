@@ -56,7 +56,7 @@ pub async fn backfill(
     accept_gap: bool,
 ) -> Result<BackfillReport, CallError> {
     let request = BackfillRequest { accept_gap };
-    retry(ELECTION_TIMEOUT, CallError::may_pass, || {
+    retry(ELECTION_TIMEOUT, CallError::is_transient, || {
         client.post(path::ARCHIVE_BACKFILL, &request)
     })
     .await

@@ -88,7 +88,7 @@ impl ClusterClient {
     /// Whether another endpoint is worth trying, given that the last call failed with `error`.
     pub fn gives_way(&self, error: &CallError) -> bool {
         let contact = *self.contact.lock();
-        error.may_pass()
+        error.is_transient()
             || matches!(error, CallError::Status { status, .. } if !contact.is_final(*status, false))
     }
 
@@ -115,7 +115,7 @@ impl ClusterClient {
                     best = Some((contact, only, value))
                 }
                 Ok(_) => {}
-                Err(error) if error.may_pass() || contact != Contact::Current => {
+                Err(error) if error.is_transient() || contact != Contact::Current => {
                     failure = failure.or(error)
                 }
                 Err(error) => return Err(error),

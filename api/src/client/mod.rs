@@ -91,7 +91,7 @@ impl CallError {
     }
 
     /// Whether the same call may succeed a moment later: no node answered, or there was no leader.
-    pub fn may_pass(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable(_) => true,
             Self::Status { status, .. } => {

@@ -99,7 +99,8 @@ async fn get_when_free<T: serde::de::DeserializeOwned>(
     client: &ClusterClient,
     path: &str,
 ) -> Result<T, CallError> {
-    let is_busy = |error: &CallError| matches!(error, CallError::Status { .. }) && error.may_pass();
+    let is_busy =
+        |error: &CallError| matches!(error, CallError::Status { .. }) && error.is_transient();
     retry(BUSY_TIMEOUT, is_busy, || {
         client.get_json(path, LONG_TIMEOUT)
     })

@@ -107,8 +107,9 @@ fn holds_keys(status: &ClusterStatus) -> bool {
 
 /// Forms the cluster without retrying.
 ///
-/// Unreachable endpoints are skipped, as in every command, unless `all_must_answer` is set: when a
-/// profile lists the members, an unreachable one may already belong to a cluster.
+/// Like every command, this skips unreachable endpoints. But if the endpoints are the members that
+/// a profile lists, the caller sets `all_must_answer`, because an unreachable member may already
+/// belong to a cluster.
 async fn form_without_retry(
     client: &ClusterClient,
     members: &[InitMember],
@@ -133,16 +134,16 @@ async fn form_within(
     let last_reason = RefCell::new(String::new());
     let is_transient = |error: &CallError| {
         let reason = one_line(error);
-        if error.may_pass() && last_reason.replace(reason.clone()) != reason {
+        if error.is_transient() && last_reason.replace(reason.clone()) != reason {
             output::complain(&format!("waiting: {reason}"));
         }
-        error.may_pass()
+        error.is_transient()
     };
 
     client::retry(wait, is_transient, || try_to_form(client, members))
         .await
         .map_err(|error| {
-            if !error.may_pass() {
+            if !error.is_transient() {
                 return CommandError::from(error);
             }
             failed(format!(

@@ -290,10 +290,11 @@ async fn change_within(
     summary: &str,
 ) -> CommandResult {
     let client = access.admin()?;
-    let membership: MembershipChange = retry(wait.unwrap_or_default(), CallError::may_pass, || {
-        client.post(path, request)
-    })
-    .await?;
+    let membership: MembershipChange =
+        retry(wait.unwrap_or_default(), CallError::is_transient, || {
+            client.post(path, request)
+        })
+        .await?;
 
     if !access.printed_json(&membership) {
         output::line(&format!("{summary}: {}", describe(&membership)));

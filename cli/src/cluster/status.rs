@@ -110,9 +110,10 @@ async fn until_healthy(
         } else {
             fetch_with_verdict(client).await
         };
-        let is_final = fetched
-            .as_ref()
-            .map_or_else(|error| !error.may_pass(), is_healthy);
+        let is_final = match &fetched {
+            Ok(status) => is_healthy(status),
+            Err(error) => !error.is_transient(),
+        };
         if is_final || Instant::now() >= deadline {
             return fetched;
         }
@@ -163,7 +164,7 @@ async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
             tick.tick().await;
             let result = fetch_overview(client).await;
             output::line(&frame(&result, args.access.json, is_terminal));
-            if matches!(&result, Err(error) if !error.may_pass()) {
+            if matches!(&result, Err(error) if !error.is_transient()) {
                 tick.reset_after(REFUSED_PAUSE);
             }
         }

@@ -85,7 +85,7 @@ async fn ask(client: &ClusterClient, path: &str) -> Result<Answer, CallError> {
 fn with_advice(error: CallError) -> CommandError {
     let advice = if error.is_unknown_path() {
         "the nodes run an earlier version: upgrade one, or use `consigner audit show` on their hosts"
-    } else if error.may_pass() {
+    } else if error.is_transient() {
         "a cluster without a quorum can neither sign nor explain duties; `consigner cluster \
          status` says what is wrong"
     } else {

@@ -191,7 +191,7 @@ impl Unlocker {
                     ..
                 },
             ) => Err(one_line(&cause)),
-            Err(cause) if cause.may_pass() => Err(one_line(&cause)),
+            Err(cause) if cause.is_transient() => Err(one_line(&cause)),
             Err(cause) => Ok(error(one_line(&cause))),
         }
     }

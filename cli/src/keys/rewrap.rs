@@ -154,7 +154,7 @@ async fn rewrap(
         move_all(client, report, timeout).await?;
         remove_others(client, &view, report, timeout).await?;
         // A concurrent import may have used an old data key, or created a new one.
-        view = retry(timeout, CallError::may_pass, || keys::data_keys(client)).await?;
+        view = retry(timeout, CallError::is_transient, || keys::data_keys(client)).await?;
         report.remaining = Some(keys_outside(&view, &report.data_key));
         if view
             .data
@@ -196,7 +196,7 @@ async fn remove_others(
 
     for others in others.chunks(REMOVED_MAX) {
         report.removed.extend(
-            retry(timeout, CallError::may_pass, || {
+            retry(timeout, CallError::is_transient, || {
                 keys::remove_data_keys(client, others)
             })
             .await?,
@@ -220,7 +220,7 @@ async fn erase_on_members(
     loop {
         // List the members again each time: a node that joins meanwhile may receive the old log
         // from a member that has not erased it yet.
-        let members = retry(timeout, CallError::may_pass, || members::find(client)).await?;
+        let members = retry(timeout, CallError::is_transient, || members::find(client)).await?;
         let Some((node, url)) = members
             .into_iter()
             .find(|(node, _)| !visited.contains(node))
@@ -263,13 +263,13 @@ async fn retry_and_explain<T, F: Future<Output = std::result::Result<T, CallErro
     call: impl Fn() -> F,
 ) -> std::result::Result<T, CallError> {
     let explained = std::sync::Once::new();
-    let may_pass = |error: &CallError| {
-        if error.may_pass() {
+    let is_transient = |error: &CallError| {
+        if error.is_transient() {
             explained.call_once(|| output::complain(&format!("waiting: {}", one_line(error))));
         }
-        error.may_pass()
+        error.is_transient()
     };
-    retry(timeout, may_pass, call).await
+    retry(timeout, is_transient, call).await
 }
 
 /// A message for each member that could not unwrap data key `id` if it restarted now.
@@ -452,7 +452,7 @@ async fn move_all(
 ) -> Result<()> {
     let mut progress: Option<Progress> = None;
     let mut reasons = Vec::new();
-    let members = retry(timeout, CallError::may_pass, || members::find(client)).await?;
+    let members = retry(timeout, CallError::is_transient, || members::find(client)).await?;
 
     for (node, url) in members {
         let reason = match url {
@@ -484,7 +484,7 @@ async fn move_through(
 ) -> Result<Vec<String>> {
     let id = report.data_key.clone();
     loop {
-        let step = retry(timeout.min(RETRY_TIMEOUT), CallError::may_pass, || {
+        let step = retry(timeout.min(RETRY_TIMEOUT), CallError::is_transient, || {
             keys::rewrap(member, &id, KEYS_PER_STEP)
         })
         .await?;

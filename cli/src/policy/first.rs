@@ -29,7 +29,7 @@ impl FirstPolicy {
     /// Applies the policy, unless the cluster already has one. A cluster that holds keys
     /// (`is_in_use`) is left unchanged too, so that its clients keep their access.
     pub async fn apply(&self, client: &ClusterClient, is_in_use: bool) -> CommandResult<()> {
-        let applied = client::retry(WAIT, CallError::may_pass, || {
+        let applied = client::retry(WAIT, CallError::is_transient, || {
             self.try_to_apply(client, is_in_use)
         })
         .await;

@@ -485,9 +485,10 @@ impl PeerNetwork {
         }
     }
 
-    /// Sends the first append under a vote, starting where the follower says that its log ends.
-    /// That takes one round trip, whereas openraft's bisection takes ten for a thousand entries.
-    async fn find_log_end(&mut self, vote: Vote) -> Result<(), RpcError> {
+    /// Sends the first append of this leader's term, starting where the follower's log ends.
+    /// Asking the follower for that position takes one round trip, whereas openraft's bisection
+    /// takes ten for a thousand entries.
+    async fn send_first_append(&mut self, vote: Vote) -> Result<(), RpcError> {
         let end = self.peer.common_end(vote).await?;
         self.end_known = Some((vote, end.is_some()));
 
@@ -500,12 +501,11 @@ impl PeerNetwork {
             entries: Vec::new(),
             leader_commit: None,
         };
-        let first = self.send(
-            self.peer
-                .next_append(vote, end, flushed)
-                .unwrap_or(heartbeat),
-            true,
-        );
+        let request = self
+            .peer
+            .next_append(vote, end, flushed)
+            .unwrap_or(heartbeat);
+        let first = self.send(request, true);
 
         // If it fails, openraft's own search follows.
         drop(self.answer(first).await);
@@ -570,7 +570,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
             && self.held_under(vote).is_none()
             && self.end_known.is_none_or(|(under, _)| under != vote)
         {
-            self.find_log_end(vote).await?;
+            self.send_first_append(vote).await?;
         }
 
         while last_requested.is_some() {

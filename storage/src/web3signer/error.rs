@@ -9,28 +9,28 @@ use consigner_base::error::one_line;
 #[error("{message}")]
 pub struct Web3SignerError {
     message: String,
-    may_pass: bool,
+    is_transient: bool,
 }
 
 impl Web3SignerError {
     /// Whether the same call may succeed a moment later: after a timeout, a failover, or a lock
     /// that was held.
     #[must_use]
-    pub const fn may_pass(&self) -> bool {
-        self.may_pass
+    pub const fn is_transient(&self) -> bool {
+        self.is_transient
     }
 
     pub(super) fn permanent(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
-            may_pass: false,
+            is_transient: false,
         }
     }
 
     pub(super) fn transient(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
-            may_pass: true,
+            is_transient: true,
         }
     }
 
@@ -44,10 +44,11 @@ impl Web3SignerError {
     pub(super) fn driver(message: &str, cause: &tokio_postgres::Error) -> Self {
         // SQLSTATE classes: connection, rollback, resources, object in use, operator intervention.
         let class = cause.code().and_then(|state| state.code().get(..2));
-        let may_pass = class.is_none_or(|class| ["08", "40", "53", "55", "57"].contains(&class));
+        let is_transient =
+            class.is_none_or(|class| ["08", "40", "53", "55", "57"].contains(&class));
         Self {
             message: format!("{message}: {}", one_line(cause)),
-            may_pass,
+            is_transient,
         }
     }
 }

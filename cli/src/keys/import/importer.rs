@@ -30,21 +30,21 @@ const FIRST_ATTESTATION_TIMEOUT: Duration = Duration::from_secs(10);
 pub(in crate::keys) enum SendError {
     /// The call failed.
     Call(CallError),
-    /// Some nodes failed the trust check. `may_pass` is set if other nodes were merely unavailable,
+    /// Some nodes failed the trust check. `is_transient` is set if other nodes were merely unavailable,
     /// so that a retry may succeed.
     Refused {
         reasons: BTreeSet<String>,
-        may_pass: bool,
+        is_transient: bool,
     },
     /// A keyholder is not connected.
     Down(String),
 }
 
 impl SendError {
-    fn may_pass(&self) -> bool {
+    fn is_transient(&self) -> bool {
         match self {
-            Self::Call(error) => error.may_pass(),
-            Self::Refused { may_pass, .. } => *may_pass,
+            Self::Call(error) => error.is_transient(),
+            Self::Refused { is_transient, .. } => *is_transient,
             Self::Down(_) => true,
         }
     }
@@ -122,7 +122,7 @@ impl Importer {
         if !self.trust.wants_enclave && !reasons.is_empty() {
             return Err(SendError::Refused {
                 reasons,
-                may_pass: false,
+                is_transient: false,
             });
         }
 
@@ -130,7 +130,7 @@ impl Importer {
         self.nodes = ranked.into_iter().map(|(_, node)| node).collect();
 
         let is_starting = |error: &SendError| {
-            error.may_pass() && !matches!(error, SendError::Call(CallError::Unreachable(_)))
+            error.is_transient() && !matches!(error, SendError::Call(CallError::Unreachable(_)))
         };
         retry(FIRST_ATTESTATION_TIMEOUT, is_starting, || {
             self.once(async |_, _| Ok(()))
@@ -156,7 +156,7 @@ impl Importer {
         history: Option<&str>,
         accept: &[PublicKey],
     ) -> Result<Vec<KeyStatus>, SendError> {
-        retry(RETRY_TIMEOUT, SendError::may_pass, || {
+        retry(RETRY_TIMEOUT, SendError::is_transient, || {
             self.send_once(secrets, history, accept)
         })
         .await
@@ -254,7 +254,7 @@ impl Importer {
                         if !self.trust.wants_enclave {
                             return Err(SendError::Refused {
                                 reasons,
-                                may_pass: false,
+                                is_transient: false,
                             });
                         }
                         nodes.push(node);
@@ -293,10 +293,13 @@ fn give_up(failure: CallError, down: Option<String>, mut reasons: BTreeSet<Strin
         return down.map_or(SendError::Call(failure), SendError::Down);
     }
 
-    let may_pass = down.is_some() || failure.may_pass();
+    let is_transient = down.is_some() || failure.is_transient();
     reasons.extend(down);
     reasons.extend((!matches!(failure, CallError::NoEndpoint)).then(|| one_line(&failure)));
-    SendError::Refused { reasons, may_pass }
+    SendError::Refused {
+        reasons,
+        is_transient,
+    }
 }
 
 fn explain(node: &ClusterClient, evidence: &KeyholderEvidence, rejection: &TrustError) -> String {

@@ -124,7 +124,7 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
 /// they were moved without it.
 async fn merge(sides: &Sides, keys: &[PublicKey]) -> Result<()> {
     let signed = fetch_cluster_history(&sides.client, keys, None).await?;
-    Ok(retry(RETRY_TIMEOUT, Web3SignerError::may_pass, || {
+    Ok(retry(RETRY_TIMEOUT, Web3SignerError::is_transient, || {
         moves::merge(&sides.database, &signed)
     })
     .await?)
@@ -163,7 +163,7 @@ async fn move_batch(
         keys.len()
     ));
 
-    let deleted = retry(RETRY_TIMEOUT, CallError::may_pass, || {
+    let deleted = retry(RETRY_TIMEOUT, CallError::is_transient, || {
         keys::delete(client, keys)
     })
     .await;
@@ -184,7 +184,7 @@ async fn move_batch(
         "{} validators: switching them on in Web3Signer's database",
         removed.len()
     ));
-    let gaps = retry(RETRY_TIMEOUT, Web3SignerError::may_pass, || {
+    let gaps = retry(RETRY_TIMEOUT, Web3SignerError::is_transient, || {
         moves::switch_on(database, &removed, &signed)
     })
     .await

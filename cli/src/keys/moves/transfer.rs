@@ -57,7 +57,9 @@ impl Transfer<'_> {
             "{count} validators: switching them off in Web3Signer's database"
         ));
         let switch_off = || moves::switch_off(self.database, self.cluster, &keys);
-        let switched_off = match retry(RETRY_TIMEOUT, Web3SignerError::may_pass, switch_off).await {
+        let switched_off = match retry(RETRY_TIMEOUT, Web3SignerError::is_transient, switch_off)
+            .await
+        {
             Ok(switched_off) => switched_off,
             Err(error) => {
                 let reason = one_line(&error);
