@@ -151,7 +151,7 @@ mod tests {
             !alone.contains("0x0303") && !alone.contains("0x0808"),
             "told, or not asked for: {alone}"
         );
-        assert!(missing(&[]).unwrap().contains("without a row; also export"));
+        assert!(missing(&[]).unwrap().contains("without a row. Also export"));
 
         // The preceding rows belong to an unrelated cluster.
         let unrelated = missing(&[initialised(), added(1), signed(1), signed(5)]).unwrap();

@@ -36,8 +36,9 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner audit verify --dir ./consigner-dev          every node, compared with the cluster's anchors
   consigner audit verify --data-dir ./copy --public-key \"$(cat node1-key.pub)\" --json
 
-If --endpoint, --profile or --dir names a cluster, its anchors are fetched: the lines that the anchors cover cannot be truncated
-or rewritten unnoticed, not even by the owner of the node's disk. Ask nodes other than the one that is verified.
+If --endpoint, --profile or --dir names a cluster, its anchors are fetched: the lines that the anchors cover cannot be
+truncated or rewritten unnoticed, not even by the owner of the node's disk. Ask nodes other than the one that is
+verified.
 Exit codes: 0 every log holds, 1 one does not (file, line and number are named) or cannot be read, 2 usage.";
 
 type Verified = (Source, Result<VerifyReport, AuditError>);

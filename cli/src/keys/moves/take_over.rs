@@ -35,10 +35,10 @@ const EXAMPLES: &str = "Examples:
       --key admin-key.pem --from ./keystores --password-file ./password --yes \\
       --web3signer-db postgres://web3signer@db.example:5432/web3signer --db-ca ca.pem --db-password-file password
 
-Web3Signer goes on running. Its database switches each validator off for every instance that uses that database, and only then the
-cluster signs with the key, above everything that was signed there: about a second later. The first key goes alone; if
-it does not arrive, the others stay where they are. A Web3Signer without slashing protection, or with another database,
-would keep signing: make sure that there is none.
+Web3Signer goes on running. Its database switches each validator off for every instance that uses that database, and
+only then the cluster signs with the key, above everything that was signed there: about a second later. The first key
+goes alone; if it does not arrive, the others stay where they are. A Web3Signer without slashing protection, or with
+another database, would keep signing: make sure that there is none.
 
 The command may be stopped and repeated at any time; `consigner keys hand-back` is the way back. Exit codes: 0 every key
 signs in the cluster, 1 none does, 2 usage, 3 some do not (each is reported with the reason).";
