@@ -91,6 +91,7 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
                     .for_each(|warning| say(&format!("warning: {warning}")));
                 return Ok(());
             }
+            // Nothing announces that the cause, such as an election, is over, so try again.
             Err(error) if error.is_transient() => tokio::time::sleep(RETRY_PAUSE).await,
             Err(error) => return Err(error.into()),
         }
