@@ -163,7 +163,8 @@ fn the_headline_names_the_worst_finding() {
     let mut lagging = status.clone();
     for (member, applied) in lagging.nodes.iter_mut().zip([5_000, 0, 5_000]) {
         let report = member.status.as_mut().unwrap();
-        (report.commit_index, report.applied_index) = (Some(applied), Some(applied));
+        report.commit_index = Some(applied);
+        report.applied_index = Some(applied);
     }
     assert_eq!(
         headline(&lagging, &healthy(&lagging)),

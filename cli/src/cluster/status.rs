@@ -399,7 +399,9 @@ fn warnings(health: &ClusterHealth<'_>) -> Vec<String> {
     }
 
     for node in health.reports() {
-        let (id, closed, all) = (node.id, node.description.keys_waiting, node.keys);
+        let id = node.id;
+        let closed = node.description.keys_waiting;
+        let all = node.keys;
         if closed > 0 {
             lines.push(format!(
                 "warning: node {id}: {closed} of {all} keys are not decrypted; requests for them \

@@ -37,8 +37,10 @@ pub fn one(endpoints: &[Endpoint]) -> CheckResult {
 
 /// Checks the number of voters, and whether enough of them are available for a quorum.
 pub fn size(quorum: Quorum) -> CheckResult {
-    let (voters, available) = (quorum.voters, quorum.available);
-    let (needed, spare) = (quorum.needed(), quorum.spare());
+    let voters = quorum.voters;
+    let available = quorum.available;
+    let needed = quorum.needed();
+    let spare = quorum.spare();
 
     match voters {
         0 => CheckResult::fail("there is no cluster yet", "`consigner cluster init`"),

@@ -199,7 +199,9 @@ pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
 pub fn opening(health: &ClusterHealth<'_>) -> CheckResult {
     let mut results = Vec::new();
     for node in health.reports() {
-        let (id, keys, description) = (node.id, node.keys, &node.description);
+        let id = node.id;
+        let keys = node.keys;
+        let description = &node.description;
         for (kind, error) in failed_sealers(node) {
             results.push(CheckResult::fail(
                 format!("node {id}, sealer {kind}: {error}"),
