@@ -32,7 +32,8 @@ section! {
         network: Defaulted<String> = defaulted(network(), "mainnet"),
         /// Genesis validators root of the chain; needed with a network file.
         genesis_validators_root: Setting<Root> = optional(root()),
-        /// Genesis time, if the network lacks it; for the ceiling, floors and future-slots.
+        /// Genesis time, if the network does not define it. The ceiling, floors and the policy's
+        /// future-slots depend on it.
         genesis_time: Setting<u64> = optional(date()),
         api: Api = Api::new(),
         peer: Peer = Peer::new(),
@@ -60,7 +61,7 @@ section! {
         data_dir: Setting<PathBuf> = required(path()),
         /// File that holds the process id while the node runs.
         pid_file: Setting<PathBuf> = optional(path()),
-        /// How long a start may make no progress before the node exits.
+        /// The node exits if its startup makes no progress for this long.
         start_timeout: Defaulted<Duration> = defaulted(duration(), "120s"),
     }
 
@@ -69,10 +70,11 @@ section! {
         id: Setting<ClusterId> = required(cluster_id()),
         /// File with the one-time token that lets this node join a cluster.
         join_token_file: Setting<PathBuf> = optional(path()),
-        /// Enforce the ceiling, and the floor after an outage; turn off only on test networks.
+        /// Whether to refuse duties that are ahead of the clock (the ceiling), and to set a floor
+        /// after an outage. Turn it off only on test networks.
         clock_protection: Defaulted<bool> = defaulted(switch(), true),
-        /// Wait for `cluster resume` after an outage of over an hour; on by default in newly formed
-        /// clusters.
+        /// Whether signing waits for `cluster resume` after an outage of over an hour. On by
+        /// default in newly formed clusters.
         pause_after_outage: Setting<bool> = optional(switch()),
     }
 
@@ -97,7 +99,8 @@ section! {
         /// Time after which an idle connection is closed.
         idle_timeout: Defaulted<Duration> =
             defaulted(duration(), time(ListenerLimits::default().idle_timeout)),
-        /// How long a stopping node serves while /ready is 503; at most 4s.
+        /// How long a node that is shutting down keeps serving while /ready returns 503; at most
+        /// 4s.
         drain_delay: Defaulted<Duration> = defaulted(duration(), "1500ms"),
         access as "": Access = Access::new(),
         tls: Tls = Tls::new(),
@@ -138,11 +141,11 @@ section! {
     }
 
     TlsRules {
-        /// Revocation lists, PEM; if there is any, every trusted CA needs one.
+        /// Certificate revocation lists, PEM. If any is given, every trusted CA needs one.
         crl: Setting<Vec<PathBuf>> = defaulted(paths(), "").inheritable(),
         /// What to do when a revocation list has expired.
         stale_crl: Setting<StaleCrl> = choice(STALE_CRL, StaleCrl::default()).inheritable(),
-        /// IANA names of cipher suites, preferred first; empty: all safe ones.
+        /// IANA names of cipher suites, in order of preference. If empty, all safe ones are used.
         cipher_suites: Setting<CipherSuites> = defaulted(cipher_suites(), "").inheritable(),
     }
 
@@ -157,13 +160,13 @@ section! {
     }
 
     PeerTls {
-        /// Certificate chain shown to the other nodes, PEM, leaf first.
+        /// Certificate chain presented to the other nodes, PEM, leaf first.
         cert: Setting<PathBuf> = required(path()),
         /// Private key of the peer certificate, PEM.
         key: Setting<PathBuf> = required(path()),
         /// CAs that issue the nodes' certificates, PEM.
         ca: Setting<PathBuf> = required(path()),
-        /// Oldest TLS version between nodes.
+        /// Oldest TLS version that is accepted between nodes.
         min_version: Defaulted<TlsVersion> = choice(TLS_VERSIONS, TlsVersion::Tls13),
         rules as "": TlsRules = TlsRules::new(),
     }
@@ -200,7 +203,7 @@ section! {
         passphrase_file: Setting<PathBuf> = optional(credential()),
         /// Earlier key files, needed until `keys rewrap` is done.
         previous_key_files: Defaulted<Vec<PathBuf>> = defaulted(credentials(), ""),
-        /// Earlier passphrase files, until `keys rewrap` is done.
+        /// Earlier passphrase files, needed until `keys rewrap` is done.
         previous_passphrase_files: Defaulted<Vec<PathBuf>> = defaulted(credentials(), ""),
     }
 
@@ -211,7 +214,8 @@ section! {
     }
 
     Aws {
-        /// AWS region; that of the ARN or the standard chain if not set.
+        /// AWS region. If not set, it is taken from the ARN or from the standard AWS provider
+        /// chain.
         region: Setting<String> = optional(text()),
         /// Endpoint to use instead of the region's.
         endpoint: Setting<String> = optional(service_url()),
@@ -241,29 +245,31 @@ section! {
         auth_mount: Setting<String> = optional(text()),
         /// File with a Vault token; VAULT_TOKEN if not set.
         token_file: Setting<PathBuf> = optional(path()),
-        /// File with the role id, for approle.
+        /// File with the role id, for the approle auth method.
         role_id_file: Setting<PathBuf> = optional(path()),
-        /// File with the secret id, for approle.
+        /// File with the secret id, for the approle auth method.
         secret_id_file: Setting<PathBuf> = optional(path()),
-        /// Vault role, for kubernetes, and for cert if several roles match.
+        /// Vault role. The kubernetes auth method needs it, and so does the cert method if several
+        /// roles match.
         role: Setting<String> = optional(text()),
-        /// File with the service account token, for kubernetes.
+        /// File with the service account token, for the kubernetes auth method.
         jwt_file: Defaulted<PathBuf> = defaulted(path(), JWT_FILE),
-        /// Client certificate, PEM, for cert.
+        /// Client certificate for the cert auth method, PEM.
         cert: Setting<PathBuf> = optional(path()),
         /// Private key of the client certificate, PEM.
         cert_key: Setting<PathBuf> = optional(path()),
     }
 
     Keyholder {
-        /// Keeps the keys in a keyholder: `child`, the path of its socket, or vsock:CID[:PORT]
-        /// (experimental).
+        /// Address of the keyholder that holds the keys: `child` for a child process, the path of
+        /// its socket, or vsock:CID[:PORT] (experimental).
         address: Setting<KeyholderAddress> = optional(keyholder_address()),
         /// Measurements of the enclave images that are accepted.
         pcr0: Defaulted<Vec<Pcr>> = defaulted(pcrs(), ""),
         /// Measurement of the certificate that must have signed the enclave image.
         pcr8: Setting<Pcr> = optional(pcr()),
-        /// Root of attestation documents, PEM; that of AWS Nitro Enclaves if not set.
+        /// Root CA of the enclave's attestation documents, PEM; the AWS Nitro Enclaves root if not
+        /// set.
         root_ca: Setting<PathBuf> = optional(path()),
     }
 
@@ -346,9 +352,10 @@ section! {
     }
 
     Import {
-        /// Development: interop keys to import; lets keys sign past epochs.
+        /// For development only: number of interop keys to import. It also allows keys to sign for
+        /// past epochs.
         interop_count: Defaulted<u64> = defaulted(count(), 0),
-        /// Development: file with hexadecimal secret keys to import, one per line.
+        /// For development only: file with hexadecimal secret keys to import, one per line.
         raw_keys_file: Setting<PathBuf> = optional(path()),
     }
 
@@ -361,7 +368,7 @@ section! {
         token_file: Setting<PathBuf> = optional(path()),
         rate: Rate = Rate::new(
             RateLimit::default(),
-            "Calls per second of one caller; 0: no limit.",
+            "Calls per second that one caller may make; 0: no limit.",
             "Calls that one caller may make in a burst.",
         ),
         access as "": Access = Access::new(),
@@ -389,7 +396,8 @@ section! {
     }
 
     OAuth {
-        /// Issuer of access tokens (JWT), exactly as in their iss claim; enables them.
+        /// Issuer of access tokens (JWT), exactly as in their iss claim. Setting it enables these
+        /// tokens.
         issuer: Setting<String> = optional(text()),
         /// Accepted audiences; a token must name one of them.
         audience: Defaulted<Vec<String>> = defaulted(texts(), ""),
@@ -408,7 +416,7 @@ section! {
     RequestLimits {
         identity: Rate = Rate::new(
             RateLimit { per_second: 0, burst: 1000 },
-            "Request rate of one identity if the policy sets none; 0: no limit.",
+            "Requests per second for each identity, unless the policy sets a rate; 0: no limit.",
             "Requests that one identity may make in a burst.",
         ),
         api: Rate = Rate::new(
@@ -440,12 +448,12 @@ section! {
     }
 
     FailedCredentials {
-        /// Wrong tokens from one address before it must pause; 0: never.
+        /// Number of wrong tokens that one address may send before it has to wait; 0: no limit.
         free: Defaulted<u32> = defaulted(count(), CredentialBackoff::default().free),
-        /// First pause after wrong tokens; it doubles each time.
+        /// Initial wait after too many wrong tokens; it doubles with each further one.
         pause: Defaulted<Duration> =
             defaulted(duration(), time(CredentialBackoff::default().first)),
-        /// Longest pause after wrong tokens.
+        /// Maximum wait after too many wrong tokens.
         pause_max: Defaulted<Duration> =
             defaulted(duration(), time(CredentialBackoff::default().longest)),
     }
@@ -465,26 +473,26 @@ section! {
         checkpoint_lines: Defaulted<u64> = defaulted(positive(), 1000),
         /// Longest time that a line waits for its checkpoint.
         checkpoint_interval: Defaulted<Duration> = defaulted(duration(), "10s"),
-        /// How often the head of the log is stored in the replicated state.
+        /// How often the head of the audit log is stored in the replicated state, as an anchor.
         anchor_interval: Defaulted<Duration> = defaulted(duration(), "5min"),
     }
 
     Archive {
-        /// Share of the disk that records may fill before the node warns; confirmed records may
-        /// take half of it.
+        /// Percentage of the disk that is allotted to archive records. The node warns as they fill
+        /// it. Records that the database has confirmed may use half of it.
         outbox_share_percent: Defaulted<u64> = defaulted(positive(), 20),
-        /// Without a database: how long records are kept; forever if not set.
+        /// How long records are kept when there is no database; forever if not set.
         retention: Setting<Duration> = optional(time_span()),
-        /// The former spelling of archive.retention, as a number of days.
+        /// The older form of archive.retention, as a number of days.
         retention_days: Setting<u64> = optional(positive()),
-        /// Without a database: maximum disk space for records; unlimited if not set.
+        /// Maximum disk space for records when there is no database; unlimited if not set.
         retention_bytes: Setting<u64> = optional(bytes()),
         postgres: Postgres = Postgres::new(),
     }
 
     Postgres {
-        /// Archive database, postgres://USER@HOST:PORT/DATABASE; without it nodes keep their
-        /// records.
+        /// URL of the archive database, postgres://USER@HOST:PORT/DATABASE. If not set, each node
+        /// keeps the records on its own disk.
         url: Setting<String> = optional(text()),
         /// CAs that may issue the database server's certificate, PEM.
         ca: Setting<PathBuf> = optional(path()),
@@ -496,17 +504,18 @@ section! {
         password_file: Setting<PathBuf> = optional(path()),
         /// Environment variable with the password, instead of the file.
         password_env: Setting<String> = optional(variable()),
-        /// SCRAM channel binding; require if there is a password.
+        /// SCRAM channel binding. If not set, it is `require` when TLS and a password are used, and
+        /// `prefer` otherwise.
         channel_binding: Setting<ChannelBinding> = optional(one_of(CHANNEL_BINDINGS)),
-        /// Whether to connect without TLS, so without verifying the server.
+        /// Whether to connect without TLS, in which case the server is not verified.
         insecure_no_tls: Defaulted<bool> = defaulted(switch(), false),
         /// Number of records at which a batch is written.
         batch_rows: Defaulted<u64> = defaulted(positive(), 5000),
         /// Time after which a smaller batch is written.
         flush_interval: Defaulted<Duration> = defaulted(duration(), "2s"),
-        /// How long nodes keep records, in case the database loses them.
+        /// How long nodes keep records that the database has confirmed, in case it loses them.
         keep_confirmed: Defaulted<Duration> = defaulted(time_span(), "48h"),
-        /// The former spelling of archive.postgres.keep-confirmed, as a number of hours.
+        /// The older form of archive.postgres.keep-confirmed, as a number of hours.
         keep_confirmed_hours: Setting<u64> = optional(count()),
         /// Timeout of each call to the database.
         deadline: Defaulted<Duration> = defaulted(duration(), "30s"),
@@ -520,13 +529,14 @@ section! {
     }
 
     Traces {
-        /// URL of an OTLP/HTTP collector, /v1/traces if it has no path; turns traces on.
+        /// URL of an OTLP/HTTP collector; the path defaults to /v1/traces. Setting it enables
+        /// tracing.
         endpoint: Setting<String> = optional(collector()),
-        /// Fraction of the sign requests without a traceparent that are traced.
+        /// Fraction of sign requests that are traced, among those without a traceparent header.
         sample_ratio: Defaulted<f64> = defaulted(ratio(), 1),
         /// CAs that may issue the collector's certificate, PEM; the system's if not set.
         ca: Setting<PathBuf> = optional(path()),
-        /// File with headers for the collector, such as a token: one Name: value to a line.
+        /// File with headers to send to the collector, such as a token; one `Name: value` per line.
         headers_file: Setting<PathBuf> = optional(path()),
     }
 
@@ -534,7 +544,7 @@ section! {
         /// Interval between the leader's heartbeats, which pause while the cluster is stable; at
         /// most a fifth of the lease.
         heartbeat: Defaulted<Duration> = defaulted(duration(), time(Timing::default().heartbeat)),
-        /// What starts elections: Consigner or Raft's timers.
+        /// What starts elections: Consigner's own logic (driver) or Raft's timers (builtin).
         election: Defaulted<Election> = choice(ELECTIONS, Timing::default().election),
         /// Shortest election timeout of Raft's timers.
         election_min: Defaulted<Duration> =
@@ -542,8 +552,8 @@ section! {
         /// Longest election timeout of Raft's timers.
         election_max: Defaulted<Duration> =
             defaulted(duration(), time(Timing::default().election_max)),
-        /// Silence after which the leader is suspected and a cut-off node stops signing; the same
-        /// on all nodes.
+        /// Time without contact after which followers suspect that the leader has failed, and an
+        /// isolated node stops signing. Use the same value on all nodes.
         lease: Defaulted<Duration> = defaulted(duration(), time(Timing::default().lease)),
         /// How long a request waits for a leader.
         leader_wait: Defaulted<Duration> =
@@ -551,11 +561,12 @@ section! {
         /// Timeout of one attempt to forward a request to the leader.
         forward_try: Defaulted<Duration> =
             defaulted(duration(), time(Timing::default().forward_try)),
-        /// Whether this node leads whenever it can.
+        /// Whether this node becomes the leader whenever it can.
         preferred_leader: Defaulted<bool> = defaulted(switch(), false),
-        /// Highest rules version that this node agrees to; 0: the newest that all know.
+        /// Highest rules version to which this node lets the cluster upgrade; 0: the newest that
+        /// all members support.
         rules_max: Defaulted<u32> = defaulted(count(), 0),
-        /// Log entries between snapshots.
+        /// Number of log entries between snapshots.
         snapshot_every: Defaulted<u64> = defaulted(positive(), 2000),
         /// Maximum log size between snapshots, and maximum log size kept behind the newest
         /// snapshot.
@@ -566,7 +577,7 @@ section! {
     Disk {
         /// Disk usage at which the node warns.
         warn_percent: Defaulted<u64> = defaulted(positive(), DiskOptions::default().warn_percent),
-        /// Disk usage at which the node stops leading and taking proposals.
+        /// Disk usage at which the node gives up leadership and stops accepting proposals.
         stop_percent: Defaulted<u64> = defaulted(positive(), DiskOptions::default().stop_percent),
     }
 }
