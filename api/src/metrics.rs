@@ -63,7 +63,7 @@ const REASONS: [&str; 12] = [
 pub fn describe() {
     start_at_zero();
 
-    describe_gauge!(READY, "1 while this node can serve, as /ready says");
+    describe_gauge!(READY, "1 while this node can serve, as reported by /ready");
     describe_histogram!(
         SIGNING_DURATION,
         Unit::Seconds,

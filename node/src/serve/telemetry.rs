@@ -58,7 +58,7 @@ fn describe() {
     describe_gauge!(MEMORY_LOCKED, "1 while all secrets are in locked memory");
     describe_gauge!(
         SEALER_UP,
-        "0 while a sealer cannot decrypt its data keys, or could not after a restart"
+        "0 while a sealer cannot decrypt its data keys, or would be unable to after a restart"
     );
     describe_gauge!(
         KEYS_CLOSED,
@@ -82,7 +82,7 @@ fn describe() {
     );
     describe_counter!(
         "consigner_source_keys_total",
-        "Keys of this node's sources, by outcome"
+        "Keys read from this node's sources, by outcome"
     );
 }
 
