@@ -19,10 +19,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} still runs, although a restored cluster has replaced it: stop one of the two clusters at once"
           description: >-
-            A cluster was restored from this one and has adopted its archive, but this one still runs. Both hold the same keys and
-            share no history, so they can get validators slashed. `consigner archive status` names the newer cluster. Stop all
-            nodes of one of them now, as a rule the old one, and revoke their access to KMS or Vault. See
-            docs/concepts/archive.md#after-a-restore.
+            A cluster was restored from this one and has adopted its archive, but this one still runs. Both hold the same keys and share
+            no history, so they can get validators slashed. `consigner archive status` names the newer cluster. Stop all nodes of one of
+            them now, usually the old one, and revoke their access to KMS or Vault. See docs/concepts/archive.md#after-a-restore.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignertwoclusters
       - alert: ConsignerArchiveContradicts
         expr: increase(consigner_archive_errors_total{class=~"conflict|foreign|behind|hole"}[15m]) > 0
@@ -63,7 +62,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The archive stores records more slowly than {{ $labels.instance }} makes them"
+          summary: "The archive stores records more slowly than {{ $labels.instance }} produces them"
           description: >-
             Over 100,000 entries are waiting for Postgres, and their number is growing. Signing goes on, but the waiting rows fill the
             nodes' disks. If `consigner archive status` shows no error, the database is too slow. The metric

@@ -50,9 +50,9 @@ groups:
           summary: "One more failure stops signing in cluster {{ $labels.cluster_id }}"
           description: >-
             Only just enough voters are ready to form a quorum. The cluster signs, but the next failure or restart can stop every
-            validator. Pause upgrades and maintenance. `consigner cluster status` names the voters that are away or not ready, and says
-            why. Bring them back, or replace a node whose disk is lost (docs/runbooks/members.md). This alert never fires for a cluster
-            of one node.
+            validator. Pause upgrades and maintenance. `consigner cluster status` names the voters that are unreachable or not ready,
+            and says why. Bring them back, or replace a node whose disk is lost (docs/runbooks/members.md). This alert never fires for a
+            cluster of one node.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignernonodetospare
       - alert: ConsignerLeaderFlaps
         # Outlasts the burst of a rolling restart.
@@ -87,7 +87,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} runs, but cannot sign"
+          summary: "{{ $labels.instance }} is running, but cannot sign"
           description: >-
             This node has answered 503 on `/ready` for a minute. Load balancers and the sidecar avoid it, but a client that knows only
             this node misses its duties. `/ready` and `consigner cluster status` give the reason: the node reaches no quorum, cannot
@@ -135,11 +135,11 @@ groups:
         expr: sum without (type) (increase(consigner_sign_requests_total{outcome=~"forbidden|too_many"}[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} turns sign requests away ({{ $labels.outcome }})"
+          summary: "{{ $labels.instance }} is rejecting sign requests ({{ $labels.outcome }})"
           description: >-
             Sign requests got 401, 403 or 421 (`forbidden`), or 429 (`too_many`). If the caller is your validator client, it is missing
             its duties. `consigner audit show --outcome refused` on that node names the caller and the reason. Correct the policy,
-            `api.clients`, the allowlist or the rate limit (docs/concepts/access.md#policy). If the caller is a stranger, block its
+            `api.clients`, the allowlist or the rate limit (docs/concepts/access.md#policy). If you do not know the caller, block its
             access to the listener.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdutiesdenied
       - alert: ConsignerDutiesNotUnderstood
@@ -210,9 +210,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refused a node whose disk was wiped, copied or rolled back"
           description: >-
-            A node has started on a disk that lacks records which it once acknowledged. The other nodes keep it out, because it could
-            help to sign twice, so the cluster has one voter fewer. The log of the node that raised this alert names the refused node.
-            Stop the refused node, and any tool that restores its disk. Then replace it, with an empty disk and a new id
+            A node has started on a disk that lacks records which it once acknowledged. The other nodes reject it, because it could help
+            to sign twice, so the cluster has one voter fewer. The log of the node that raised this alert names the refused node. Stop
+            the refused node, and any tool that restores its disk. Then replace it, with an empty disk and a new id
             (docs/runbooks/members.md). If most disks were rolled back, see docs/concepts/backup-and-restore.md#restore.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdiskrefused
       - alert: ConsignerFloorNeedsOperator
@@ -246,7 +246,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} drops log lines: its standard error is stalled or full"
           description: >-
-            Whatever reads the node's standard error does not keep up, and the oldest lines are lost. Signing and the audit log go
-            on. Look at journald, the container's log driver or the disk of the log, and set `log.level` back to `info` if it is
-            `debug` or `trace`.
+            Whatever reads the node's standard error cannot keep up, and the oldest lines are lost. Signing and the audit log go on.
+            Look at journald, the container's log driver or the disk of the log, and set `log.level` back to `info` if it is `debug` or
+            `trace`.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerloglinesdropped

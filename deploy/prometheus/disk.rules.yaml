@@ -7,7 +7,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is past disk.warn-percent"
+          summary: "The disk of {{ $labels.instance }} has reached disk.warn-percent"
           description: >-
             The file system of the data directory has reached `disk.warn-percent`, which is 80 % by default. Nothing is affected yet,
             but at `disk.stop-percent` the node stops serving. The metric consigner_data_bytes shows which part of the data directory
@@ -30,7 +30,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} will be full within a day if it goes on like this"
+          summary: "The disk of {{ $labels.instance }} will be full within a day at the current rate"
           description: >-
             At the pace of the last six hours, the disk will be full within 24 hours, and the node stops serving before that. The
             metric consigner_data_bytes shows which part of the data directory is growing. If none is, another program is writing to
@@ -42,7 +42,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The log of {{ $labels.instance }} has {{ $value }} segments: snapshots are not made or not durable"
+          summary: "The log of {{ $labels.instance }} has {{ $value }} segments: snapshots are not being written, or are not durable"
           description: >-
             The Raft log has grown to twice its usual maximum. A node shortens the log only after it has safely written a snapshot, so
             snapshots are probably failing. Signing goes on, but the disk fills and the next start takes longer. Check whether SNAPSHOT
@@ -55,7 +55,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} records that wait for the archive, and more every hour"
+          summary: "{{ $labels.instance }} has {{ $value }} records waiting for the archive, and the backlog is growing"
           description: >-
             For an hour, over a million entries have been waiting for Postgres, and their number is growing. Signing goes on, but they
             fill this node's disk. `consigner archive status` says why they are not being exported, and

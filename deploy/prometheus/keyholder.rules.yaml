@@ -18,7 +18,7 @@ groups:
         expr: consigner_keyholder_refusals_total{reason=~"slashable|not_agreed|wrong_root"} > 0
         labels: {severity: critical}
         annotations:
-          summary: "The keyholder of {{ $labels.instance }} refused what its node allowed ({{ $labels.reason }})"
+          summary: "The keyholder of {{ $labels.instance }} refused a request that its node had allowed ({{ $labels.reason }})"
           description: >-
             The keyholder checks each request again before it signs, and it has refused one that the node had allowed. That should
             never happen: the cluster has lost slashing history, or there is a bug or an intruder. The keyholders of other nodes may
@@ -36,7 +36,7 @@ groups:
           )
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} or its keyholder refused something ({{ $labels.reason }})"
+          summary: "{{ $labels.instance }} or its keyholder refused a connection or a request ({{ $labels.reason }})"
           description: >-
             The node or its keyholder has refused a connection or a request. The node's log names the cause and what to do, and
             docs/concepts/keyholder.md#refusals explains each reason. If you have changed nothing, find out who is connecting to the

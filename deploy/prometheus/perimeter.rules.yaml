@@ -8,7 +8,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.what }} of listener {{ $labels.door }} on {{ $labels.instance }} ends in {{ $value | humanize }} days"
+          summary: "{{ $labels.what }} of listener {{ $labels.door }} on {{ $labels.instance }} expires in {{ $value | humanize }} days"
           description: >-
             A certificate or CA of this listener expires within 14 days, and then clients or peers cannot connect. Certificates that
             were issued together expire together, which stops the whole cluster. `consigner doctor` lists each one with its expiry
@@ -19,7 +19,7 @@ groups:
         expr: (consigner_tls_certificate_expiry_seconds{what!="crl"} - time()) / 86400 < 2
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.what }} of listener {{ $labels.door }} on {{ $labels.instance }} ends within two days"
+          summary: "{{ $labels.what }} of listener {{ $labels.door }} on {{ $labels.instance }} expires within two days"
           description: >-
             A certificate or CA of this listener expires within two days, or has expired. From then on, no client or peer can connect
             to it. Renew it now and replace the file. No restart is needed (docs/concepts/access.md#replace-certificates). If you have
@@ -32,10 +32,10 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "A revocation list of listener {{ $labels.door }} on {{ $labels.instance }} ends within an hour or has ended"
+          summary: "A revocation list of listener {{ $labels.door }} on {{ $labels.instance }} expires within an hour or has expired"
           description: >-
-            The job that fetches this listener's revocation lists has fallen behind. By default an overdue list stays in use, so
-            newer revocations are missed; with `stale-crl: refuse` it shuts out every certificate of its CA. Fetch the CA's newest
+            The job that fetches this listener's revocation lists has fallen behind. By default an overdue list stays in use, so newer
+            revocations are missed; with `stale-crl: refuse` it causes every certificate of its CA to be rejected. Fetch the CA's newest
             list and replace the file, which the node reloads by itself.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerrevocationlistendsnow
       - alert: ConsignerCertificateFilesUnusable
@@ -43,10 +43,10 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "New TLS files of listener {{ $labels.door }} on {{ $labels.instance }} cannot be used; the old ones stay"
+          summary: "New TLS files of listener {{ $labels.door }} on {{ $labels.instance }} cannot be used; the old ones remain in use"
           description: >-
             The listener's TLS files have changed, and one of them cannot be used, for example a certificate without its key. The node
-            goes on with all the old files, so no renewal or revocation takes effect. It would also fail to start again. Its log names
+            keeps using all the old files, so no renewal or revocation takes effect. It would also fail to start again. Its log names
             the file and the reason. Fix the file before any restart, and test it with `consigner config check`.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignercertificatefilesunusable
       - alert: ConsignerAuditFailing
@@ -67,16 +67,16 @@ groups:
         annotations:
           summary: "The audit log of {{ $labels.instance }} was altered, shortened or restored"
           description: >-
-            At its start the node found its audit log altered, shortened or restored from a copy, and began a new chain. Signing
-            goes on, but the old lines may have been tampered with. Copy `audit.dir`, run `consigner audit verify` with the
-            endpoints of other nodes, and compare with the lines that you shipped elsewhere (docs/concepts/access.md#audit-log). The alert
-            ends with the node's next start.
+            At startup, the node found its audit log altered, shortened or restored from a copy, and began a new chain. Signing goes on,
+            but the old lines may have been tampered with. Copy `audit.dir`, run `consigner audit verify` with the endpoints of other
+            nodes, and compare with the lines that you shipped elsewhere (docs/concepts/access.md#audit-log). The alert ends with the
+            node's next start.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerauditchainbroken
       - alert: ConsignerAuditLeftOut
         expr: increase(consigner_audit_left_out_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Lines were left out of the audit log of {{ $labels.instance }}"
+          summary: "Lines were dropped from the audit log of {{ $labels.instance }}"
           description: >-
             The audit log's queue was full or its disk failed, so some events were counted but not written. Signing goes on. `consigner
             audit verify` shows where lines were left out. Look for write errors in the node's log, and check whether the disk of

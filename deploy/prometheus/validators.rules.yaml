@@ -44,8 +44,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has signed a {{ $labels.type }}"
           description: >-
-            A signed exit or deposit cannot be taken back, and whoever holds it can publish it at any time. `consigner audit show`
-            on that node names the client and the key. If nobody planned this, shut the client out at once with `consigner policy
+            A signed exit or deposit cannot be taken back, and whoever holds it can publish it at any time. `consigner audit show` on
+            that node names the client and the key. If this was not planned, revoke the client's access at once with `consigner policy
             apply --withdraw NAME`, and check who else may sign exits (docs/concepts/access.md#policy).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerexitordepositsigned
       - record: consigner:cluster_last_backup_seconds
