@@ -16,15 +16,15 @@ use tokio::runtime::Builder;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct BenchArgs {
-    /// Directory of a running `consigner dev`; a comparison starts its own cluster if none runs
-    /// there
+    /// Directory of a running `consigner dev`. A comparison (--compare-*, --against, --real-slots)
+    /// starts its own cluster if none is running there
     #[arg(long, value_name = "DIR", default_value = "./consigner-dev")]
     dir: PathBuf,
-    /// Validators that take part [default: all that the cluster holds; 10000 in one that a
-    /// comparison starts]
+    /// Validators that take part [default: all that the cluster holds; 10000 if a comparison starts
+    /// the cluster]
     #[arg(long, value_name = "N")]
     validators: Option<usize>,
-    /// Slots to simulate, back to back; a comparison takes 48
+    /// Slots to simulate, back to back; in a comparison the default is 48
     #[arg(long, value_name = "N", default_value_t = 8)]
     #[arg(default_value_if("compare_postgres", "true", COMPARED_SLOTS))]
     #[arg(default_value_if("compare_keyholder", "true", COMPARED_SLOTS))]
@@ -34,15 +34,15 @@ pub struct BenchArgs {
     /// Give every attester a different head: the worst case for the signer
     #[arg(long)]
     distinct_roots: bool,
-    /// Batch N keys into one request when many sign the same message; in a comparison, only in one
-    /// column [default there: 128]
+    /// Batch N keys into one request when many sign the same message. A comparison uses batches in
+    /// only one column [default in a comparison: 128]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=SignBatch::KEYS_MAX as i64))]
     batch: Option<u16>,
     /// Concurrent requests per node
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1000))]
     connections: u16,
     /// Afterwards, kill the leader N times and measure the gap until the next signature [default:
-    /// 0; 10 in a cluster that a comparison starts]
+    /// 0; 10 if a comparison starts the cluster]
     #[arg(long, value_name = "N")]
     kills: Option<usize>,
     /// Compare with Web3Signer's slashing transaction on a temporary Postgres, alone and with a
@@ -56,8 +56,8 @@ pub struct BenchArgs {
     /// Compare with a temporary cluster of another consigner program, such as an earlier release
     #[arg(long, value_name = "PROGRAM", value_parser = program)]
     against: Option<PathBuf>,
-    /// Also run N idle slots and N with duties in real time, 12 s each, and count all CPU time.
-    /// Makes a comparison
+    /// Also run N idle slots and N slots with duties in real time, 12 s each, and count all CPU
+    /// time. Implies a comparison
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=300))]
     real_slots: Option<u32>,
     /// Print JSON for scripts

@@ -21,7 +21,8 @@ const EXAMPLES: &str = "Examples:
   consigner config check --config /etc/consigner/consigner.yaml
   consigner config check --config consigner.yaml --user consigner --strict --json
 
-Exit codes: 0 the node would start (warnings are on stderr), 2 every problem with file, line, setting and what is allowed.";
+Exit codes: 0 the node would start (warnings are on stderr), 2 it would not (each problem is
+reported with its file, line, setting and allowed values).";
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {

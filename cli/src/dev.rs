@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DevArgs {
-    /// Directory of the cluster; running again resumes the cluster in it
+    /// Directory of the cluster; if it already holds a cluster, that one is resumed
     #[arg(long, value_name = "DIR", default_value = "./consigner-dev")]
     dir: PathBuf,
     /// Number of nodes: 1, 3, 5 or 7 [default: 3, or what the directory holds]

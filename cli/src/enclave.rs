@@ -23,7 +23,8 @@ pub struct EnclaveArgs {
     /// Accept only a keyholder in an enclave whose image has this signer [env: CONSIGNER_PCR8]
     #[arg(long, value_name = "HEX", value_parser = Measurements::parse_pcr)]
     pcr8: Option<Pcr>,
-    /// Root of attestation documents, PEM [env: CONSIGNER_ROOT_CA] [default: AWS's]
+    /// Root CA of the enclave's attestation documents, PEM [env: CONSIGNER_ROOT_CA] [default:
+    /// AWS's]
     #[arg(long, value_name = "FILE")]
     root_ca: Option<PathBuf>,
 }

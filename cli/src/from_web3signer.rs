@@ -67,8 +67,9 @@ const EXAMPLES: &str = "Examples:
   consigner config from-web3signer --config-file web3signer.yaml
   helm template signer ./chart > all.yaml && consigner config from-web3signer --from all.yaml
 
-The configuration goes to stdout; what has no counterpart and the next steps go to stderr, and into the configuration
-as comments. Passwords are never written. Exit codes: 0 written, 1 failed, 2 usage (every problem is named).";
+The configuration is printed to stdout. Options that have no counterpart, and the next steps, are
+printed to stderr and added to the configuration as comments. Passwords are never written.
+Exit codes: 0 written, 1 failed, 2 usage (every problem is named).";
 
 /// The configuration of the cluster's first node.
 struct Node {

@@ -36,7 +36,7 @@ const EXAMPLES: &str = "Examples:
   consigner health --config /etc/consigner/consigner.yaml
   consigner health --url http://127.0.0.1:9002 --live
 
-Exit codes: 0 ready (with --live: it answers), 1 not, and why.";
+Exit codes: 0 ready (with --live: it answers), 1 otherwise (the reason is printed).";
 
 /// Runs the command.
 pub async fn main(args: HealthArgs) -> CommandResult {

@@ -61,16 +61,19 @@ const EXAMPLES: &str = "Examples:
   consigner history export --dir cluster --to history.json
   consigner archive status --dir cluster
 
-A cluster is named by --dir, the directory that `init` or `dev` wrote; by --endpoint, --ca, --cert and --key; by
-CONSIGNER_ENDPOINT, CONSIGNER_CA, CONSIGNER_CERT and CONSIGNER_KEY; or by a profile (--profile, CONSIGNER_PROFILE,
-~/.config/consigner/profile.yaml). The first wins. A validator is named by --pubkey. Times have a unit: ms, s, min, h or d.
+To select a cluster, use one of these, in order of precedence: --dir, the directory that `init`
+or `dev` wrote; --endpoint, --ca, --cert and --key; CONSIGNER_ENDPOINT, CONSIGNER_CA,
+CONSIGNER_CERT and CONSIGNER_KEY; or a profile (--profile, CONSIGNER_PROFILE,
+~/.config/consigner/profile.yaml). To select a validator, use --pubkey. Durations need a unit:
+ms, s, min, h or d.
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (each item reported).";
 
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Write configurations, certificates and keys of a production cluster; renew and extend them.
+    /// Write the configuration, certificates and keys for a production cluster, and renew or extend
+    /// them later.
     Init(Box<init::InitArgs>),
     /// Run one node.
     Run(run::RunArgs),
@@ -90,9 +93,10 @@ pub enum Command {
     Audit(audit::AuditArgs),
     /// Manage the access policy and tokens.
     Policy(Box<policy::PolicyArgs>),
-    /// Sidecar beside a validator client: plain HTTP on loopback in, mutual TLS to the nodes out.
+    /// Run a sidecar that accepts a validator client's plain HTTP on loopback, and forwards it to
+    /// the nodes over mutual TLS.
     Connect(connect::ConnectArgs),
-    /// Benchmark a development cluster with mainnet-shaped slots.
+    /// Benchmark a development cluster with a load like that of mainnet slots.
     Bench(bench::BenchArgs),
     /// Check a configuration or a running cluster against the security guidelines.
     Doctor(doctor::command::DoctorArgs),
@@ -100,7 +104,7 @@ pub enum Command {
     Health(health::HealthArgs),
     /// Check a configuration file, or write one from Web3Signer's.
     Config(config::ConfigArgs),
-    /// Print the script with which a shell completes commands and flags.
+    /// Print a shell completion script.
     Completions(manual::CompletionsArgs),
     /// Write a man page for each command.
     Man(manual::ManArgs),

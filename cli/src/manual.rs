@@ -26,7 +26,7 @@ pub struct CompletionsArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  consigner man --to ~/.local/share/man/man1")]
 pub struct ManArgs {
-    /// Directory for the pages; it is made if it is missing
+    /// Directory for the pages; it is created if it is missing
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
 }

@@ -30,8 +30,8 @@ pub struct RunArgs {
     /// Stop when standard input ends; a supervisor holds the other end
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
-    /// Continue after "state differs from the proposer's": declares this node's state correct up to
-    /// that index
+    /// Continue after the error "state differs from the proposer's", by declaring this node's state
+    /// correct up to this log index
     #[arg(long, value_name = "LOG_INDEX")]
     accept_digest: Option<u64>,
     #[command(flatten)]

@@ -14,8 +14,8 @@ use serde_json::json;
 pub(super) struct BackfillArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Write a gap without waiting for unreachable members; also continue from a backup that fills
-    /// an earlier gap
+    /// Record a gap without waiting for unreachable members. Also makes the leader continue from a
+    /// restored database backup that fills an earlier gap
     #[arg(long)]
     accept_gap: bool,
 }

@@ -43,12 +43,14 @@ pub(super) const EXAMPLES: &str = "Examples:
     --db-password-file reader.password --pubkey 0x93247f.. --to one.json
   consigner archive export --data-dir /mnt/node1/data --to everything.json
 
-Needs no running cluster, and exports only what is archived. For a running cluster, `history export --complete` has the
-newest records too. Never give a file to another signer while this cluster can still sign.
-The disk of a stopped node has every validator's highest slot and epochs, even if the rows are gone. From the disk of a
-running node, only rows can be read.
-Exit codes: 0 the file covers everything that was signed until the time that is named, 1 failed, 2 usage, 3 done, but
-something is missing (it is listed; the file has each validator's highest slot and epochs where the archive knows them).";
+This command needs no running cluster, and exports only what is archived. For a running cluster,
+`history export --complete` also includes the newest records. Never give the file to another
+signer while this cluster can still sign.
+The disk of a stopped node has every validator's highest slot and epochs, even if the rows are
+gone. From the disk of a running node, only rows can be read.
+Exit codes: 0 the file covers everything that was signed up to the reported time, 1 failed,
+2 usage, 3 done, but something is missing (it is listed; the file has each validator's highest
+slot and epochs where the archive knows them).";
 
 const NO_ROOT: &str = "the segments do not identify their chain: give --genesis-validators-root (for a running \
      chain: `curl BEACON-NODE/eth/v1/beacon/genesis`)";

@@ -21,7 +21,7 @@ pub(super) enum Kind {
     Exit,
     /// Permanent refusals.
     Refusal,
-    /// Keys added, removed; histories imported.
+    /// Added and removed keys, and imported histories.
     Key,
     /// Policy, tokens, limits.
     Policy,

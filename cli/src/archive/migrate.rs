@@ -36,9 +36,12 @@ pub(super) const EXAMPLES: &str = "Examples:
     --db-password-file owner.password --writer archive_writer --reader archive_reader
   consigner archive migrate --url .. --adopt 00112233445566778899aabbccddeeff
 
-Connect as the owner of the database, not as the nodes' role. The roles must exist: docs/concepts/archive.md has the SQL.
-Forward only, all or nothing; running it again changes nothing. Stop the old cluster for good before you adopt a new one:
-two clusters that sign with the same keys get them slashed. Exit codes: 0 done, 1 failed, 2 usage.";
+Connect as the owner of the database, not as the nodes' role. The roles must exist:
+docs/concepts/archive.md has the SQL.
+A migration is atomic and cannot be reversed; running it again changes nothing. Stop the old
+cluster permanently before you adopt a new one: two clusters that sign with the same keys get
+them slashed.
+Exit codes: 0 done, 1 failed, 2 usage.";
 
 #[cfg(not(feature = "postgres"))]
 pub(super) async fn main(args: &MigrateArgs) -> CommandResult {

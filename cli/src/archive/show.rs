@@ -29,10 +29,12 @@ pub(super) const EXAMPLES: &str = "Examples:
     --db-password-file reader.password --kind refusal --since 7d --json
   consigner archive show --data-dir /var/lib/consigner --client vc-1 --last 20
 
-Newest last. NODE is the node that the client asked. Altered rows cause an error; `verify` lists them.
-While the node is running, --data-dir reads only its segments: the newest rows stay in the node's store until there are
-enough of them.
-Exit codes: 0 done (even if nothing matches), 1 failed, 2 usage, 3 some rows could not be read (they are named).";
+The newest row is printed last. NODE is the node that received the request. Altered rows cause an
+error; `verify` lists them.
+While the node is running, --data-dir reads only its segments: the newest rows stay in the node's
+store until there are enough of them.
+Exit codes: 0 done (even if nothing matches), 1 failed, 2 usage, 3 some rows could not be read
+(they are named).";
 
 pub(super) async fn main(args: &ShowArgs) -> CommandResult {
     let mut rows = VecDeque::new();

@@ -64,8 +64,8 @@ pub(super) struct DbArgs {
     /// Environment variable with the password, instead of a file
     #[arg(long, value_name = "NAME", requires = "url")]
     db_password_env: Option<String>,
-    /// Bind the password exchange to the TLS channel; `require` with a password, `prefer` for
-    /// PgBouncer
+    /// Bind the password exchange to the TLS channel. With TLS and a password the default is
+    /// `require`; use `prefer` for PgBouncer
     #[arg(long, value_name = "HOW", requires = "url")]
     db_channel_binding: Option<ChannelBindingArg>,
     /// Connect without TLS: anyone on the network path can read and change everything
@@ -84,8 +84,8 @@ pub(super) struct SourceArgs {
     /// A node's data directory: reads its segments, and its newest rows if the node is stopped
     #[arg(long, value_name = "DIR", conflicts_with_all = ["url", "config"])]
     pub(super) data_dir: Option<PathBuf>,
-    /// Only rows of this cluster; with --data-dir, the owner of the segments if the directory does
-    /// not name it
+    /// Only rows of this cluster. With --data-dir, it says which cluster the segments belong to, if
+    /// the directory does not record that
     #[arg(long, value_name = "CLUSTER_ID")]
     pub(super) lineage: Option<ClusterId>,
 }

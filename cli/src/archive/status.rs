@@ -24,11 +24,13 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner archive status --endpoint https://node1:9000,https://node2:9000,https://node3:9000 \\
     --ca ca.pem --cert admin.pem --key admin-key.pem --json
 
-MARK: the log index up to which the archive is confirmed to be complete. LAG: the entries after the mark, and how long
-the oldest has waited. OUTBOX: the node's backlog, relative to its disk quota; kept: confirmed rows that it retains in case
-the database loses them. List all nodes: each reports its own status, and the leader reports gaps and warnings.
-Exit codes: 0 healthy, 1 no node answers, 2 usage, 3 degraded: a node is unreachable, the export is paused, or an outbox
-is nearly full or has a hole.";
+MARK is the cursor: the log index up to which the archive is confirmed to be complete. LAG is the
+number of entries after it, and how long the oldest has waited. OUTBOX is the node's backlog,
+relative to its disk quota; `kept` refers to confirmed rows that the node retains in case the
+database loses them. List all nodes: each reports its own status, and the leader reports gaps and
+warnings.
+Exit codes: 0 healthy, 1 no node answers, 2 usage, 3 degraded: a node is unreachable, the export
+is paused, or an outbox is nearly full or has a hole.";
 
 struct NodeStatus {
     cells: Vec<String>,

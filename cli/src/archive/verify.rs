@@ -33,11 +33,12 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner archive verify --config /etc/consigner/consigner.yaml --dir cluster --json
   consigner archive verify --data-dir /var/lib/consigner
 
-Reads every row and verifies the hash chain: no row is missing, altered, duplicated or out of order. With
---endpoint or --dir the archive is compared with the live cluster too: the chain with the replicated mark, and what each
-validator signed with its watermarks. The reader role is sufficient.
-Exit codes: 0 intact, 1 damaged (table, log index and position are listed), unreadable, or the live cluster was
-replaced by another, 2 usage, 3 intact, but with recorded gaps.";
+Reads every row and verifies the hash chain: no row is missing, altered, duplicated or out of
+order. With --endpoint or --dir it also checks the archive against the live cluster: the hash
+chain must match the replicated cursor, and each validator's signatures must match its
+watermarks. The reader role is sufficient.
+Exit codes: 0 intact, 1 damaged (table, log index and position are listed), unreadable, or the
+live cluster was replaced by another, 2 usage, 3 intact, but with recorded gaps.";
 
 /// The result for one cluster, from either source.
 #[derive(Default, Serialize)]

@@ -21,7 +21,8 @@ pub(super) struct VerifyArgs {
     /// Do not ask the cluster of --dir or --profile for its anchors
     #[arg(long)]
     offline: bool,
-    /// The key that must have signed the checkpoints: the 64 digits of `key.pub`, kept elsewhere
+    /// The key that must have signed the checkpoints: the 64 digits of `key.pub`, from a copy that
+    /// you keep elsewhere
     #[arg(long, value_name = "HEX", value_parser = public_key)]
     public_key: Option<[u8; 32]>,
     /// Start at the first checkpoint at or after this line, to skip known damage
@@ -36,10 +37,11 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner audit verify --dir ./consigner-dev          every node, compared with the cluster's anchors
   consigner audit verify --data-dir ./copy --public-key \"$(cat node1-key.pub)\" --json
 
-If --endpoint, --profile or --dir names a cluster, its anchors are fetched: the lines that the anchors cover cannot be
-truncated or rewritten unnoticed, not even by the owner of the node's disk. Ask nodes other than the one that is
-verified.
-Exit codes: 0 every log holds, 1 one does not (file, line and number are named) or cannot be read, 2 usage.";
+If --endpoint, --profile or --dir names a cluster, its anchors are fetched: the lines that the
+anchors cover cannot be truncated or rewritten unnoticed, not even by the owner of the node's
+disk. Fetch the anchors from nodes other than the one that is being verified.
+Exit codes: 0 every log is intact, 1 a log is damaged (the file, line and sequence number are
+reported) or cannot be read, 2 usage.";
 
 type Verified = (Source, Result<VerifyReport, AuditError>);
 

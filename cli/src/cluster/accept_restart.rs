@@ -13,7 +13,8 @@ use serde_json::json;
 pub(super) struct AcceptRestartArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Id of the node that is waiting to rejoin; with --endpoint, name that node's own URL
+    /// Id of the node that is waiting to rejoin; if you use --endpoint, it must be that node's own
+    /// URL
     #[arg(long, value_name = "ID")]
     id: u64,
 }

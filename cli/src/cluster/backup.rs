@@ -37,8 +37,8 @@ pub(super) struct BackupArgs {
     /// the current time
     #[arg(long, value_name = "FILE|DIR", required = true)]
     to: Option<PathBuf>,
-    /// After a good backup into a directory, delete all but this many of the files that were named
-    /// so
+    /// After a successful backup into a directory, keep only this many of the automatically named
+    /// backups there, and delete the rest
     #[arg(long, value_name = "COUNT")]
     keep: Option<NonZeroUsize>,
     /// File with the passphrase, 16 bytes or more, readable only by its owner (chmod 600)
@@ -73,8 +73,9 @@ const EXAMPLES: &str = "Examples:
   consigner cluster backup --profile backup --to /var/backups/consigner --keep 30 --passphrase-file backup.pass
   consigner cluster backup verify backup.consigner --passphrase-file backup.pass --key-file cluster/sealing.key
 
-The file holds sealed keys, histories and the policy, but no plaintext keys. To sign with its keys one needs the passphrase
-and what the cluster's sealer needs (key file, KMS, Vault): keep those elsewhere. The cluster keeps signing meanwhile.
+The file holds sealed keys, histories and the policy, but no plaintext keys. Signing with its
+keys requires both the passphrase and the cluster's master key (key file, KMS or Vault), so keep
+those apart from the backup. The cluster keeps signing during a backup.
 Exit codes: 0 the backup is good, 1 it is not, 2 usage.";
 
 /// Large enough for the longest passphrase, even when it is encoded as UTF-16.

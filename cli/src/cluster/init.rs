@@ -23,8 +23,8 @@ pub(super) struct InitArgs {
     /// profile]
     #[arg(long = "member", value_name = "MEMBER", value_parser = profile::member)]
     members: Vec<InitMember>,
-    /// Retry this long (90s, 10m) until all endpoints and members answer; succeed if they are a
-    /// cluster already
+    /// Retry for up to this long (90s, 10m) until all endpoints and members answer; also succeed if
+    /// they already form a cluster
     #[arg(long, value_name = "TIME", value_parser = durations::seconds)]
     wait: Option<Duration>,
     /// The policy to start with; a cluster that has a policy or keys is left as it is [default:
@@ -40,7 +40,7 @@ const EXAMPLES: &str = "Examples:
     --member 2,node2,node2:9001,https://node2:9000 \\
     --member 3,node3,node3:9001,https://node3:9000
 
-Nothing is formed while an endpoint or a member belongs to a cluster.";
+No cluster is formed if any endpoint or member already belongs to one.";
 
 const NO_MEMBERS: &str = "no members specified: use --member ID,NAME,PEER-HOST:PORT[,API-URL] once per node, or \
      --profile with the profile that `consigner init` wrote";

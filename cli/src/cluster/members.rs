@@ -126,8 +126,9 @@ pub(super) struct MoveArgs {
 const MOVE_EXAMPLES: &str = "Examples:
   consigner cluster move --dir cluster --id 2 --peer-addr node2:9001
 
-A member with a new address needs this only if all members have moved at once: then tell one of them where the others
-are. A member with a new name (node.name and certificate) needs it in any case.
+After a change of address, this command is needed only if all members have moved at once. In that
+case, give one of them the new addresses of the others. After a change of name (node.name and
+certificate), it is always needed.
 Exit codes: 0 done, 1 failed or refused (the reason says what to do), 2 usage.";
 
 #[derive(Debug, Args)]
@@ -151,7 +152,7 @@ Exit codes: 0 done, 1 failed or refused (the reason says what to do), 2 usage.";
 pub(super) struct TransferArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// The new leader [default: the most advanced voter]
+    /// The new leader [default: the voter with the most up-to-date log]
     #[arg(long, value_name = "ID")]
     to: Option<u64>,
 }

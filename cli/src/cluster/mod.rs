@@ -44,7 +44,7 @@ enum ClusterCommand {
     Replace(members::ReplaceArgs),
     /// Record a member's new address or name
     Move(members::MoveArgs),
-    /// Make learners voters
+    /// Promote learners to voters
     Promote(members::PromoteArgs),
     /// Transfer leadership to another node
     TransferLeader(members::TransferArgs),
@@ -56,7 +56,7 @@ enum ClusterCommand {
     Backup(Box<backup::BackupArgs>),
     /// Build a new one-node cluster from backups and the remains of a lost cluster
     Restore(restore::RestoreArgs),
-    /// Let a restored cluster sign again, from an epoch on
+    /// Let a restored cluster sign again, starting at a given epoch
     Resume(resume::ResumeArgs),
 }
 

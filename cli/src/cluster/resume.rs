@@ -34,12 +34,16 @@ const EXAMPLES: &str = "Examples:
     --at-epoch now
   consigner cluster resume --dir cluster --justified-epoch 412000
 
-After a restore, stop the old cluster for good and revoke its access to KMS or Vault, or lock its key file away: two
-clusters with the same keys get them slashed. The command is refused while a node of the old cluster answers, and
-while the clock is behind the restored records. Everything before the given epoch counts as signed, for every key.
-Validators whose records lie in the future are listed; they keep those records and do not delay the others.
-In a cluster that signs, --at-epoch lowers every floor that ends later, and --justified-epoch sets the source of every
-floor. Ask every beacon node in use: too low an epoch can allow a surround vote. Records are never lowered.";
+After a restore, stop the old cluster permanently and revoke its access to KMS or Vault, or lock
+its key file away: two clusters with the same keys get them slashed. The command is refused while
+a node of the old cluster answers, and while the clock is behind the restored records. Everything
+before the given epoch counts as signed, for every key.
+Validators whose records lie in the future are listed; they keep those records and do not delay
+the others.
+If the cluster is already signing, --at-epoch lowers every floor that ends after that epoch, and
+--justified-epoch sets the source epoch of every floor. Check the justified epoch on every beacon
+node that you use, because a value that is too low can allow a surround vote. Records are never
+lowered.";
 
 pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     let at = args.at_epoch.map(|at| match at {

@@ -23,11 +23,11 @@ pub(super) struct StatusArgs {
     #[command(flatten)]
     access: AccessArgs,
     /// Also show the details from the status page, and refresh every second until ctrl-c; with
-    /// --json one line each time
+    /// --json, print one line per refresh
     #[arg(long)]
     watch: bool,
-    /// First wait up to this long (90s, 10m) until every member is ready, as between the restarts
-    /// of two nodes
+    /// First wait up to this long (90s, 10m) until every member is ready, for example between the
+    /// steps of a rolling restart
     #[arg(long, value_name = "TIME", value_parser = durations::seconds, conflicts_with = "watch")]
     wait: Option<Duration>,
 }
@@ -38,13 +38,14 @@ const EXAMPLES: &str = "Examples:
   consigner cluster status --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem --json
 
 The first line is the verdict of the status page.
-LAG is the number of entries that a node has not applied yet; BOOT is how often it has started with its data
-directory; ARCHIVE is what waits for the archive; SEALERS says whether every data key can be decrypted; CERTIFICATE is
-the first to expire; WRITE is how long the disk takes for a write, ROUND TRIPS the latency to each peer, TIMEOUTS each
-peer's timeout for an append or a vote; LEASE is raft.lease. Why a node is not ready, and warnings about links and
-disks, follow the tables.
-Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member is not ready, a floor
-needs `cluster resume`, or the endpoints belong to different clusters.";
+LAG is the number of entries that a node has not applied yet; BOOT is how often it has started
+with its data directory; ARCHIVE is the backlog that has not been archived yet. SEALERS says
+whether every data key can be decrypted; CERTIFICATE is the certificate that expires first. WRITE
+is the disk's write latency; ROUND TRIPS is the latency to each peer; TIMEOUTS is each peer's
+timeout for an append or a vote; LEASE is raft.lease. Below the tables are the reasons why a node
+is not ready, and warnings about links and disks.
+Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member
+is not ready, a floor needs `cluster resume`, or the endpoints belong to different clusters.";
 
 /// The interval of `--watch` and `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

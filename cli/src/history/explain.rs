@@ -38,7 +38,7 @@ const EXAMPLES: &str = "Examples:
   consigner history explain --profile mainnet --pubkey 0x93247f.. --epoch 409375 --json
 
 It reads the archive and the audit log of every member. See docs/runbooks/missed-duty.md.
-Exit codes: 0 answered, whatever became of the duty; 1 no answer; 2 usage.";
+Exit codes: 0 answered, regardless of the duty's outcome; 1 no answer; 2 usage.";
 
 pub(super) async fn main(args: &ExplainArgs) -> CommandResult {
     let slot = args.slot.map(|slot| format!("&slot={slot}"));

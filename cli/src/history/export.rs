@@ -18,11 +18,12 @@ const EXAMPLES: &str = "Examples:
   consigner history export --dir cluster --pubkey 0x93247f..,0xb89beb.. --to two.json
   consigner history export --dir cluster --complete --to everything.json
 
-The minimal file has the newest block and attestation of each validator. Every signer refuses what lies at or below them,
-so that file is all that another signer needs. --complete adds every record that the asked node has, or the archive for it.
+The minimal file has the newest block and attestation of each validator. Every signer refuses
+messages at or below them, so that file is all that another signer needs. --complete adds every
+record that the queried node has, or can read from the archive.
 
-Exit codes: 0 done, 1 failed, 2 usage, 3 with --complete: the node lacks records from before the log index that is named
-(the file has their maxima); another node may have them.";
+Exit codes: 0 done, 1 failed, 2 usage, 3 with --complete: the node lacks records from before the
+reported log index (the file has their highest slots and epochs); another node may have them.";
 
 /// `consigner history export`.
 #[derive(Debug, Args)]

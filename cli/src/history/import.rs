@@ -19,11 +19,11 @@ const EXAMPLES: &str = "Examples:
   consigner history import --dir cluster --web3signer-db postgres://signer@db.example:5432/web3signer \\
       --db-ca ca.pem --db-cert signer.pem --db-key signer-key.pem --db-password-file password
 
-Stop the old signer first: the cluster will not know what that signer signs after its history was read.
-`consigner keys take-over` moves validators out of a Web3Signer that keeps running.
+Stop the old signer first: the cluster will not know what that signer signs after its history was
+read. `consigner keys take-over` moves validators out of a Web3Signer that keeps running.
 
-Exit codes: 0 all validators merged, 1 nothing merged, 2 usage, 3 done in part (each item reported), no record found,
-or two signers ran with a key.";
+Exit codes: 0 all validators merged, 1 nothing merged, 2 usage, 3 done in part (each item
+reported), no record was found, or a key was used by two signers.";
 
 /// The largest file that is sent unreduced; a node accepts 256 MiB.
 const SENT_BYTES_MAX: usize = 200 << 20;

@@ -41,11 +41,13 @@ const EXAMPLES: &str = "Examples:
 
 #[derive(Debug, Subcommand)]
 enum HistoryCommand {
-    /// Explain a validator's duty: signed, refused, failed or never asked for, and why
+    /// Explain whether a validator's duty was signed, was refused, failed or was never requested,
+    /// and why
     Explain(explain::ExplainArgs),
     /// Write an interchange file (EIP-3076): the minimal one, or everything that was recorded
     Export(export::ExportArgs),
-    /// Merge an interchange file, or the database of Web3Signer; watermarks only rise
+    /// Merge the history from an interchange file or from Web3Signer's database; watermarks are
+    /// never lowered
     Import(Box<import::ImportArgs>),
     /// Show, raise and limit what validators may sign
     Watermark(watermark::WatermarkArgs),

@@ -36,14 +36,15 @@ const PRIVATE_IPV6: &str = "fc00::/7";
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
-    /// Directory to write; new or empty
+    /// Output directory; it must be new or empty
     #[arg(long, value_name = "DIR", required = true)]
     to: Option<PathBuf>,
-    /// mainnet, hoodi, sepolia or another network's name, or its file
+    /// Name of the network, such as mainnet, hoodi or sepolia, or its configuration file
     #[arg(long, value_name = "NAME|FILE", required = true)]
     network: Option<String>,
-    /// 1, 3, 5 or 7 nodes, comma-separated: DNS name or IP address; the API's port (9000; peers and
-    /// metrics take the next two); the address to listen on, if different
+    /// Hosts of the 1, 3, 5 or 7 nodes, comma-separated. HOST is a DNS name or an IP address. PORT
+    /// is the API port (default 9000); peers and metrics use the next two ports. IP is the address
+    /// to listen on, if it differs from HOST
     #[arg(long = "host", alias = "hosts", value_name = "HOST[:PORT][=IP]", required = true, num_args = 1..)]
     #[arg(value_delimiter = ',', value_parser = Host::parse_node)]
     hosts: Vec<Host>,
@@ -62,11 +63,12 @@ pub(super) struct CreateArgs {
     /// Start without a policy: the clients may then sign everything, exits and deposits included
     #[arg(long)]
     no_policy: bool,
-    /// Where validator clients call HAProxy; by default it runs beside each of them
+    /// Address at which validator clients reach HAProxy; by default it runs on each client's
+    /// machine
     #[arg(long, value_name = "HOST[:PORT]", default_value = "localhost", value_parser = Host::parse)]
     balancer: Host,
-    /// HAProxy's address, so that it forwards client addresses to the nodes; nothing else can then
-    /// call from there
+    /// HAProxy's IP address. HAProxy then forwards each client's address to the nodes, and no other
+    /// program can connect from this address
     #[arg(long, value_name = "IP")]
     proxy_from: Option<IpAddr>,
     /// Networks of nodes, balancer, clients and administrators, comma-separated [default: all

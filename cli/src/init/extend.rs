@@ -35,7 +35,8 @@ pub(super) struct AdminArgs {
     /// Name of the administrator, the common name of the certificate
     #[arg(value_name = "NAME", value_parser = holder_name)]
     name: String,
-    /// The role that you will grant it, such as viewer or backup; --dir acts only as an operator
+    /// The role that you will grant it, such as viewer or backup. Commands that are run with --dir
+    /// use only an administrator with the operator role
     #[arg(long, value_name = "ROLE", default_value = OPERATOR, value_parser = holder_name)]
     role: String,
 }

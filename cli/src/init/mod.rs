@@ -52,7 +52,7 @@ It contacts no host, overwrites nothing, and prints the commands that start the 
 enum InitCommand {
     /// Reissue all certificates, or replace keys or a CA
     Renew(renew::RenewArgs),
-    /// Put the certificates that your own CA has signed into the folders
+    /// Copy the certificates that your own CA has signed into the folders that need them
     Collect(renew::CollectArgs),
     /// Write the folder of an additional validator client
     Client(extend::ClientArgs),

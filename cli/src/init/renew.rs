@@ -21,9 +21,9 @@ use std::path::PathBuf;
   consigner init renew --dir cluster --new-key node2,teku
   consigner init renew --dir cluster --add-ca nodes
 
-The old certificates stay valid until they expire, or `init update --revoke` revokes those of a replaced key. Running nodes
-load the new files without a restart. To replace a CA, run --add-ca, --switch-ca and --drop-ca in this order, and the
-directory's hand-out.sh after each.
+The old certificates stay valid until they expire; `init update --revoke` revokes those of a
+replaced key. Running nodes load the new files without a restart. To replace a CA, run --add-ca,
+--switch-ca and --drop-ca in this order, and run the directory's hand-out.sh after each step.
 Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (a key is missing).")]
 pub(super) struct RenewArgs {
     /// Directory that `consigner init` wrote

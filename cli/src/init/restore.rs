@@ -22,13 +22,14 @@ use std::path::{Path, PathBuf};
 #[command(after_help = "Example:
   consigner init restore --dir cluster --to restored
 
-It contacts no host, overwrites nothing, and prints the commands that restore the first node from a backup and let the
-others join. For other hosts, first use `init node` and `init update --remove`. See docs/runbooks/restore.md.")]
+It contacts no host, overwrites nothing, and prints the commands that restore the first node from
+a backup and let the others join. To restore onto other hosts, first use `init node` and
+`init update --remove`. See docs/runbooks/restore.md.")]
 pub(super) struct RestoreArgs {
     /// Directory that `consigner init` wrote for the lost cluster
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Directory to write; new or empty
+    /// Output directory; it must be new or empty
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
 }

@@ -25,14 +25,16 @@ pub(super) struct UpdateArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Ids of nodes to take out of the balancer's file and the profiles, comma-separated
+    /// Ids of nodes to remove from the balancer's configuration and the profiles, comma-separated
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     remove: Vec<u64>,
-    /// Clients and administrators to take out of all files and renewals for good, comma-separated
+    /// Clients and administrators to remove permanently from all files and future renewals,
+    /// comma-separated
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     retire: Vec<String>,
-    /// Revoke the certificates of these names, comma-separated: all of one that is retired or
-    /// removed, else those of its former keys. A node must have left the cluster first
+    /// Revoke certificates with these names, comma-separated. For a retired or removed name, all of
+    /// its certificates are revoked; for any other, only those of its former keys. A node must have
+    /// left the cluster first
     #[arg(
         long,
         value_name = "NAME",
@@ -43,7 +45,7 @@ pub(super) struct UpdateArgs {
     /// Make a new master key for the nodes; they keep the old one until --drop-old-master-keys
     #[arg(long)]
     new_master_key: bool,
-    /// Take the old master keys out of the settings; refused while the cluster needs them
+    /// Remove the old master keys from the settings; refused while the cluster needs them
     #[arg(long, conflicts_with = "new_master_key")]
     drop_old_master_keys: bool,
 }

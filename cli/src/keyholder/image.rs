@@ -28,23 +28,23 @@ pub(super) struct ImageArgs {
     /// The kernel: a bzImage for x86_64, an uncompressed Image for aarch64
     #[arg(long, value_name = "FILE")]
     kernel: PathBuf,
-    /// A module of that kernel, such as nsm.ko; repeat it in the order of loading
+    /// A module of that kernel, such as nsm.ko; repeat the flag for each module, in load order
     #[arg(long, value_name = "FILE")]
     module: Vec<PathBuf>,
-    /// The master key is this key of AWS KMS
+    /// Use this AWS KMS key as the master key
     #[arg(long, value_name = "ARN", group = "master", value_parser = key_arn)]
     kms_key: Option<String>,
     /// The CAs of KMS, as PEM [default: Amazon's roots]
     #[arg(long, value_name = "FILE", conflicts_with = "key_file")]
     kms_ca: Option<PathBuf>,
-    /// The master key is this key file; only its digest goes into the image
+    /// Use this key file as the master key; only its digest goes into the image
     #[arg(long, value_name = "FILE", group = "master")]
     key_file: Option<PathBuf>,
-    /// The IAM role of the hosts: determines PCR3, and the enclave runs only under this role
+    /// The IAM role of the hosts. It determines PCR3, and the enclave runs only under this role
     #[arg(long, value_name = "ARN", value_parser = role_arn)]
     host_role: Option<String>,
-    /// Certificate of the signer: gives PCR8, and the enclave hands its keys to other images of
-    /// this signer
+    /// Certificate of the image's signer. It determines PCR8, and the enclave hands its keys over
+    /// to other images from the same signer
     #[arg(long, value_name = "FILE")]
     signing_certificate: Option<PathBuf>,
     /// The signer's P-384 key; without it the image is not signed, but has the same PCR0
@@ -53,7 +53,7 @@ pub(super) struct ImageArgs {
     /// The root CA of other enclaves' attestation documents, as PEM [default: AWS's]
     #[arg(long, value_name = "FILE")]
     root_ca: Option<PathBuf>,
-    /// Where the image goes; an earlier image there is replaced
+    /// File to write the image to; an existing image is replaced
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// Print JSON

@@ -9,25 +9,26 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner keyholder run --listen keyholder.sock --watermarks watermarks
   consigner keyholder run --listen keyholder.sock --watermarks watermarks --key-file sealing.key
 
-It writes no log: what the keyholder refuses is in the log, metrics and audit of the node.
+The keyholder writes no log. Its refusals appear in the node's log, metrics and audit log.
 Exit codes: 0 the connection to its node has ended, 1 failed, 2 usage.";
 
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
-    /// Socket to listen on; without it, the socket is standard input, as systemd passes it
+    /// Socket to listen on. By default the socket is taken from standard input, where systemd
+    /// passes it
     #[arg(long, value_name = "PATH")]
     listen: Option<PathBuf>,
     /// File in which the keyholder records what it has signed; created if it is missing
     #[arg(long, value_name = "FILE")]
     watermarks: PathBuf,
-    /// Key file of the local sealer, so that the node needs none; keys are then sealed under no
-    /// other master key
+    /// Key file of the local sealer, so that the node does not need it. The keyholder then seals
+    /// keys only under this master key
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// Security module that attests the keyholder: /dev/nsm, or the socket of a test device
     #[arg(long, value_name = "PATH")]
     nsm: Option<PathBuf>,
-    /// The settings that an enclave has in its image
+    /// The settings that are built into an enclave's image
     #[arg(long, value_name = "FILE", hide = true)]
     settings: Option<PathBuf>,
 }

@@ -25,16 +25,18 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner keyholder unlock --profile mainnet --key-file sealing.key --pcr0 \"$PCR0\"
   consigner keyholder unlock --profile mainnet --key-file sealing.key --unattested
 
-It reaches every endpoint and every member. Run it again after a keyholder has restarted; repeating it is harmless.
-Exit codes: 0 every keyholder has the master key and has decrypted all keys, 1 none has, 2 usage, 3 some have (each
-node is reported).";
+It contacts every endpoint and every member. Run it again after a keyholder has restarted;
+repeating it is harmless.
+Exit codes: 0 every keyholder has the master key and has decrypted all keys, 1 none has, 2 usage,
+3 some have (each node is reported).";
 
 #[derive(Debug, Args)]
 pub(super) struct UnlockArgs {
     /// Key file of the local sealer
     #[arg(long, value_name = "FILE")]
     key_file: PathBuf,
-    /// Accept a keyholder that is a process: trust the node to report its keyholder's key
+    /// Accept a keyholder that is an ordinary process, not an enclave. This trusts the node to
+    /// report its keyholder's key correctly
     #[arg(long, conflicts_with_all = ["pcr0", "pcr8", "root_ca"])]
     unattested: bool,
     #[command(flatten)]

@@ -32,8 +32,9 @@ const EXAMPLES: &str = "Examples:
   consigner keys list --dir cluster --idle
   consigner keys list --dir cluster --idle=1d --json
 
-Every endpoint is asked for its own view. Exit codes: 0 all answered, 1 none did, 3 some did.
-With --idle one answer is enough, since all nodes agree: 0 answered, whether or not any validator is idle; 1 no answer.";
+Every endpoint is asked for its own view. With --idle one answer is enough, as all nodes agree.
+Exit codes: 0 all endpoints answered, 1 none did, 3 some did. With --idle: 0 answered, whether or
+not any validator is idle; 1 no answer.";
 
 #[derive(Debug, Serialize)]
 struct Listing {

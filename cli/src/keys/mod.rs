@@ -28,7 +28,7 @@ const EXAMPLES: &str = "Examples:
   consigner keys list --dir cluster
   consigner keys delete --dir cluster --pubkey 0x93247f.. --slashing-protection-out history.json
   consigner keys rewrap --dir cluster --to vault-transit
-  consigner keys take-over --help   validators from a running Web3Signer, and back: hand-back";
+  consigner keys take-over --help   move validators from Web3Signer (hand-back reverses it)";
 
 #[derive(Debug, Subcommand)]
 enum KeysCommand {

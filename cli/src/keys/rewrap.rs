@@ -37,13 +37,15 @@ pub(super) struct RewrapArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner keys rewrap --dir cluster                       under keys.sealer.use of the nodes
+  consigner keys rewrap --dir cluster                       to the sealer in keys.sealer.use
   consigner keys rewrap --dir cluster --to vault-transit
-  consigner keys rewrap --dir cluster --force-new-data-key  also when nothing else changed
+  consigner keys rewrap --dir cluster --force-new-data-key  even if nothing else changed
 
-Signing goes on meanwhile. No key moves before all members have the same master key and have decrypted the new data key.
-At the end, each member erases the old data keys from its disk. The command may be stopped and repeated. Exit codes: 0 all
-keys are wrapped by the new data key, 1 nothing was moved, 2 usage, 3 some keys are left, or a member failed to erase.";
+Signing continues during a rewrap. No key is moved until all members have the same master key and
+have decrypted the new data key. At the end, each member erases the old data keys from its disk.
+The command may be stopped and repeated.
+Exit codes: 0 all keys are wrapped by the new data key, 1 nothing was moved, 2 usage, 3 some keys
+are left, or a member failed to erase.";
 
 /// Keys per step. At about 250 bytes each, a step fills half of the largest allowed log entry.
 const KEYS_PER_STEP: usize = 500;

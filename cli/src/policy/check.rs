@@ -23,8 +23,8 @@ pub(super) struct CheckArgs {
     /// The operator's certificate, PEM
     #[arg(long, value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// YAML file with endpoint, ca, cert and key, as for every other command; their CONSIGNER_*
-    /// variables count, too
+    /// YAML file with endpoint, ca, cert and key, as for every other command; the CONSIGNER_*
+    /// variables also apply
     #[arg(long, value_name = "FILE|NAME")]
     profile: Option<PathBuf>,
     /// Directory of `consigner init` or `consigner dev`, instead of --endpoint, --ca, --cert and
@@ -41,7 +41,7 @@ pub(super) struct CheckArgs {
     /// The validator to check the operation for
     #[arg(long, value_name = "PUBKEY")]
     pubkey: Option<PublicKey>,
-    /// The operator's private key, PEM. A public key here counts as --pubkey
+    /// The operator's private key, PEM. A public key given here is treated as --pubkey
     #[arg(long, value_name = "FILE")]
     key: Vec<String>,
     /// A signing type (ATTESTATION), list-keys, or a verb (keymanager.delete, admin.policy-write)

@@ -50,8 +50,8 @@ pub(in crate::keys) struct GenerateArgs {
     /// File with the passphrase of the mnemonic, if it has one
     #[arg(long, value_name = "FILE")]
     mnemonic_passphrase_file: Option<PathBuf>,
-    /// How to read that file if it has a byte-order mark or several lines [default: the way the
-    /// keys in --out or in the cluster were made, or else typed]
+    /// How to read that file if it has a byte-order mark or several lines [default: as it was read
+    /// for the keys in --out or in the cluster; otherwise `typed`]
     #[arg(
         long,
         value_enum,
@@ -76,7 +76,7 @@ pub(in crate::keys) struct GenerateArgs {
     /// later
     #[arg(long, value_name = "0x..")]
     withdrawal_address: Option<String>,
-    /// Credentials of type 2: up to 2048 ETH per validator
+    /// Use compounding withdrawal credentials (type 0x02), which allow up to 2048 ETH per validator
     #[arg(long, requires = "withdrawal_address")]
     compounding: bool,
     /// Amount of each deposit [default: 32 ETH]
@@ -85,7 +85,8 @@ pub(in crate::keys) struct GenerateArgs {
     /// File with the password of the new keystores
     #[arg(long, value_name = "FILE")]
     password_file: PathBuf,
-    /// Key derivation of the new keystores: scrypt takes most of a second and 256 MiB each
+    /// Key derivation function of the new keystores; scrypt takes almost a second and 256 MiB per
+    /// keystore
     #[arg(long, value_enum, default_value_t = KdfName::Scrypt)]
     kdf: KdfName,
     /// Keystores to encrypt in parallel [default: one per core]; also limited by --memory-max
@@ -94,13 +95,13 @@ pub(in crate::keys) struct GenerateArgs {
     /// Memory for encryption in MiB; one scrypt keystore takes 256
     #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = clap::value_parser!(u64).range(256..=1 << 20))]
     memory_max: u64,
-    /// Import the keys into the cluster as well (needs --endpoint.. or --dir)
+    /// Import the keys into the cluster as well (needs --endpoint and its related flags, or --dir)
     #[arg(long)]
     pub(super) import: bool,
     #[command(flatten)]
     pub(super) access: AccessArgs,
-    /// Highest epoch that your beacon nodes have justified; needed without a recent history while
-    /// the chain is stalled
+    /// Highest epoch that your beacon nodes have justified; needed if the chain is stalled and a
+    /// key has no recent history
     #[arg(long, value_name = "EPOCH")]
     pub(super) justified_epoch: Option<u64>,
     #[command(flatten)]

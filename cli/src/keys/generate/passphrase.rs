@@ -26,7 +26,7 @@ const CHOOSE: &str = "choose with --mnemonic-passphrase-as typed or saved";
 /// A way to read the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum ReadAs {
-    /// The text of its single line, as every wallet reads it
+    /// The text of the file's single line, as every wallet reads it
     Typed,
     /// With its byte-order mark and all lines, as earlier versions read it
     Saved,

@@ -26,12 +26,12 @@ pub(in crate::keys) struct ImportArgs {
     /// enabled
     #[arg(long, value_name = "FILE|DIR", num_args = 1..)]
     pub(super) slashing_protection: Option<Vec<PathBuf>>,
-    /// Import these keys (comma-separated) although they were deleted here or ran on two signers;
-    /// confirms that no other signer has them
+    /// Import these keys (comma-separated) even if they were deleted from this cluster or were used
+    /// by two signers; confirms that no other signer has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
-    /// Highest epoch that your beacon nodes have justified; needed without a recent history while
-    /// the chain is stalled
+    /// Highest epoch that your beacon nodes have justified; needed if the chain is stalled and a
+    /// key has no recent history
     #[arg(long, value_name = "EPOCH")]
     pub(super) justified_epoch: Option<u64>,
     #[command(flatten)]
@@ -85,11 +85,11 @@ struct AwsArgs {
     /// Import from AWS Secrets Manager
     #[arg(long)]
     aws_secrets: bool,
-    /// AWS region [default: the standard chain's]
+    /// AWS region [default: from the standard AWS provider chain]
     #[arg(long, value_name = "REGION", requires = "aws_secrets")]
     region: Option<String>,
-    /// Profile of the AWS configuration files. With --aws-secrets and without this flag, --profile
-    /// has that meaning
+    /// Profile in the AWS configuration files. If --aws-secrets is used without this flag,
+    /// --profile names the AWS profile
     #[arg(long, value_name = "NAME", requires = "aws_secrets")]
     aws_profile: Option<String>,
     /// Endpoint to use instead of the region's
@@ -153,7 +153,7 @@ struct VaultArgs {
     /// Vault server; everything below --vault-path is imported
     #[arg(long, value_name = "URL", value_parser = service_url)]
     vault_kv: Option<String>,
-    /// Mount of the engine
+    /// Mount path of the KV v2 engine
     #[arg(long, value_name = "MOUNT", default_value = "secret")]
     vault_mount: String,
     /// Folder below the mount

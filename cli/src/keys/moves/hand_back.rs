@@ -25,11 +25,13 @@ const EXAMPLES: &str = "Examples:
   consigner keys hand-back --dir cluster --pubkey-file leaving.txt --dry-run \\
       --web3signer-db postgres://web3signer@db.example:5432/web3signer --db-ca ca.pem --db-password-file password
 
-The cluster stops signing on all nodes, what the keys have signed is written to Web3Signer's database, and only then
-they are switched on there: about a second later. Web3Signer must have the keystores.
+First, all nodes stop signing with the keys. Then their signing history is written to
+Web3Signer's database, and only after that are they enabled there. Signing pauses for about a
+second. Web3Signer must already have the keystores.
 
-The command may be stopped and repeated at any time. Exit codes: 0 every key signs in Web3Signer, 1 none does, 2 usage,
-3 some do not (each is reported with the reason).";
+The command may be stopped and repeated at any time.
+Exit codes: 0 every key signs in Web3Signer, 1 none does, 2 usage, 3 some do not (each is
+reported with the reason).";
 
 /// `consigner keys hand-back`.
 #[derive(Debug, Args)]

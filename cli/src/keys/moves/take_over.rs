@@ -35,13 +35,15 @@ const EXAMPLES: &str = "Examples:
       --key admin-key.pem --from ./keystores --password-file ./password --yes \\
       --web3signer-db postgres://web3signer@db.example:5432/web3signer --db-ca ca.pem --db-password-file password
 
-Web3Signer goes on running. Its database switches each validator off for every instance that uses that database, and
-only then the cluster signs with the key, above everything that was signed there: about a second later. The first key
-goes alone; if it does not arrive, the others stay where they are. A Web3Signer without slashing protection, or with
-another database, would keep signing: make sure that there is none.
+Web3Signer keeps running. Each validator is first disabled in Web3Signer's database, which stops
+every instance that uses that database. Only then, about a second later, does the cluster start
+signing with the key, and only above the slots and epochs that Web3Signer signed. The first key
+is moved on its own; if that fails, the others are not moved. A Web3Signer without slashing
+protection, or with another database, would keep signing: make sure that there is none.
 
-The command may be stopped and repeated at any time; `consigner keys hand-back` is the way back. Exit codes: 0 every key
-signs in the cluster, 1 none does, 2 usage, 3 some do not (each is reported with the reason).";
+The command may be stopped and repeated at any time; `consigner keys hand-back` reverses it.
+Exit codes: 0 every key signs in the cluster, 1 none does, 2 usage, 3 some do not (each is
+reported with the reason).";
 
 /// `consigner keys take-over`.
 #[derive(Debug, Args)]
@@ -49,12 +51,12 @@ signs in the cluster, 1 none does, 2 usage, 3 some do not (each is reported with
 pub(in crate::keys) struct TakeOverArgs {
     #[command(flatten)]
     sides: SidesArgs,
-    /// Move these keys (comma-separated) although the cluster deleted them and does not know what
-    /// they signed since
+    /// Move these keys (comma-separated) even if the cluster deleted them and does not know what
+    /// they have signed since
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     accept: Vec<PublicKey>,
-    /// Highest epoch that your beacon nodes have justified; needed without a recent history while
-    /// the chain is stalled
+    /// Highest epoch that your beacon nodes have justified; needed if the chain is stalled and a
+    /// key has no recent history
     #[arg(long, value_name = "EPOCH")]
     justified_epoch: Option<u64>,
     #[command(flatten)]
