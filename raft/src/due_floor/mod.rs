@@ -15,7 +15,7 @@ use consigner_base::time::now_ms;
 use consigner_rules::command::Floor;
 use consigner_safety::admission::handshake::FLOOR_MARGIN_MS;
 use consigner_storage::Note;
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -75,6 +75,16 @@ impl DueFloor {
         (self.floor_at)(now_ms().saturating_add(FLOOR_MARGIN_MS.saturating_mul(margins)))
     }
 
+    /// The highest floor that a correct clock can have produced, allowing for skew between nodes.
+    fn limit(&self) -> Option<Floor> {
+        self.by_clock(3)
+    }
+
+    /// Whether `floor` lies in the future by this machine's clock.
+    fn is_in_future(&self, floor: Floor) -> bool {
+        self.limit().is_some_and(|limit| floor.slot > limit.slot)
+    }
+
     /// Durably records that `floor` must be set. Blocks for a disk write.
     fn demand(&self, floor: Floor) -> io::Result<()> {
         let _guard = self.writing.lock();
@@ -83,6 +93,21 @@ impl DueFloor {
             return Ok(());
         }
 
+        self.store(due)
+    }
+
+    /// Lowers a due floor that lies in the future to [`Self::limit`], which still covers every
+    /// floor that this node has accepted from a peer since. Blocks for a disk write.
+    fn lower_to_limit(&self) -> io::Result<()> {
+        let _guard = self.writing.lock();
+        match (self.get(), self.limit()) {
+            (Some(due), Some(limit)) if due.slot > limit.slot => self.store(limit),
+            _ => Ok(()),
+        }
+    }
+
+    /// The caller holds `writing`.
+    fn store(&self, due: Floor) -> io::Result<()> {
         self.note.write(&format!(
             "slot {}\nsource {}\ntarget {}\n",
             due.slot, due.source, due.target
@@ -103,10 +128,6 @@ impl DueFloor {
             *self.due.write() = None;
         }
         Ok(())
-    }
-
-    fn announced(&self) -> MutexGuard<'_, BTreeMap<u64, Floor>> {
-        self.announced.lock()
     }
 }
 

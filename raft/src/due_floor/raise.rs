@@ -14,6 +14,7 @@ use consigner_base::error::one_line;
 use consigner_rules::command::Floor;
 use consigner_rules::state::Validator;
 use consigner_rules::{Command, State};
+use consigner_safety::admission::is_quorum_with;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +48,7 @@ pub async fn raise_due_floor(keeper: FloorKeeper) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         keeper.liveness.stability.until_unstable().await;
+        keeper.lower_future_floor().await;
 
         let due = keeper.floor.get().filter(|_| keeper.rejoin.guard.is_open());
         let Some(floor) = due else { continue };
@@ -120,6 +122,35 @@ impl FloorKeeper {
         }
     }
 
+    /// Lowers a due floor that was computed while the clocks were ahead. Otherwise the peers would
+    /// reject it, and this node would neither sign nor vote until that time had come.
+    ///
+    /// This node's clock alone is no evidence, because it may be the one that is wrong now. A quorum
+    /// must agree on the time, as it must for a new floor.
+    async fn lower_future_floor(&self) {
+        let Some(due) = self.floor.get() else { return };
+        if !self.floor.is_in_future(due) {
+            return;
+        }
+
+        let membership = self.consensus.membership();
+        let agreeing = self.peers.links.clocks.agreeing_peers();
+        let voters = membership.get_joint_config();
+        if !is_quorum_with(voters, self.consensus.node_id, &agreeing) {
+            return;
+        }
+
+        let due_floor = Arc::clone(&self.floor);
+        let result = tokio::task::spawn_blocking(move || due_floor.lower_to_limit()).await;
+        if self.check_floor_write(result) {
+            tracing::warn!(
+                epoch = due.target,
+                "the due floor was in the future by the clocks of a quorum; lowered it to the \
+                 current epoch"
+            );
+        }
+    }
+
     async fn clear_due_floor(&self, floor: Floor) {
         let due_floor = Arc::clone(&self.floor);
         if self.check_floor_write(tokio::task::spawn_blocking(move || due_floor.done(floor)).await)
@@ -173,16 +204,11 @@ impl FloorKeeper {
             return true;
         }
 
-        if self
-            .floor
-            .by_clock(3)
-            .is_some_and(|limit| floor.slot > limit.slot)
-        {
+        if self.floor.is_in_future(floor) {
             let slot = floor.slot;
             tracing::error!(
                 slot,
-                "rejected a member's floor because it is in the future; synchronize the clocks, and \
-                 replace that member if it stays not ready"
+                "rejected a member's floor because it is in the future; synchronize the clocks"
             );
             return false;
         }
@@ -210,7 +236,7 @@ impl FloorKeeper {
 
         let is_accepted = response.unwrap_or(false);
         if is_accepted {
-            self.floor.announced().insert(node, floor);
+            self.floor.announced.lock().insert(node, floor);
         }
         is_accepted
     }
@@ -225,7 +251,8 @@ impl FloorKeeper {
         };
         if self
             .floor
-            .announced()
+            .announced
+            .lock()
             .get(&candidate)
             .is_some_and(|announced| announced.reaches(&floor))
         {

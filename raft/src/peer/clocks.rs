@@ -12,7 +12,7 @@ use consigner_safety::witness::{PAUSE_MAX_MS, Report, Witness};
 use consigner_storage::log::Wal;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,6 +53,16 @@ struct State {
     /// Taken only from answers to Raft calls, because only a peer that takes part in Raft answers
     /// those.
     reports: BTreeMap<u64, Report>,
+}
+
+impl State {
+    /// The time that each peer has just reported, and this node's time when that report arrived.
+    fn recent_readings(&self) -> impl Iterator<Item = (u64, u64, u64)> {
+        self.stamps
+            .iter()
+            .filter(|(_, (_, arrived_ms))| clocks_agree(*arrived_ms, now_ms()))
+            .map(|(node, (stamp, arrived_ms))| (*node, stamp.report.clock_ms, *arrived_ms))
+    }
 }
 
 impl Clocks {
@@ -140,20 +150,29 @@ impl Clocks {
             .is_none_or(|(stamp, _)| must_believe(own_log, own_vote, stamp.log_term))
     }
 
+    /// The peers whose clocks have just been seen to agree with this node's.
+    pub fn agreeing_peers(&self) -> BTreeSet<u64> {
+        let state = self.state.lock();
+        state
+            .recent_readings()
+            .filter(|(_, peer_ms, own_ms)| clocks_agree(*peer_ms, *own_ms))
+            .map(|(node, ..)| node)
+            .collect()
+    }
+
     /// A warning for each peer whose clock has just been seen to differ from this node's.
     pub fn disagreements(&self) -> BTreeMap<u64, String> {
         let state = self.state.lock();
-        let recent = state
-            .stamps
-            .iter()
-            .filter(|(_, (_, arrived_ms))| clocks_agree(*arrived_ms, now_ms()));
-
-        recent
-            .filter(|(_, (stamp, arrived_ms))| !clocks_agree(stamp.report.clock_ms, *arrived_ms))
-            .map(|(node, (stamp, arrived_ms))| {
-                let seconds = stamp.report.clock_ms.abs_diff(*arrived_ms) / 1_000;
-                (*node, format!("the clocks of this node and node {node} are {seconds} s apart: correct the \
-                     one that is wrong"))
+        state
+            .recent_readings()
+            .filter(|(_, peer_ms, own_ms)| !clocks_agree(*peer_ms, *own_ms))
+            .map(|(node, peer_ms, own_ms)| {
+                let seconds = peer_ms.abs_diff(own_ms) / 1_000;
+                let warning = format!(
+                    "the clocks of this node and node {node} are {seconds} s apart: correct the \
+                     one that is wrong"
+                );
+                (node, warning)
             })
             .collect()
     }

@@ -11,6 +11,7 @@ mod support;
 
 mod cluster;
 mod disk;
+mod due_floor;
 mod elections;
 mod erase;
 mod gaps;

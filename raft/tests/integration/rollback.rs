@@ -553,33 +553,6 @@ async fn starts_that_were_counted_and_told_nobody_do_no_harm() {
     assert_eq!(lab.nodes[&crashed].fatal(), "");
 }
 
-/// It ended while histories were raised; the others have gone on since.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_floor_of_the_past_that_a_node_brings_back_costs_no_duty() {
-    let mut lab = Lab::steady(3, 1_000).await;
-    let (leader, back) = (lab.leader().await, lab.follower().await);
-    sign_targets(&lab, leader, 1..=2).await;
-
-    lab.stop(back).await;
-    let identity = NodeIdentity {
-        node_id: back,
-        cluster_id: CLUSTER.0,
-    };
-    let dir = DataDir::open(Arc::new(RealDisk), &lab.data_dir(back), identity).unwrap();
-    dir.note("floor-due")
-        .write("slot 0\nsource 0\ntarget 2\n")
-        .unwrap();
-    drop(dir);
-
-    lab.start(back).await;
-    is_open(&lab, back).await;
-    until("the floor to be forgotten", async || {
-        !lab.data_dir(back).join("floor-due").exists()
-    })
-    .await;
-    sign_targets(&lab, leader, 3..=4).await;
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_lost_what_names_it_does_not_start() {
     let mut lab = Lab::steady(3, 1_000).await;
