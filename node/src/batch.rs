@@ -223,6 +223,7 @@ fn create(entry: &Entry, created_paths: &mut Vec<PathBuf>) -> io::Result<()> {
     for folder in folders.into_iter().rev().filter(|folder| !folder.exists()) {
         DirBuilder::new().mode(FOLDER_MODE).create(folder)?;
         created_paths.push(folder.to_owned());
+        durable::sync_parent(folder)?;
     }
 
     durable::create(&entry.path, &entry.content, entry.mode)?;
