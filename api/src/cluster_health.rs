@@ -5,7 +5,7 @@
 //! serves, so the commands can also judge a cluster of older nodes.
 
 use crate::wire::{ClusterStatus, MemberStatus};
-use consigner_raft::{NodeStatus, Sealing};
+use consigner_raft::{NodeStatus, Sealing, majority};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A certificate with fewer days left should be renewed: the last third of a 90-day certificate.
@@ -201,7 +201,7 @@ impl Quorum {
     /// The size of a majority.
     #[must_use]
     pub const fn needed(self) -> usize {
-        self.voters / 2 + 1
+        majority(self.voters)
     }
 
     /// How many more voters may fail.

@@ -57,6 +57,7 @@ pub use archive::{
     PeerRows, RepairStatus, Retention, SpillLimits,
 };
 pub use cluster::Cluster;
+pub use consigner_safety::quorum::majority;
 pub use disk::guard::{DiskLevel, DiskOptions, DiskStatus};
 pub use due_floor::FloorAt;
 pub use election::transfer::TransferError;

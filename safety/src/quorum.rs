@@ -3,12 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+/// The size of a majority.
+pub const fn majority(voters: usize) -> usize {
+    voters / 2 + 1
+}
+
 /// Whether `granted` holds a majority of every set; there are two while the membership changes.
 pub fn is_quorum(sets: &[BTreeSet<u64>], granted: &BTreeSet<u64>) -> bool {
     !sets.is_empty()
         && sets
             .iter()
-            .all(|set| set.intersection(granted).count() > set.len() / 2)
+            .all(|set| set.intersection(granted).count() >= majority(set.len()))
 }
 
 /// The longest round trip to a member of the nearest quorum that includes `me`. Voters with an

@@ -3,16 +3,12 @@
 use super::view::list;
 use super::{MembershipChanger, MembershipError, MembershipRefusal};
 use crate::types::{Member, NodeStatus};
+use consigner_safety::quorum::majority;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Timeout for a voter's status. Generous, because a late voter counts as down.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The size of a majority.
-pub(super) const fn majority(voters: usize) -> usize {
-    voters / 2 + 1
-}
 
 /// Checks that `voters` have a quorum without those in `down`, which maps each id to a reason.
 pub(super) fn check_quorum(

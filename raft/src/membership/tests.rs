@@ -2,9 +2,10 @@ use super::MembershipRefusal;
 use super::add::check_distinct;
 use super::identify::join_proof;
 use super::join_token::join_token_hash;
-use super::quorum::{check_quorum, majority, warning};
+use super::quorum::{check_quorum, warning};
 use super::view::MembersView;
 use crate::types::Member;
+use consigner_safety::quorum::majority;
 use std::collections::{BTreeMap, BTreeSet};
 
 fn voters(count: u64) -> BTreeSet<u64> {
