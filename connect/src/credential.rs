@@ -53,12 +53,13 @@ impl CredentialFiles {
             None => LoadedClient::anonymous(&ca).context(UNUSABLE)?,
         };
 
-        let bearer = self
-            .token
-            .as_deref()
-            .map(|path| bearer(&(self.read_token)(path)?))
-            .transpose();
-        let bearer = bearer.context("--keymanager-token-file")?;
+        let bearer = match &self.token {
+            Some(path) => {
+                let header = (self.read_token)(path).and_then(|token| bearer_header(&token));
+                Some(header.context("--keymanager-token-file")?)
+            }
+            None => None,
+        };
 
         Ok((
             Credential {
@@ -70,7 +71,7 @@ impl CredentialFiles {
     }
 }
 
-fn bearer(token: &str) -> Result<HeaderValue> {
+fn bearer_header(token: &str) -> Result<HeaderValue> {
     let value = Zeroizing::new([b"Bearer ", token.trim().as_bytes()].concat());
     let mut value = HeaderValue::from_maybe_shared(Bytes::from_owner(value))?;
     value.set_sensitive(true);

@@ -55,11 +55,11 @@ pub(super) struct Request {
 /// The result of one attempt.
 enum AttemptResult {
     /// A response for the client.
-    Good(Response),
+    Answered(Response),
     /// A redirect to the leader.
-    Elsewhere(Server),
+    Redirected(Server),
     /// 5xx: this node cannot serve the request now.
-    NotNow(Response),
+    Unavailable(Response),
     Failed(String),
     /// The node belongs to another cluster: it was not asked, or its response is dropped.
     Foreign,
@@ -81,7 +81,7 @@ impl Dispatcher {
 
         let tls = options.tls.clone();
         let files = vec![tls.cert.clone(), tls.key.clone(), tls.ca.clone()];
-        let (handle, http) = TlsHandle::follow(files, move || client(&tls))?;
+        let (handle, http) = TlsHandle::follow(files, move || make_client(&tls))?;
 
         let hedges = Semaphore::new(HEDGES_AT_ONCE_MAX);
         Ok((
@@ -110,12 +110,11 @@ impl Dispatcher {
             .request(Method::GET, &url, &[], Bytes::new(), deadline)
             .await;
 
-        self.nodes.note(
-            node,
-            response.as_ref().map_or(SeenInstance::Silent, |response| {
-                SeenInstance::of(&response.headers)
-            }),
-        );
+        let seen = match &response {
+            Ok(response) => SeenInstance::of(&response.headers),
+            Err(_) => SeenInstance::Silent,
+        };
+        self.nodes.record_instance(node, seen);
 
         Ok(response?.status)
     }
@@ -127,16 +126,16 @@ impl Dispatcher {
         request: &Request,
         deadline: Instant,
     ) -> Result<Response, String> {
-        if !self.nodes.pin().settled(deadline).await {
+        if !self.nodes.pin().wait_until_all_probed(deadline).await {
             return Err("not every endpoint has been probed yet".to_owned());
         }
 
         let mut dispatch = Dispatch {
-            all: self,
+            dispatcher: self,
             request,
             deadline,
-            extra: Vec::new(),
-            not_now: None,
+            extra_servers: Vec::new(),
+            last_error_response: None,
             reasons: BTreeMap::new(),
         };
         let order = self.nodes.order();
@@ -158,11 +157,17 @@ impl Dispatcher {
                         // ignored: a bad URL also fails the attempt itself.
                         drop(self.http().forget_idle(self.nodes.url(node)));
                     }
-                    attempts.push(self.attempt(node, dispatch.base(node), request, deadline, hedge))
+                    attempts.push(self.attempt(
+                        node,
+                        dispatch.base_url(node),
+                        request,
+                        deadline,
+                        hedge,
+                    ))
                 }
                 NextStep::Wait(until) => tokio::select! {
                     Some((node, hedge, result)) = attempts.next() => {
-                        if let Some(answer) = dispatch.take(&mut plan, node, hedge, result) {
+                        if let Some(answer) = dispatch.record_attempt(&mut plan, node, hedge, result) {
                             return Ok(answer);
                         }
                     }
@@ -185,16 +190,16 @@ impl Dispatcher {
             return (node, hedge, AttemptResult::Foreign);
         }
 
-        let mut counter = AttemptCounter("dropped");
+        let mut attempt_counter = AttemptCounter("dropped");
         // The semaphore is never closed.
-        let _turn = if hedge {
+        let _hedge_permit = if hedge {
             self.hedges.acquire().await.ok()
         } else {
             None
         };
 
         if hedge {
-            telemetry::hedge("begun");
+            telemetry::count_hedge("begun");
         }
 
         let url = format!("{base}{}", request.allowed.path);
@@ -211,25 +216,31 @@ impl Dispatcher {
             .request(method, &url, &headers, request.body.clone(), remaining)
             .await
         {
-            Ok(response) => self.classify_from(node, response, &request.allowed.path),
+            Ok(response) => self.check_cluster_and_classify(node, response, &request.allowed.path),
             Err(error) => AttemptResult::Failed(one_line(&error)),
         };
 
-        counter.0 = match &result {
-            AttemptResult::Good(_) => "answered",
-            AttemptResult::Elsewhere(_) => "redirected",
-            AttemptResult::NotNow(_) => "unavailable",
+        attempt_counter.0 = match &result {
+            AttemptResult::Answered(_) => "answered",
+            AttemptResult::Redirected(_) => "redirected",
+            AttemptResult::Unavailable(_) => "unavailable",
             AttemptResult::Failed(_) | AttemptResult::Foreign => "failed",
         };
 
         (node, hedge, result)
     }
 
-    /// A signature from another cluster must never be passed on, even if the node changed clusters
-    /// since its last probe.
-    fn classify_from(&self, node: usize, response: Response, path: &str) -> AttemptResult {
+    /// Records which cluster the node belongs to, and classifies its response. A signature from
+    /// another cluster must never be passed on, even if the node changed clusters since its last
+    /// probe.
+    fn check_cluster_and_classify(
+        &self,
+        node: usize,
+        response: Response,
+        path: &str,
+    ) -> AttemptResult {
         let seen = SeenInstance::of(&response.headers);
-        self.nodes.note(node, seen);
+        self.nodes.record_instance(node, seen);
         if self.nodes.pin().accepts(seen) {
             classify(response, path)
         } else {
@@ -247,27 +258,27 @@ struct AttemptCounter(&'static str);
 
 impl Drop for AttemptCounter {
     fn drop(&mut self) {
-        telemetry::try_ended(self.0);
+        telemetry::count_attempt(self.0);
     }
 }
 
 /// One request in flight.
 struct Dispatch<'r> {
-    all: &'r Dispatcher,
+    dispatcher: &'r Dispatcher,
     request: &'r Request,
     deadline: Instant,
     /// Redirect targets that are not configured endpoints. Their indices continue after those of
     /// the configured nodes.
-    extra: Vec<Server>,
+    extra_servers: Vec<Server>,
     /// The last 5xx, which is passed on if nothing better comes.
-    not_now: Option<Response>,
+    last_error_response: Option<Response>,
     /// The last failure of each node, by index.
     reasons: BTreeMap<usize, String>,
 }
 
 impl Dispatch<'_> {
     /// Records the result of an attempt, and returns the response if it is final.
-    fn take(
+    fn record_attempt(
         &mut self,
         plan: &mut Plan,
         node: usize,
@@ -275,15 +286,18 @@ impl Dispatch<'_> {
         result: AttemptResult,
     ) -> Option<Response> {
         let now = Instant::now();
-        let nodes = &self.all.nodes;
+        let nodes = &self.dispatcher.nodes;
 
         match result {
-            AttemptResult::Good(response) => {
-                plan.silent(now)
-                    .filter(|silent| *silent != node)
-                    .for_each(|silent| self.suspect(silent));
+            AttemptResult::Answered(response) => {
+                for silent_node in plan
+                    .overdue_nodes(now)
+                    .filter(|silent_node| *silent_node != node)
+                {
+                    self.mark_down(silent_node);
+                }
 
-                nodes.mark(node, false);
+                nodes.set_down(node, false);
                 if nodes.prefer(node) {
                     tracing::info!(
                         node = nodes.url(node),
@@ -292,15 +306,15 @@ impl Dispatch<'_> {
                 }
 
                 if hedge {
-                    telemetry::hedge("won");
+                    telemetry::count_hedge("won");
                 }
                 return Some(response);
             }
-            AttemptResult::Elsewhere(server) => {
-                let target = self.position(&server);
-                let followed = target.is_some_and(|target| plan.redirected(node, target, now));
+            AttemptResult::Redirected(server) => {
+                let target = self.register_redirect_target(&server);
+                let followed = target.is_some_and(|target| plan.record_redirect(node, target, now));
                 if target.is_none() {
-                    plan.failed(node, now);
+                    plan.record_failure(node, now);
                 }
 
                 if !followed {
@@ -311,85 +325,88 @@ impl Dispatch<'_> {
                     };
                     self.reasons.insert(
                         node,
-                        format!("{} redirects to {server}, {problem}", self.base(node)),
+                        format!("{} redirects to {server}, {problem}", self.base_url(node)),
                     );
                 }
             }
-            AttemptResult::NotNow(response) => {
+            AttemptResult::Unavailable(response) => {
                 self.reasons.insert(
                     node,
-                    format!("{} answered {}", self.base(node), response.status),
+                    format!("{} answered {}", self.base_url(node), response.status),
                 );
-                self.not_now = Some(response);
-                plan.failed(node, now);
+                self.last_error_response = Some(response);
+                plan.record_failure(node, now);
             }
             AttemptResult::Foreign => {
                 let reason = format!(
                     "the responses of {} do not identify it as part of the expected cluster",
-                    self.base(node)
+                    self.base_url(node)
                 );
                 self.reasons.insert(node, reason);
-                plan.failed(node, now);
+                plan.record_failure(node, now);
             }
             AttemptResult::Failed(reason) => {
                 self.reasons.insert(node, reason);
-                plan.failed(node, now);
-                self.suspect(node);
+                plan.record_failure(node, now);
+                self.mark_down(node);
             }
         }
 
         None
     }
 
-    fn suspect(&self, node: usize) {
-        if self.all.nodes.mark(node, true) {
+    fn mark_down(&self, node: usize) {
+        if self.dispatcher.nodes.set_down(node, true) {
             tracing::warn!(
-                node = self.all.nodes.url(node),
+                node = self.dispatcher.nodes.url(node),
                 "this node did not answer; other nodes are tried first for now"
             );
         }
     }
 
-    /// The node index of a redirect's target, or `None` if the redirect may not be followed.
-    fn position(&mut self, server: &Server) -> Option<usize> {
-        let count = self.all.nodes.len();
-        let known = self
-            .extra
-            .iter()
-            .position(|known| known == server)
-            .map(|position| count + position);
-        let known = self.all.nodes.find(server).or(known);
-
-        if known.is_some() || !self.all.follow_any {
-            return known;
+    /// The node index of a redirect's target, or `None` if the redirect may not be followed. With
+    /// `follow_any`, a target that is not an endpoint is given a new index.
+    fn register_redirect_target(&mut self, server: &Server) -> Option<usize> {
+        let nodes = &self.dispatcher.nodes;
+        if let Some(endpoint) = nodes.index_of(server) {
+            return Some(endpoint);
+        }
+        if let Some(position) = self.extra_servers.iter().position(|known| known == server) {
+            return Some(nodes.len() + position);
+        }
+        if !self.dispatcher.follow_any {
+            return None;
         }
 
-        self.extra.push(server.clone());
-        Some(count + self.extra.len() - 1)
+        self.extra_servers.push(server.clone());
+        Some(nodes.len() + self.extra_servers.len() - 1)
     }
 
     /// The `https://HOST:PORT` of the node with this index.
-    fn base(&self, node: usize) -> String {
-        match self.extra.get(node.wrapping_sub(self.all.nodes.len())) {
+    fn base_url(&self, node: usize) -> String {
+        let extra_index = node.checked_sub(self.dispatcher.nodes.len());
+        match extra_index.and_then(|index| self.extra_servers.get(index)) {
             Some(server) => format!("https://{server}"),
-            None => self.all.nodes.url(node).to_owned(),
+            None => self.dispatcher.nodes.url(node).to_owned(),
         }
     }
 
     fn give_up(mut self, plan: &Plan) -> Result<Response, String> {
         let is_past_deadline = Instant::now() >= self.deadline;
 
-        for node in plan.asked() {
+        for node in plan.running_nodes() {
             if is_past_deadline {
-                self.suspect(node);
+                self.mark_down(node);
             }
-            self.reasons
-                .insert(node, format!("{} did not answer in time", self.base(node)));
+            self.reasons.insert(
+                node,
+                format!("{} did not answer in time", self.base_url(node)),
+            );
         }
 
         let reasons: Vec<String> = self.reasons.into_values().collect();
         let reasons = reasons.join("; ");
-        match self.not_now {
+        match self.last_error_response {
             Some(response) => {
                 tracing::debug!(
                     path = self.request.allowed.path,
@@ -407,32 +424,30 @@ impl Dispatch<'_> {
 /// node.
 fn classify(response: Response, path: &str) -> AttemptResult {
     let status = response.status;
-    // Except for a 404 on the batch route, which only means that the node runs an earlier release.
-    // Newer nodes report an unknown key inside the batch.
+    // A 404 on the batch route is the exception: it only means that the node runs an earlier
+    // release without that route. Newer nodes report an unknown key inside the batch.
     if status == StatusCode::NOT_FOUND && path.split('?').next() == Some(BATCH_PATH) {
-        return AttemptResult::NotNow(response);
+        return AttemptResult::Unavailable(response);
     }
 
     if status.is_success() || status.is_client_error() {
-        return AttemptResult::Good(response);
+        return AttemptResult::Answered(response);
     }
 
     if matches!(
         status,
         StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
     ) {
-        return leader_in(&response, path).map_or_else(
-            || {
-                AttemptResult::Failed(
-                    "unexpected redirect: not to the same path on another node".to_owned(),
-                )
-            },
-            AttemptResult::Elsewhere,
-        );
+        return match redirect_target(&response, path) {
+            Some(leader) => AttemptResult::Redirected(leader),
+            None => AttemptResult::Failed(
+                "unexpected redirect: not to the same path on another node".to_owned(),
+            ),
+        };
     }
 
     if status.is_server_error() {
-        AttemptResult::NotNow(response)
+        AttemptResult::Unavailable(response)
     } else {
         AttemptResult::Failed(format!("unexpected status {status}"))
     }
@@ -440,14 +455,9 @@ fn classify(response: Response, path: &str) -> AttemptResult {
 
 /// The target of a redirect to the leader. Nodes always redirect to the same path, so any other
 /// redirect is ignored rather than followed with our client certificate.
-fn leader_in(response: &Response, path: &str) -> Option<Server> {
-    let location: Uri = response
-        .headers
-        .get(LOCATION)?
-        .to_str()
-        .ok()?
-        .parse()
-        .ok()?;
+fn redirect_target(response: &Response, path: &str) -> Option<Server> {
+    let location = response.headers.get(LOCATION)?.to_str().ok()?;
+    let location: Uri = location.parse().ok()?;
 
     let is_same_path = location
         .path_and_query()
@@ -455,7 +465,7 @@ fn leader_in(response: &Response, path: &str) -> Option<Server> {
     Server::of(&location).filter(|_| is_same_path)
 }
 
-fn client(files: &ClientTls) -> Result<(HttpsClient, Vec<Expiry>), Error> {
+fn make_client(files: &ClientTls) -> Result<(HttpsClient, Vec<Expiry>), Error> {
     let tls = LoadedClient::with_certificate(files, ALPN_API)
         .context("cannot use the client certificate")?;
     // `Plan` handles redirects, so the client follows none.

@@ -86,7 +86,13 @@ impl KeyManager {
         request: &Request,
         deadline: Instant,
     ) -> Result<Response, KeyManagerError> {
-        if !self.signing.nodes.pin().settled(deadline).await {
+        if !self
+            .signing
+            .nodes
+            .pin()
+            .wait_until_all_probed(deadline)
+            .await
+        {
             return Err(KeyManagerError::NotTaken(
                 "not every endpoint has been probed yet".to_owned(),
             ));
@@ -97,31 +103,31 @@ impl KeyManager {
 
         for round in 1..=ROUNDS {
             for node in self.nodes.order() {
-                let reason = match self.probe(node, &credential, round == ROUNDS).await {
+                let is_last_round = round == ROUNDS;
+                let reason = match self.probe(node, &credential, is_last_round).await {
                     Ok(channel) => {
                         match self.call(&channel, request, &credential, deadline).await {
                             Ok(response) => {
-                                // After a 5xx the next call, which may be the caller's retry, goes
-                                // to another node first.
-                                self.nodes.mark(node, response.status.is_server_error());
+                                // After a 5xx, send the next call to another node first: it may be
+                                // the caller's retry.
+                                self.nodes.set_down(node, response.status.is_server_error());
                                 return Ok(response);
                             }
-                            Err(error)
-                                if error.is_unreachable()
-                                    || request.allowed.method == Method::GET =>
-                            {
-                                one_line(&error)
-                            }
                             Err(error) => {
-                                self.nodes.mark(node, true);
-                                return Err(KeyManagerError::Lost(one_line(&error)));
+                                let is_safe_to_retry =
+                                    error.is_unreachable() || request.allowed.method == Method::GET;
+                                if !is_safe_to_retry {
+                                    self.nodes.set_down(node, true);
+                                    return Err(KeyManagerError::Lost(one_line(&error)));
+                                }
+                                one_line(&error)
                             }
                         }
                     }
                     Err(reason) => reason,
                 };
 
-                self.nodes.mark(node, true);
+                self.nodes.set_down(node, true);
                 reasons.insert(node, reason);
             }
 
@@ -136,15 +142,16 @@ impl KeyManager {
         ))
     }
 
-    /// Connects to the node and checks that it belongs to our cluster. A node that cannot sign may
-    /// still manage keys or report why not, so it is used as the `last_resort`.
+    /// Connects to the node and checks that it belongs to our cluster. A node that is not ready is
+    /// accepted only as a `last_resort`: although it cannot sign, it may still manage keys or
+    /// report why it cannot.
     async fn probe(
         &self,
         node: usize,
         credential: &Credential,
         last_resort: bool,
     ) -> Result<PeerChannel, String> {
-        let addr = self.nodes.label(node);
+        let addr = self.nodes.host_and_port(node);
         let host = consigner_base::host::of(&addr).to_owned();
 
         let describe_error = |error: ChannelError| {
@@ -173,12 +180,8 @@ impl KeyManager {
             .await;
         let (ready, _server) = ready.map_err(describe_error)?;
 
-        if !self
-            .signing
-            .nodes
-            .pin()
-            .accepts(SeenInstance::of(ready.headers()))
-        {
+        let instance = SeenInstance::of(ready.headers());
+        if !self.signing.nodes.pin().accepts(instance) {
             return Err(format!(
                 "{addr} does not identify itself as part of the same cluster as the --endpoint \
                  nodes"
@@ -206,19 +209,16 @@ impl KeyManager {
         } = request;
 
         let mut headers = headers.clone();
-        headers.extend(
-            credential
-                .bearer
-                .clone()
-                .map(|bearer| (AUTHORIZATION, bearer)),
-        );
+        if let Some(bearer) = &credential.bearer {
+            headers.push((AUTHORIZATION, bearer.clone()));
+        }
         headers.extend(self.signing.nodes.pin().header());
 
         let mut waited = Duration::ZERO;
         loop {
             let remaining = deadline.saturating_duration_since(Instant::now());
             let method = allowed.method.clone();
-            let sent = channel.send(
+            let pending_response = channel.send(
                 method,
                 &allowed.path,
                 &headers,
@@ -226,7 +226,7 @@ impl KeyManager {
                 remaining,
                 ANSWER_BYTES_MAX,
             );
-            let (head, body) = sent.await?.0.into_parts();
+            let (head, body) = pending_response.await?.0.into_parts();
             let response = Response {
                 status: head.status,
                 headers: head.headers,
@@ -234,7 +234,7 @@ impl KeyManager {
             };
 
             // A node answers 429 before it reads the call, so retrying is safe.
-            let Some(wait) = rate_wait(&response).filter(|wait| waited + *wait <= RATE_WAIT_MAX)
+            let Some(wait) = retry_after(&response).filter(|wait| waited + *wait <= RATE_WAIT_MAX)
             else {
                 let node = channel.addr();
                 let status = response.status.as_u16();
@@ -249,12 +249,13 @@ impl KeyManager {
     }
 }
 
-/// How long a 429 asks to wait; a second at least.
-fn rate_wait(response: &Response) -> Option<Duration> {
-    let seconds = response
-        .headers
-        .get(RETRY_AFTER)
-        .filter(|_| response.status == StatusCode::TOO_MANY_REQUESTS)?;
-    let seconds: u32 = seconds.to_str().ok()?.parse().ok()?;
+/// How long a 429 response asks to wait, but at least one second. `None` for any other status.
+fn retry_after(response: &Response) -> Option<Duration> {
+    if response.status != StatusCode::TOO_MANY_REQUESTS {
+        return None;
+    }
+
+    let retry_after = response.headers.get(RETRY_AFTER)?.to_str().ok()?;
+    let seconds: u32 = retry_after.parse().ok()?;
     Some(Duration::from_secs(seconds.max(1).into()))
 }

@@ -93,17 +93,18 @@ impl Sidecar {
             .map(|manager| manager.listen.clone());
         let key_manager = options
             .key_manager
-            .map(|manager| key_manager(manager, &dispatcher))
+            .map(|manager| make_key_manager(manager, &dispatcher))
             .transpose()?;
         let (key_manager, key_manager_tls) = key_manager.unzip();
-        let is_shared = key_manager_addr
+        let shares_listener = key_manager_addr
             .as_ref()
             .is_some_and(|address| address.is_same(&listen));
 
         let mut handles = vec![("connect".to_owned(), signing_tls)];
         handles.extend(key_manager_tls.map(|handle| ("keymanager".to_owned(), handle)));
-        let tls_watcher =
-            TlsWatcher::new(handles, |reload| telemetry::reloaded(reload.result.is_ok()));
+        let tls_watcher = TlsWatcher::new(handles, |reload| {
+            telemetry::count_reload(reload.result.is_ok())
+        });
 
         let metrics_listener = match options.metrics {
             Some(addr) => Some(bind_tcp("metrics", addr, METRICS_CONNECTIONS_MAX, deadline).await?),
@@ -111,18 +112,14 @@ impl Sidecar {
         };
 
         let longest_deadline = deadline.max(keymanager::DEADLINE);
-        let signing_listener = Bound::new(
-            "connect",
-            listen,
-            if is_shared {
-                longest_deadline
-            } else {
-                deadline
-            },
-        )
-        .await?;
+        let signing_deadline = if shares_listener {
+            longest_deadline
+        } else {
+            deadline
+        };
+        let signing_listener = Bound::new("connect", listen, signing_deadline).await?;
         let key_manager_listener = match key_manager_addr {
-            Some(address) if !is_shared => {
+            Some(address) if !shares_listener => {
                 Some(Bound::new("keymanager", address, longest_deadline).await?)
             }
             _ => None,
@@ -154,7 +151,7 @@ impl Sidecar {
         spawn_listener(
             signing_listener,
             true,
-            key_manager.clone().filter(|_| is_shared),
+            key_manager.clone().filter(|_| shares_listener),
         );
         if let Some(listener) = key_manager_listener {
             spawn_listener(listener, false, key_manager.clone());
@@ -173,7 +170,7 @@ impl Sidecar {
                 options.log_lines_dropped,
                 move || health_dispatcher.nodes.check_any_up(),
                 move || {
-                    telemetry::record(&dispatcher.nodes);
+                    telemetry::update_gauges(&dispatcher.nodes);
                     String::new()
                 },
             );
@@ -234,10 +231,10 @@ pub async fn until_stopped(
     options: ConnectOptions,
     announce: impl FnOnce(&Sidecar),
 ) -> Result<(), ConnectError> {
-    let catch = |kind| signal(kind).context("cannot install signal handlers");
-    let mut terminate = catch(SignalKind::terminate())?;
-    let mut interrupt = catch(SignalKind::interrupt())?;
-    let mut hang_up = catch(SignalKind::hangup())?;
+    let listen_for = |kind| signal(kind).context("cannot install signal handlers");
+    let mut terminate = listen_for(SignalKind::terminate())?;
+    let mut interrupt = listen_for(SignalKind::interrupt())?;
+    let mut hang_up = listen_for(SignalKind::hangup())?;
 
     let mut sidecar = Sidecar::start(options).await?;
     announce(&sidecar);
@@ -257,7 +254,7 @@ pub async fn until_stopped(
     Ok(())
 }
 
-fn key_manager(
+fn make_key_manager(
     options: KeyManagerOptions,
     signing: &Arc<Dispatcher>,
 ) -> Result<(Arc<KeyManager>, TlsHandle), ConnectError> {

@@ -30,13 +30,22 @@ struct Node {
 pub(crate) struct Server(String, u16);
 
 impl Server {
+    /// The server of `https://HOST[:PORT]`, or `None` if the URL has a path or a query.
+    fn of_base_url(url: &str) -> Option<Self> {
+        let uri: Uri = url.parse().ok()?;
+        if uri.path() != "/" || uri.query().is_some() {
+            return None;
+        }
+        Self::of(&uri)
+    }
+
     /// The server of an `https://` URL.
     pub(crate) fn of(uri: &Uri) -> Option<Self> {
         let authority = uri
             .authority()
             .filter(|_| uri.scheme_str() == Some("https"))?;
-        let is_plain = !authority.host().is_empty() && !authority.as_str().contains('@');
-        is_plain.then(|| {
+        let is_bare_host = !authority.host().is_empty() && !authority.as_str().contains('@');
+        is_bare_host.then(|| {
             Self(
                 authority.host().to_ascii_lowercase(),
                 authority.port_u16().unwrap_or(HTTPS_PORT),
@@ -61,14 +70,7 @@ impl Nodes {
 
         let mut all: Vec<Node> = Vec::with_capacity(urls.len());
         for url in urls {
-            let uri: Option<Uri> = url
-                .parse()
-                .ok()
-                .filter(|uri: &Uri| uri.path() == "/" && uri.query().is_none());
-            let server = uri
-                .as_ref()
-                .and_then(Server::of)
-                .ok_or_else(|| url.clone())?;
+            let server = Server::of_base_url(url).ok_or_else(|| url.clone())?;
             if !all.iter().any(|node| node.server == server) {
                 let url = url.trim_end_matches('/').to_owned();
                 all.push(Node {
@@ -95,17 +97,18 @@ impl Nodes {
         &self.pin
     }
 
-    /// Records which instance a node named, and logs once if it is a foreign one.
-    pub(crate) fn note(&self, node: usize, seen: SeenInstance) {
+    /// Records the cluster instance id that a node reported, and logs each endpoint that is newly
+    /// found to belong to another cluster.
+    pub(crate) fn record_instance(&self, node: usize, seen: SeenInstance) {
         for ForeignEndpoint {
             node,
             instance,
             other,
             pinned,
-        } in self.pin.note(node, seen)
+        } in self.pin.record_instance(node, seen)
         {
             let node = self.url(node);
-            let is_alone = other.is_none();
+            let has_no_other_endpoint = other.is_none();
             let other = other.map_or("none of the endpoints", |other| self.url(other));
 
             match pinned {
@@ -114,7 +117,7 @@ impl Nodes {
                     "this endpoint belongs to another cluster and receives no requests: remove \
                      it from --endpoint. If a restore replaced the cluster, restart this sidecar"
                 ),
-                None if is_alone => tracing::warn!(
+                None if has_no_other_endpoint => tracing::warn!(
                     node, %instance,
                     "fewer than half of the endpoints have reported which cluster they belong \
                      to: no requests are forwarded until more answer"
@@ -134,7 +137,7 @@ impl Nodes {
     }
 
     /// `HOST:PORT`, for metrics.
-    pub(crate) fn label(&self, node: usize) -> String {
+    pub(crate) fn host_and_port(&self, node: usize) -> String {
         self.all
             .get(node)
             .map(|node| node.server.to_string())
@@ -142,7 +145,7 @@ impl Nodes {
     }
 
     /// The node at this server.
-    pub(crate) fn find(&self, server: &Server) -> Option<usize> {
+    pub(crate) fn index_of(&self, server: &Server) -> Option<usize> {
         self.all.iter().position(|node| node.server == *server)
     }
 
@@ -184,7 +187,7 @@ impl Nodes {
     }
 
     /// Marks a node as down or up. Returns whether its status changed.
-    pub(crate) fn mark(&self, node: usize, down: bool) -> bool {
+    pub(crate) fn set_down(&self, node: usize, down: bool) -> bool {
         self.all
             .get(node)
             .is_some_and(|node| node.down.swap(down, Ordering::Relaxed) != down)
@@ -207,16 +210,16 @@ mod tests {
         assert!(nodes.prefer(1) && !nodes.prefer(1));
         assert_eq!(nodes.order(), [1, 2, 0]);
 
-        assert!(nodes.mark(1, true) && !nodes.mark(1, true));
+        assert!(nodes.set_down(1, true) && !nodes.set_down(1, true));
         assert_eq!(nodes.order(), [2, 0, 1]);
 
-        assert!(nodes.mark(2, true) && nodes.mark(0, true));
+        assert!(nodes.set_down(2, true) && nodes.set_down(0, true));
         assert_eq!(
             nodes.order(),
             [1, 2, 0],
             "with nobody left everybody is asked"
         );
-        assert!(nodes.mark(1, false));
+        assert!(nodes.set_down(1, false));
         assert!(!nodes.prefer(7), "who is not one of us is not preferred");
         assert_eq!(nodes.order(), [1, 2, 0]);
     }
@@ -224,9 +227,9 @@ mod tests {
     #[test]
     fn the_sidecar_is_ready_while_any_node_answers() {
         let nodes = nodes(&["https://a:9000", "https://b:9000"]).unwrap();
-        nodes.mark(0, true);
+        nodes.set_down(0, true);
         assert_eq!(nodes.check_any_up(), Ok(()));
-        nodes.mark(1, true);
+        nodes.set_down(1, true);
         assert!(nodes.check_any_up().is_err());
     }
 
@@ -240,8 +243,8 @@ mod tests {
         .unwrap();
         assert_eq!((nodes.len(), nodes.url(0)), (2, "https://Signer.example"));
         let server = Server::of(&"https://SIGNER.example:443/api".parse().unwrap()).unwrap();
-        assert_eq!(nodes.find(&server), Some(0));
-        assert_eq!(nodes.label(1), "[::1]:9000");
+        assert_eq!(nodes.index_of(&server), Some(0));
+        assert_eq!(nodes.host_and_port(1), "[::1]:9000");
     }
 
     #[test]

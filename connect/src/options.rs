@@ -69,12 +69,12 @@ impl From<Error> for ConnectError {
 impl ConnectOptions {
     pub(crate) fn check(&self) -> Result<(), ConnectError> {
         let signing_risk = "signs with this certificate";
-        self.check_private(&self.listen, signing_risk)?;
+        self.require_local_listener(&self.listen, signing_risk)?;
         if let Some(metrics) = self.metrics {
-            self.check_private(&Listen::Tcp(metrics), signing_risk)?;
+            self.require_local_listener(&Listen::Tcp(metrics), signing_risk)?;
         }
         if let Some(key_manager) = &self.key_manager {
-            self.check_private(&key_manager.listen, "imports and deletes keys")?;
+            self.require_local_listener(&key_manager.listen, "imports and deletes keys")?;
         }
 
         if self.try_timeout >= self.deadline {
@@ -86,7 +86,7 @@ impl ConnectOptions {
         Ok(())
     }
 
-    fn check_private(&self, listen: &Listen, risk: &str) -> Result<(), ConnectError> {
+    fn require_local_listener(&self, listen: &Listen, risk: &str) -> Result<(), ConnectError> {
         if listen.is_private() || self.allow_non_loopback {
             return Ok(());
         }

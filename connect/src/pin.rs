@@ -31,16 +31,16 @@ pub(crate) enum SeenInstance {
 impl SeenInstance {
     /// Reads the instance from the headers of a response.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
-        let named = headers
+        let instance = headers
             .get(INSTANCE_HEADER)
-            .and_then(|named| named.to_str().ok()?.parse().ok());
-        named.map_or(Self::Unnamed, Self::Instance)
+            .and_then(|instance| instance.to_str().ok()?.parse().ok());
+        instance.map_or(Self::Unnamed, Self::Instance)
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct InstancePin {
-    known: Mutex<PinState>,
+    state: Mutex<PinState>,
     /// Whether every endpoint has been probed.
     settled: watch::Sender<bool>,
     newly_pinned: Notify,
@@ -69,22 +69,23 @@ impl InstancePin {
             seen: vec![SeenInstance::Pending; nodes],
         };
         Self {
-            known: Mutex::new(state),
+            state: Mutex::new(state),
             settled: watch::Sender::new(nodes == 0),
             newly_pinned: Notify::new(),
         }
     }
 
-    /// Records the instance that a node named. Returns the endpoints newly found to be foreign.
-    pub(crate) fn note(&self, node: usize, seen: SeenInstance) -> Vec<ForeignEndpoint> {
-        let mut state = self.known.lock();
+    /// Records the cluster instance id that a node reported, and pins an id once enough endpoints
+    /// agree on it. Returns the endpoints that are newly found to belong to another cluster.
+    pub(crate) fn record_instance(&self, node: usize, seen: SeenInstance) -> Vec<ForeignEndpoint> {
+        let mut state = self.state.lock();
         let Some(previous) = state.seen.get_mut(node) else {
             return Vec::new();
         };
 
         // A node that is down for a while keeps its instance.
-        if *previous == seen || (seen == SeenInstance::Silent && *previous != SeenInstance::Pending)
-        {
+        let has_fallen_silent = seen == SeenInstance::Silent && *previous != SeenInstance::Pending;
+        if *previous == seen || has_fallen_silent {
             return Vec::new();
         }
 
@@ -94,7 +95,7 @@ impl InstancePin {
         }
 
         if state.pinned.is_none()
-            && let Some(instance) = state.most_named()
+            && let Some(instance) = state.instance_to_pin()
         {
             state.pinned = Some(instance);
             self.newly_pinned.notify_waiters();
@@ -102,26 +103,26 @@ impl InstancePin {
 
         // When the last endpoint has just been probed, check all endpoints. After that, check only
         // the one that changed.
-        let is_first = !self.settled.send_replace(true);
-        let changed = if is_first {
+        let is_newly_settled = !self.settled.send_replace(true);
+        let nodes_to_check = if is_newly_settled {
             0..state.seen.len()
         } else {
             node..node + 1
         };
-        changed
+        nodes_to_check
             .filter_map(|node| state.foreign_endpoint(node))
             .collect()
     }
 
     /// Waits until every endpoint has been probed; `false` if the deadline comes first.
-    pub(crate) async fn settled(&self, deadline: Instant) -> bool {
+    pub(crate) async fn wait_until_all_probed(&self, deadline: Instant) -> bool {
         let mut settled = self.settled.subscribe();
         timeout_at(deadline.into(), settled.wait_for(|settled| *settled))
             .await
             .is_ok_and(|settled| settled.is_ok())
     }
 
-    /// Completes if an instance is pinned after this call.
+    /// Completes when the cluster's instance id is pinned, if that happens after this call.
     pub(crate) fn newly_pinned(&self) -> Notified<'_> {
         self.newly_pinned.notified()
     }
@@ -129,28 +130,30 @@ impl InstancePin {
     /// The header that names the pinned instance in a request. A node of another instance refuses
     /// before it signs.
     pub(crate) fn header(&self) -> Option<(HeaderName, HeaderValue)> {
-        Some((
-            INSTANCE_HEADER,
-            self.known.lock().pinned?.to_string().parse().ok()?,
-        ))
+        let state = self.state.lock();
+        let value = state.pinned?.to_string().parse().ok()?;
+        Some((INSTANCE_HEADER, value))
     }
 
     /// Whether a response from this instance may be passed on.
     pub(crate) fn accepts(&self, seen: SeenInstance) -> bool {
-        self.known.lock().accepts(seen)
+        self.state.lock().accepts(seen)
     }
 
-    /// Whether a node must not be asked. One that never responded may be asked once an instance is
-    /// pinned: it either refuses, or its response names its instance.
+    /// Whether a node must not be asked, because it may belong to another cluster. A node that has
+    /// never responded may be asked once an instance id is pinned: it either refuses the request,
+    /// or reports its id in the response.
     pub(crate) fn is_foreign(&self, node: usize) -> bool {
-        let state = self.known.lock();
+        let state = self.state.lock();
         if state.seen.contains(&SeenInstance::Pending) {
             return false;
         }
 
         match state.seen.get(node).copied() {
             None | Some(SeenInstance::Pending) => false,
-            Some(SeenInstance::Silent) => state.pinned.is_none() && state.named().next().is_some(),
+            Some(SeenInstance::Silent) => {
+                state.pinned.is_none() && state.reported_instances().next().is_some()
+            }
             Some(seen @ (SeenInstance::Unnamed | SeenInstance::Instance(_))) => {
                 !state.accepts(seen)
             }
@@ -169,15 +172,17 @@ impl PinState {
     /// Whether responses without an instance id are accepted. A single endpoint that names an
     /// instance does not outweigh a majority without one.
     fn serves_unnamed(&self) -> bool {
-        let unnamed = self
+        let unnamed_count = self
             .seen
             .iter()
             .filter(|seen| **seen == SeenInstance::Unnamed)
             .count();
-        self.pinned.is_none() && (unnamed * 2 > self.seen.len() || self.named().next().is_none())
+        let is_majority_unnamed = unnamed_count * 2 > self.seen.len();
+        let has_no_instance = self.reported_instances().next().is_none();
+        self.pinned.is_none() && (is_majority_unnamed || has_no_instance)
     }
 
-    fn named(&self) -> impl Iterator<Item = (usize, InstanceId)> {
+    fn reported_instances(&self) -> impl Iterator<Item = (usize, InstanceId)> {
         self.seen
             .iter()
             .enumerate()
@@ -190,40 +195,44 @@ impl PinState {
     /// The instance to pin: the one that most endpoints report, provided that at least half of all
     /// endpoints do and there is no tie. The choice is deterministic, so sidecars that see the same
     /// endpoints always choose the same instance.
-    fn most_named(&self) -> Option<InstanceId> {
+    fn instance_to_pin(&self) -> Option<InstanceId> {
         let mut counts = BTreeMap::<InstanceId, usize>::new();
-        self.named()
-            .for_each(|(_, instance)| *counts.entry(instance).or_default() += 1);
+        for (_, instance) in self.reported_instances() {
+            *counts.entry(instance).or_default() += 1;
+        }
 
-        let highest_count = counts
-            .values()
-            .copied()
-            .max()
-            .filter(|highest_count| highest_count * 2 >= self.seen.len())?;
+        let highest_count = counts.values().copied().max()?;
+        if highest_count * 2 < self.seen.len() {
+            return None;
+        }
 
         let mut winners = counts
             .into_iter()
             .filter(|(_, count)| *count == highest_count)
             .map(|(instance, _)| instance);
-        // A tie has no winner.
-        winners.next().filter(|_| winners.next().is_none())
+        let winner = winners.next()?;
+        let is_tie = winners.next().is_some();
+        (!is_tie).then_some(winner)
     }
 
     fn foreign_endpoint(&self, node: usize) -> Option<ForeignEndpoint> {
-        let (_, instance) = self.named().find(|(named, _)| *named == node)?;
-        let is_other = |other: &InstanceId| {
-            self.pinned
-                .map_or(*other != instance, |pinned| *other == pinned)
-        };
-        let other = self
-            .named()
-            .find(|(_, other)| is_other(other))
-            .map(|(other, _)| other);
+        let (_, instance) = self
+            .reported_instances()
+            .find(|(endpoint, _)| *endpoint == node)?;
+        if self.pinned == Some(instance) || self.serves_unnamed() {
+            return None;
+        }
 
-        (self.pinned != Some(instance) && !self.serves_unnamed()).then_some(ForeignEndpoint {
+        let disagreeing = self
+            .reported_instances()
+            .find(|(_, other)| match self.pinned {
+                Some(pinned) => *other == pinned,
+                None => *other != instance,
+            });
+        Some(ForeignEndpoint {
             node,
             instance,
-            other,
+            other: disagreeing.map(|(endpoint, _)| endpoint),
             pinned: self.pinned,
         })
     }
@@ -243,7 +252,7 @@ mod tests {
         let pin = InstancePin::new(3);
         let mut foreign = Vec::new();
         for (node, seen) in answers {
-            foreign = pin.note(*node, *seen);
+            foreign = pin.record_instance(*node, *seen);
         }
 
         (
@@ -308,19 +317,19 @@ mod tests {
     async fn nobody_is_asked_before_all_were_looked_at() {
         let pin = InstancePin::new(2);
         let soon = || Instant::now() + std::time::Duration::from_secs(1);
-        pin.note(0, A);
-        assert!(!pin.settled(soon()).await);
-        pin.note(1, SeenInstance::Silent);
-        assert!(pin.settled(soon()).await);
+        pin.record_instance(0, A);
+        assert!(!pin.wait_until_all_probed(soon()).await);
+        pin.record_instance(1, SeenInstance::Silent);
+        assert!(pin.wait_until_all_probed(soon()).await);
         assert_eq!(SeenInstance::of(&pin.header().into_iter().collect()), A);
     }
 
     #[test]
     fn only_answers_of_that_instance_pass() {
         let pin = InstancePin::new(1);
-        pin.note(0, SeenInstance::Unnamed);
+        pin.record_instance(0, SeenInstance::Unnamed);
         assert!(pin.accepts(SeenInstance::Unnamed) && !pin.accepts(A));
-        pin.note(0, A);
+        pin.record_instance(0, A);
         assert!(pin.accepts(A) && !pin.accepts(B) && !pin.accepts(SeenInstance::Unnamed));
 
         let headers = [(

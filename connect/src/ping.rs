@@ -19,14 +19,14 @@ const DEADLINE: Duration = Duration::from_secs(1);
 
 /// Probes one node for ever.
 pub(super) async fn keep_warm(dispatcher: Arc<Dispatcher>, node: usize) {
-    repeat(dispatcher.nodes.pin(), || probe(&dispatcher, node)).await;
+    probe_loop(dispatcher.nodes.pin(), || probe(&dispatcher, node)).await;
 }
 
-/// Probes at every interval, and at once when an instance is pinned.
+/// Probes at every interval, and also as soon as the sidecar pins the cluster's instance id.
 ///
-/// Pinning excludes every node whose last response had no instance id, although such a node has
-/// most likely learned the id by now. Without an immediate probe, requests would wait for the rest
-/// of the interval if that node is the leader.
+/// Pinning the id excludes every node whose last response had none, although such a node has most
+/// likely learned the id by now. If that node is the leader, requests would have to wait for the
+/// next regular probe.
 async fn repeat<F: Future>(pin: &InstancePin, mut probe: impl FnMut() -> F) {
     loop {
         let newly_pinned = pin.newly_pinned();
@@ -47,14 +47,14 @@ async fn probe(dispatcher: &Dispatcher, node: usize) {
         Err(error) => Some(one_line(&error)),
     };
 
-    let changed = nodes.mark(node, failure.is_some());
+    let status_changed = nodes.set_down(node, failure.is_some());
     match failure {
-        Some(reason) if changed => {
+        Some(reason) if status_changed => {
             tracing::warn!(node = nodes.url(node), reason, "a node does not answer")
         }
         Some(_) => {}
         None => {
-            if changed {
+            if status_changed {
                 tracing::info!(node = nodes.url(node), "a node answers again");
             }
             learn_leader(dispatcher, node).await;
@@ -65,12 +65,12 @@ async fn probe(dispatcher: &Dispatcher, node: usize) {
 /// `/leader` returns 200 only on the serving leader.
 async fn learn_leader(dispatcher: &Dispatcher, node: usize) {
     let nodes = &dispatcher.nodes;
-    let leads = matches!(
+    let is_leader = matches!(
         dispatcher.probe(node, "/leader", DEADLINE).await,
         Ok(StatusCode::OK)
     );
 
-    if leads && !nodes.pin().is_foreign(node) && nodes.prefer(node) {
+    if is_leader && !nodes.pin().is_foreign(node) && nodes.prefer(node) {
         tracing::info!(
             node = nodes.url(node),
             "preferring this node: it is the leader"
@@ -93,18 +93,18 @@ mod tests {
         for upgraded_after in [5, 15].map(Duration::from_millis) {
             let pin = InstancePin::new(2);
             let cluster = Cell::new(SeenInstance::Unnamed);
-            pin.note(0, cluster.get());
-            pin.note(1, cluster.get());
+            pin.record_instance(0, cluster.get());
+            pin.record_instance(1, cluster.get());
 
-            let probes = repeat(&pin, || async {
+            let probes = probe_loop(&pin, || async {
                 let answer = cluster.get();
                 sleep(Duration::from_millis(10)).await;
-                pin.note(0, answer);
+                pin.record_instance(0, answer);
             });
             let upgrade = async {
                 sleep(upgraded_after).await;
                 cluster.set(SeenInstance::Instance(InstanceId([1; 16])));
-                pin.note(1, cluster.get());
+                pin.record_instance(1, cluster.get());
                 assert!(pin.is_foreign(0));
             };
             let _never_ends = tokio::join!(timeout(INTERVAL / 10, probes), upgrade);

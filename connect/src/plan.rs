@@ -56,14 +56,14 @@ pub(crate) struct Plan {
     /// The nodes being asked, and since when.
     running: Vec<(usize, Instant)>,
     /// The target of the last redirect, which is asked next.
-    named: Option<usize>,
+    redirect_target: Option<usize>,
     hops: usize,
     /// The earliest time for the next attempt.
-    due: Instant,
+    next_attempt_at: Instant,
     /// The pause before the next round.
     backoff: Backoff,
     /// Whether an attempt has failed since the last one began, as opposed to merely not answering.
-    refused: bool,
+    has_failure: bool,
 }
 
 impl Plan {
@@ -82,11 +82,11 @@ impl Plan {
             deadline,
             tried: Vec::new(),
             running: Vec::new(),
-            named: None,
+            redirect_target: None,
             hops: 0,
-            due: now,
+            next_attempt_at: now,
             backoff: ROUND_BACKOFF,
-            refused: false,
+            has_failure: false,
         }
     }
 
@@ -95,15 +95,19 @@ impl Plan {
         if now >= self.deadline {
             return NextStep::GiveUp;
         }
-        if now < self.due {
-            return NextStep::Wait(self.due.min(self.deadline));
+        if now < self.next_attempt_at {
+            return NextStep::Wait(self.next_attempt_at.min(self.deadline));
         }
         if self.running.len() >= TRIES_AT_ONCE_MAX {
             return NextStep::Wait(self.deadline);
         }
 
-        if let Some(node) = self.named.take().or_else(|| self.untried()) {
-            return self.begin(node, now);
+        if let Some(node) = self
+            .redirect_target
+            .take()
+            .or_else(|| self.first_untried_node())
+        {
+            return self.begin_attempt(node, now);
         }
 
         match (self.retry, self.running.is_empty()) {
@@ -114,48 +118,52 @@ impl Plan {
     }
 
     /// The attempt at this node failed, so the next one may start at once.
-    pub(crate) fn failed(&mut self, node: usize, now: Instant) {
-        self.end(node);
-        self.due = now;
-        self.refused = true;
+    pub(crate) fn record_failure(&mut self, node: usize, now: Instant) {
+        self.end_attempt(node);
+        self.next_attempt_at = now;
+        self.has_failure = true;
     }
 
     /// The node redirected to another one. Returns `false`, and counts as a failure, if the
     /// redirect is not followed: the target was already asked in this round or is being asked, or
     /// there were too many hops.
-    pub(crate) fn redirected(&mut self, node: usize, to: usize, now: Instant) -> bool {
-        self.failed(node, now);
+    pub(crate) fn record_redirect(&mut self, node: usize, target: usize, now: Instant) -> bool {
+        self.record_failure(node, now);
         self.hops += 1;
 
-        let follow = self.hops <= HOPS_MAX && !self.tried.contains(&to) && !self.is_running(to);
-        if follow {
-            self.named = Some(to);
+        let is_followed =
+            self.hops <= HOPS_MAX && !self.tried.contains(&target) && !self.is_running(target);
+        if is_followed {
+            self.redirect_target = Some(target);
         }
-        follow
+        is_followed
     }
 
     /// The nodes that have not responded within the timeout of an attempt.
-    pub(crate) fn silent(&self, now: Instant) -> impl Iterator<Item = usize> {
-        let late =
+    pub(crate) fn overdue_nodes(&self, now: Instant) -> impl Iterator<Item = usize> {
+        let is_overdue =
             move |(_, since): &&(usize, Instant)| now.duration_since(*since) >= self.try_timeout;
-        self.running.iter().filter(late).map(|(node, _)| *node)
+        self.running
+            .iter()
+            .filter(is_overdue)
+            .map(|(node, _)| *node)
     }
 
     /// The nodes that are being asked.
-    pub(crate) fn asked(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn running_nodes(&self) -> impl Iterator<Item = usize> {
         self.running.iter().map(|(node, _)| *node)
     }
 
-    fn begin(&mut self, node: usize, now: Instant) -> NextStep {
+    fn begin_attempt(&mut self, node: usize, now: Instant) -> NextStep {
         let hedge = !self.running.is_empty();
         self.tried.push(node);
         self.running.push((node, now));
-        self.due = now + self.try_timeout;
-        self.refused = false;
+        self.next_attempt_at = now + self.try_timeout;
+        self.has_failure = false;
         NextStep::Try { node, hedge }
     }
 
-    fn end(&mut self, node: usize) {
+    fn end_attempt(&mut self, node: usize) {
         if let Some(position) = self
             .running
             .iter()
@@ -169,7 +177,7 @@ impl Plan {
         self.running.iter().any(|(running, _)| *running == node)
     }
 
-    fn untried(&self) -> Option<usize> {
+    fn first_untried_node(&self) -> Option<usize> {
         self.order
             .iter()
             .copied()
@@ -178,22 +186,23 @@ impl Plan {
 
     /// All nodes have been asked; those that failed are asked again after a pause.
     fn next_round(&mut self, now: Instant) -> NextStep {
-        // A single silent endpoint is retried on another connection, in case the first is dead or
-        // leads to a frozen machine.
-        let only = match self.order.as_slice() {
-            &[only] if self.running.len() == 1 => Some(only),
+        // If the only endpoint is silent, retry it on a second connection: the first may be dead,
+        // or lead to a frozen machine.
+        let sole_endpoint = match self.order.as_slice() {
+            &[sole_endpoint] if self.running.len() == 1 => Some(sole_endpoint),
             _ => None,
         };
 
-        let has_candidate = self.order.iter().any(|node| !self.is_running(*node)) || only.is_some();
-        match only {
+        let has_candidate =
+            self.order.iter().any(|node| !self.is_running(*node)) || sole_endpoint.is_some();
+        match sole_endpoint {
             _ if !has_candidate => NextStep::Wait(self.deadline),
-            Some(only) if !self.refused => self.begin(only, now),
+            Some(sole_endpoint) if !self.has_failure => self.begin_attempt(sole_endpoint, now),
             Some(_) | None => {
                 self.tried.clear();
-                self.refused = false;
-                self.due = now + self.backoff.next_pause();
-                NextStep::Wait(self.due.min(self.deadline))
+                self.has_failure = false;
+                self.next_attempt_at = now + self.backoff.next_pause();
+                NextStep::Wait(self.next_attempt_at.min(self.deadline))
             }
         }
     }

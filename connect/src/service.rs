@@ -126,20 +126,20 @@ pub(super) fn new(
 
 impl Shared {
     async fn answer(&self, request: http::Request<Incoming>) -> http::Response<Full<Bytes>> {
-        match self.pass(request).await {
+        match self.forward(request).await {
             Ok(response) => {
-                telemetry::answered(response.status);
+                telemetry::count_response(response.status);
                 client_response(response)
             }
             Err(denied) => {
-                telemetry::request(denied.outcome());
+                telemetry::count_request(denied.outcome());
                 self.log_denied(&denied);
                 denied.response()
             }
         }
     }
 
-    async fn pass(&self, request: http::Request<Incoming>) -> Result<Response, Denied> {
+    async fn forward(&self, request: http::Request<Incoming>) -> Result<Response, Denied> {
         let started = Instant::now();
         let deadline = started + self.deadline;
 
@@ -149,13 +149,13 @@ impl Shared {
             return self.manage_keys(allowed, &head.headers, body).await;
         }
 
-        let _admitted = self
+        let _admission_permit = self
             .admitted
             .try_acquire()
             .map_err(|_full| Denied::Overloaded)?;
 
         let body = self
-            .reader(BODY_BYTES_MAX, deadline, false)
+            .body_reader(BODY_BYTES_MAX, deadline, false)
             .read(body)
             .await?;
         let request = Request {
@@ -166,7 +166,7 @@ impl Shared {
 
         // Health checks skip the queue, so that they do not fail just because the client is signing
         // a lot.
-        let _slot = match request.allowed.retry {
+        let _in_flight_permit = match request.allowed.retry {
             RetryPolicy::OneRound => None,
             RetryPolicy::UntilDeadline => {
                 let slot = timeout_at(deadline.into(), self.slots.acquire()).await;
@@ -191,12 +191,12 @@ impl Shared {
         let key_manager = self.key_manager.as_ref().ok_or(RouteError::NoKeyManager)?;
 
         let started = Instant::now();
-        let turn = timeout_at((started + KEY_BODY_TIME).into(), self.key_calls.acquire()).await;
-        let _turn = turn.map_err(|_elapsed| Denied::Overloaded)?;
+        let permit = timeout_at((started + KEY_BODY_TIME).into(), self.key_calls.acquire()).await;
+        let _permit = permit.map_err(|_elapsed| Denied::Overloaded)?;
 
         // The body holds passwords.
         let body = self
-            .reader(KEY_BODY_BYTES_MAX, started + KEY_BODY_TIME, true)
+            .body_reader(KEY_BODY_BYTES_MAX, started + KEY_BODY_TIME, true)
             .read(body)
             .await?;
         let request = Request {
@@ -210,7 +210,7 @@ impl Shared {
             .await?)
     }
 
-    fn reader(&self, bytes_max: usize, deadline: Instant, is_secret: bool) -> BodyReader<'_> {
+    fn body_reader(&self, bytes_max: usize, deadline: Instant, is_secret: bool) -> BodyReader<'_> {
         let time_max = deadline.saturating_duration_since(Instant::now());
         let caller = if is_secret { "key manager" } else { "duties" };
         BodyReader {
@@ -296,21 +296,22 @@ fn forwarded_headers(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
 }
 
 /// Fills in the fields that older releases leave out of an error body.
-fn completed_error(response: &Response) -> Option<Bytes> {
+fn normalized_error_body(response: &Response) -> Option<Bytes> {
     if response.status.is_success() {
         return None;
     }
 
-    let body = serde_json::from_slice(&response.body)
-        .ok()
-        .filter(Value::is_object)?;
+    let body: Value = serde_json::from_slice(&response.body).ok()?;
+    if !body.is_object() {
+        return None;
+    }
+
     Some(error_body(response.status, body).to_string().into())
 }
 
 fn client_response(upstream: Response) -> http::Response<Full<Bytes>> {
-    let mut response = http::Response::new(Full::new(
-        completed_error(&upstream).unwrap_or(upstream.body),
-    ));
+    let body = normalized_error_body(&upstream).unwrap_or(upstream.body);
+    let mut response = http::Response::new(Full::new(body));
     *response.status_mut() = upstream.status;
 
     for name in RESPONSE_HEADERS {

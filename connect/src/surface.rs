@@ -115,15 +115,15 @@ pub(crate) fn check_request(
     }
 
     let path = normalised(parts.uri.path()).ok_or(RouteError::NoSuchPath)?;
-    let (methods, retry) = route(&path, served)?;
-    let manages_keys = methods == GET_POST_AND_DELETE;
+    let (allowed_methods, retry) = route(&path, served)?;
+    let manages_keys = allowed_methods == GET_POST_AND_DELETE;
 
     let method = match parts.method {
         // For HEAD, the body of the response is dropped on the way back.
         Method::GET | Method::HEAD => Method::GET,
-        Method::POST if methods == GET_AND_POST || manages_keys => Method::POST,
+        Method::POST if allowed_methods == GET_AND_POST || manages_keys => Method::POST,
         Method::DELETE if manages_keys => Method::DELETE,
-        _ => return Err(RouteError::Method(methods)),
+        _ => return Err(RouteError::Method(allowed_methods)),
     };
 
     let path = match parts.uri.query() {
@@ -166,9 +166,9 @@ fn route(path: &str, served: ServedApis) -> Result<(&'static str, RetryPolicy), 
 fn normalised(path: &str) -> Option<String> {
     let mut clean = String::with_capacity(path.len());
     for segment in path.split('/').filter(|segment| !segment.is_empty()) {
-        let is_plain =
+        let is_unreserved =
             |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~');
-        if matches!(segment, "." | "..") || !segment.bytes().all(is_plain) {
+        if matches!(segment, "." | "..") || !segment.bytes().all(is_unreserved) {
             return None;
         }
         clean.push('/');

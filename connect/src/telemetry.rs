@@ -40,8 +40,8 @@ pub(super) fn describe() {
 }
 
 /// A node's answer was passed back to a client.
-pub(super) fn answered(status: StatusCode) {
-    request(match status {
+pub(super) fn count_response(status: StatusCode) {
+    count_request(match status {
         _ if status.is_success() => "answered",
         StatusCode::PRECONDITION_FAILED => "refused",
         _ if status.is_client_error() => "client_error",
@@ -50,7 +50,7 @@ pub(super) fn answered(status: StatusCode) {
 }
 
 /// A client's request ended.
-pub(super) fn request(outcome: &'static str) {
+pub(super) fn count_request(outcome: &'static str) {
     counter!(REQUESTS, "outcome" => outcome).increment(1);
 }
 
@@ -61,26 +61,28 @@ pub(super) fn record_duration(elapsed: Duration) {
 
 /// An attempt ended: `answered`, `redirected`, `unavailable`, `failed`, or `dropped` because
 /// another one won.
-pub(super) fn try_ended(outcome: &'static str) {
+pub(super) fn count_attempt(outcome: &'static str) {
     counter!(TRIES, "outcome" => outcome).increment(1);
 }
 
 /// A hedged attempt started (`begun`) or supplied the response (`won`).
-pub(super) fn hedge(outcome: &'static str) {
+pub(super) fn count_hedge(outcome: &'static str) {
     counter!(HEDGES, "outcome" => outcome).increment(1);
 }
 
 /// Certificates were read again.
-pub(super) fn reloaded(ok: bool) {
+pub(super) fn count_reload(ok: bool) {
     counter!(RELOADS, "outcome" => if ok { "done" } else { "failed" }).increment(1);
 }
 
 /// Sets the gauges; call before each scrape.
-pub(super) fn record(nodes: &Nodes) {
+pub(super) fn update_gauges(nodes: &Nodes) {
     for node in 0..nodes.len() {
         let flag = |on: bool| f64::from(u8::from(on));
-        gauge!(NODE_UP, "node" => nodes.label(node)).set(flag(!nodes.is_down(node)));
-        gauge!(NODE_CURRENT, "node" => nodes.label(node)).set(flag(nodes.preferred() == node));
-        gauge!(NODE_FOREIGN, "node" => nodes.label(node)).set(flag(nodes.pin().is_foreign(node)));
+        gauge!(NODE_UP, "node" => nodes.host_and_port(node)).set(flag(!nodes.is_down(node)));
+        gauge!(NODE_CURRENT, "node" => nodes.host_and_port(node))
+            .set(flag(nodes.preferred() == node));
+        gauge!(NODE_FOREIGN, "node" => nodes.host_and_port(node))
+            .set(flag(nodes.pin().is_foreign(node)));
     }
 }

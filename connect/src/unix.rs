@@ -41,7 +41,7 @@ pub(super) struct Socket {
 impl Socket {
     /// Binds the socket. A file left by a dead process is replaced; one that is in use is not.
     pub(super) fn bind(path: &Path) -> io::Result<Self> {
-        remove_stale(path)?;
+        remove_stale_socket(path)?;
 
         // The file must be private from the moment it exists.
         let previous_umask = rustix::process::umask(Mode::from_raw_mode(0o177));
@@ -68,7 +68,7 @@ impl Socket {
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
 
         loop {
-            let next = async {
+            let accept_next = async {
                 // The semaphore is never closed.
                 let slot = slots.clone().acquire_owned().await.ok();
                 self.listener
@@ -78,7 +78,7 @@ impl Socket {
             };
             let accepted = tokio::select! {
                 () = stop.cancelled() => break,
-                accepted = next => accepted,
+                accepted = accept_next => accepted,
             };
 
             match accepted {
@@ -86,7 +86,7 @@ impl Socket {
                     let service = service.clone();
                     let stop = stop.clone();
                     tasks.spawn(async move {
-                        connection(stream, service, stop).await;
+                        serve_connection(stream, service, stop).await;
                         drop(slot);
                     });
                 }
@@ -109,7 +109,7 @@ impl Drop for Socket {
     }
 }
 
-fn remove_stale(path: &Path) -> io::Result<()> {
+fn remove_stale_socket(path: &Path) -> io::Result<()> {
     let kind = match std::fs::symlink_metadata(path) {
         Ok(metadata) => metadata.file_type(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -135,7 +135,7 @@ fn remove_stale(path: &Path) -> io::Result<()> {
     }
 }
 
-async fn connection(stream: UnixStream, service: impl HttpService, stop: CancellationToken) {
+async fn serve_connection(stream: UnixStream, service: impl HttpService, stop: CancellationToken) {
     let mut protocol = http1::Builder::new();
     protocol
         .timer(TokioTimer::new())

@@ -44,12 +44,12 @@ impl Case {
 
     fn fails(&mut self, ms: u64, node: usize) {
         let now = self.at(ms);
-        self.plan.failed(node, now);
+        self.plan.record_failure(node, now);
     }
 
     fn redirects(&mut self, ms: u64, node: usize, to: usize) -> bool {
         let now = self.at(ms);
-        self.plan.redirected(node, to, now)
+        self.plan.record_redirect(node, to, now)
     }
 }
 
@@ -70,7 +70,10 @@ fn silence_hedges_to_another_node_and_never_to_the_silent_one() {
     let mut case = Case::new(3, RetryPolicy::UntilDeadline);
     case.tries(0, 0, false);
     case.tries(TRY, 1, true);
-    assert_eq!(case.plan.silent(case.at(TRY)).collect::<Vec<_>>(), [0]);
+    assert_eq!(
+        case.plan.overdue_nodes(case.at(TRY)).collect::<Vec<_>>(),
+        [0]
+    );
     case.fails(TRY + 10, 1);
     case.tries(TRY + 10, 2, true);
     case.fails(TRY + 20, 2);
@@ -92,7 +95,7 @@ fn when_everybody_is_silent_the_deadline_decides() {
     case.tries(2 * TRY, 2, true);
     case.waits(3 * TRY, DEADLINE);
     assert_eq!(case.plan.next(case.at(DEADLINE)), NextStep::GiveUp);
-    assert_eq!(case.plan.asked().collect::<Vec<_>>(), [0, 1, 2]);
+    assert_eq!(case.plan.running_nodes().collect::<Vec<_>>(), [0, 1, 2]);
 }
 
 #[test]
@@ -176,7 +179,7 @@ fn rounds_go_on_with_growing_pauses_until_the_deadline() {
 
     loop {
         match case.plan.next(now) {
-            NextStep::Try { node, .. } => case.plan.failed(node, now),
+            NextStep::Try { node, .. } => case.plan.record_failure(node, now),
             NextStep::Wait(until) => {
                 pauses.push((until - now).as_millis());
                 now = until;
