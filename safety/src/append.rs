@@ -69,17 +69,20 @@ impl<C: PartialEq> Append<'_, C> {
     /// The positions at which [`Self::check`] needs the follower's entries, in log order.
     pub fn compared(&self, log: FollowerLog) -> impl Iterator<Item = (LogPosition, Option<&C>)> {
         // Past the committed entries, Raft's own comparison of the previous position is enough.
+        let needs_comparison = |position: &LogPosition| {
+            log.committed_at_or_after(*position)
+                .is_some_and(|committed| committed != *position)
+        };
         let previous = self
             .previous
-            .filter(|at| log.commits(*at).is_some_and(|committed| committed != *at));
+            .filter(needs_comparison)
+            .map(|position| (position, None));
+
         let entries = self
             .entries
             .iter()
             .map(|(position, content)| (*position, Some(*content)));
-        previous
-            .map(|position| (position, None))
-            .into_iter()
-            .chain(entries)
+        previous.into_iter().chain(entries)
     }
 
     /// Checks the append against the follower's log.
@@ -106,28 +109,30 @@ impl<C: PartialEq> Append<'_, C> {
         } else {
             log.last
         };
-        if let Some(lost) =
-            received.filter(|at| author(*at) == self.leader && self.leader_last < Some(*at))
+        if let Some(lost_entry) = received
+            && author(lost_entry) == self.leader
+            && self.leader_last < Some(lost_entry)
         {
-            return Err(Conflict::LostOwnEntry(lost));
+            return Err(Conflict::LostOwnEntry(lost_entry));
         }
 
         // An elected leader holds every earlier committed entry, so its log cannot be shorter.
         let leader_end = self.leader_last.map(|last| last.index);
-        if let Some(committed) = log
-            .committed
-            .filter(|at| author(*at) != self.leader && leader_end < Some(at.index))
+        if let Some(committed) = log.committed
+            && author(committed) != self.leader
+            && leader_end < Some(committed.index)
         {
             return Err(Conflict::LacksCommitted(committed));
         }
 
         for (position, content) in self.compared(log) {
-            let Some((own, own_content)) =
-                stored.iter().find(|(own, _)| own.index == position.index)
+            let Some((stored_position, stored_content)) = stored
+                .iter()
+                .find(|(stored_position, _)| stored_position.index == position.index)
             else {
-                // The entry may have been purged, but the committed position still shows a leader
-                // of another branch.
-                match log.commits(position) {
+                // The follower may have purged this entry. Its committed position can still reveal
+                // that the leader is on another branch.
+                match log.committed_at_or_after(position) {
                     Some(committed) if !can_precede(position, committed) => {
                         return Err(Conflict::LacksCommitted(committed));
                     }
@@ -135,14 +140,13 @@ impl<C: PartialEq> Append<'_, C> {
                 }
             };
 
-            if *own == position {
-                if content
-                    .zip(own_content.as_ref())
-                    .is_some_and(|(incoming, local)| incoming != local)
+            if *stored_position == position {
+                if let (Some(incoming), Some(local)) = (content, stored_content.as_ref())
+                    && incoming != local
                 {
                     return Err(Conflict::Rewritten(position));
                 }
-            } else if let Some(committed) = log.commits(position) {
+            } else if let Some(committed) = log.committed_at_or_after(position) {
                 return Err(Conflict::LacksCommitted(committed));
             }
         }
@@ -153,7 +157,7 @@ impl<C: PartialEq> Append<'_, C> {
 
 impl FollowerLog {
     /// The committed position, if it is at or past the index of `position`.
-    fn commits(self, position: LogPosition) -> Option<LogPosition> {
+    fn committed_at_or_after(self, position: LogPosition) -> Option<LogPosition> {
         self.committed
             .filter(|committed| position.index <= committed.index)
     }
@@ -162,11 +166,12 @@ impl FollowerLog {
 /// Whether installing a snapshot keeps a follower's committed entries. The first argument is the
 /// snapshot's last position and lineage; the second is the follower's commit position and lineage.
 pub fn snapshot_keeps(
-    (end, lineage): (LogPosition, &Lineage),
-    (committed, own): (LogPosition, &Lineage),
+    (snapshot_end, snapshot_lineage): (LogPosition, &Lineage),
+    (committed, follower_lineage): (LogPosition, &Lineage),
 ) -> bool {
     // Raft ignores a snapshot that is no newer.
-    end <= committed || (end.index > committed.index && lineage.continues(own))
+    snapshot_end <= committed
+        || (snapshot_end.index > committed.index && snapshot_lineage.continues(follower_lineage))
 }
 
 #[cfg(test)]
@@ -284,7 +289,7 @@ mod tests {
     fn a_snapshot_must_be_longer_and_of_the_same_branch() {
         let trunk = Lineage::default();
         let mut branch = Lineage::default();
-        branch.branch(1);
+        branch.start_branch(1);
 
         let keeps = |end, lineage| snapshot_keeps((end, lineage), (at(2, 5), &branch));
 

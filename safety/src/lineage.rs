@@ -27,7 +27,7 @@ impl Lineage {
         self.entries = self.entries.saturating_add(1);
     }
 
-    pub(crate) fn branch(&mut self, now_ms: u64) {
+    pub(crate) fn start_branch(&mut self, now_ms: u64) {
         if self.branches.len() == BRANCHES_MAX {
             self.branches.remove(0);
         }
@@ -38,10 +38,9 @@ impl Lineage {
         self.branches.last().map(|(entry, _)| *entry)
     }
 
-    pub(crate) const fn note_term(&mut self, now_ms: u64, term: u64) {
-        self.term_lead = self
-            .term_lead
-            .saturating_add(term.saturating_sub(self.branch_term(now_ms)));
+    pub(crate) const fn record_term(&mut self, now_ms: u64, term: u64) {
+        let extra_lead = term.saturating_sub(self.branch_term(now_ms));
+        self.term_lead = self.term_lead.saturating_add(extra_lead);
     }
 
     /// The term in which a quorum continues without a voter that may have more records.
@@ -65,15 +64,15 @@ impl Lineage {
     }
 }
 
-/// Whether a node must trust a peer's claim that the node was rolled back. `own_log` and `peer_log`
-/// are the terms of the last log entries, and `own_vote` is the term of the node's vote.
+/// Whether a node must trust a peer's claim that the node was rolled back. `own_log_term` and `peer_log_term`
+/// are the terms of the last log entries, and `own_vote_term` is the term of the node's vote.
 ///
 /// A peer whose log ends in an earlier term may be on a branch that the cluster has abandoned, so
 /// it is not trusted. The same applies as soon as this node has voted in a branch term, because the
 /// leader may already hold the first entry of the branch. A peer that is merely lagging repeats its
 /// claim once it has caught up.
-pub const fn must_believe(own_log: u64, own_vote: u64, peer_log: u64) -> bool {
-    peer_log >= own_log && own_vote.saturating_sub(peer_log) < BRANCH_LEAP_MIN
+pub const fn must_believe(own_log_term: u64, own_vote_term: u64, peer_log_term: u64) -> bool {
+    peer_log_term >= own_log_term && own_vote_term.saturating_sub(peer_log_term) < BRANCH_LEAP_MIN
 }
 
 #[cfg(test)]
@@ -86,7 +85,7 @@ mod tests {
         for time in entries {
             lineage.count_entry();
             if time > 0 {
-                lineage.branch(time);
+                lineage.start_branch(time);
             }
         }
         lineage

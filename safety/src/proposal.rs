@@ -59,6 +59,7 @@ impl Proposer {
             reports,
         } = view;
         if rules.is_none() {
+            // A note is needed only to turn off rules that are still in force.
             return Ok(timeline.rules().map(|_| TimeNote {
                 rules,
                 quiet_since_ms: None,
@@ -83,19 +84,19 @@ impl Proposer {
                 .is_some_and(|report| clocks_agree(report.clock_ms, now_ms))
         };
         if timeline.is_gap(now_ms, quiet_since_ms) && !voters.iter().flatten().all(is_present) {
+            // A wait that began for an earlier gap does not count for this one.
             self.waiting
                 .take_if(|(gap_start_ms, _)| *gap_start_ms != timeline.newest_ms());
-            let (_, since) = *self.waiting.get_or_insert((timeline.newest_ms(), now));
+            let (_, waiting_since) = *self.waiting.get_or_insert((timeline.newest_ms(), now));
 
-            if now.saturating_sub(since) < VOTERS_WAIT {
+            if now.saturating_sub(waiting_since) < VOTERS_WAIT {
                 return Err(Delay::AbsentVoters);
             }
 
-            if term
-                < timeline
-                    .lineage()
-                    .branch_term(now_ms.saturating_sub(GAP_MS))
-            {
+            let min_term = timeline
+                .lineage()
+                .branch_term(now_ms.saturating_sub(GAP_MS));
+            if term < min_term {
                 return Err(Delay::LowTerm);
             }
         }

@@ -9,9 +9,9 @@ pub const fn majority(voters: usize) -> usize {
 }
 
 /// Whether `granted` holds a majority of every set; there are two while the membership changes.
-pub fn is_quorum(sets: &[BTreeSet<u64>], granted: &BTreeSet<u64>) -> bool {
-    !sets.is_empty()
-        && sets
+pub fn is_quorum(voter_sets: &[BTreeSet<u64>], granted: &BTreeSet<u64>) -> bool {
+    !voter_sets.is_empty()
+        && voter_sets
             .iter()
             .all(|set| set.intersection(granted).count() >= majority(set.len()))
 }
@@ -19,11 +19,11 @@ pub fn is_quorum(sets: &[BTreeSet<u64>], granted: &BTreeSet<u64>) -> bool {
 /// The longest round trip to a member of the nearest quorum that includes `me`. Voters with an
 /// unknown round trip are ignored.
 pub fn distance(
-    sets: &[BTreeSet<u64>],
+    voter_sets: &[BTreeSet<u64>],
     me: u64,
     round_trip: impl Fn(u64) -> Option<Duration>,
 ) -> Duration {
-    let others: BTreeSet<u64> = sets
+    let others: BTreeSet<u64> = voter_sets
         .iter()
         .flatten()
         .copied()
@@ -38,7 +38,7 @@ pub fn distance(
     let mut reached = BTreeSet::from([me]);
     let mut farthest = Duration::ZERO;
     for (trip, node) in trips {
-        if is_quorum(sets, &reached) {
+        if is_quorum(voter_sets, &reached) {
             break;
         }
         reached.insert(node);

@@ -25,7 +25,7 @@ pub struct Witness {
     running_since_ms: u64,
     quiet_since_ms: u64,
     /// Wall clock minus monotonic clock. It changes when the wall clock is set.
-    origin_ms: u64,
+    clock_offset_ms: u64,
     /// The latest reading of the monotonic clock.
     awake_at_ms: u64,
 }
@@ -47,7 +47,7 @@ impl Witness {
         Self {
             running_since_ms: wall_ms,
             quiet_since_ms: wall_ms,
-            origin_ms: wall_ms.saturating_sub(monotonic_ms),
+            clock_offset_ms: wall_ms.saturating_sub(monotonic_ms),
             awake_at_ms: monotonic_ms,
         }
     }
@@ -63,7 +63,7 @@ impl Witness {
     pub const fn report(&mut self, wall_ms: u64, monotonic_ms: u64) -> Report {
         let fresh = Self::new(wall_ms, monotonic_ms);
         let has_paused = monotonic_ms.abs_diff(self.awake_at_ms) > PAUSE_MAX_MS;
-        if has_paused || fresh.origin_ms.abs_diff(self.origin_ms) >= STEP_MIN_MS {
+        if has_paused || fresh.clock_offset_ms.abs_diff(self.clock_offset_ms) >= STEP_MIN_MS {
             *self = fresh;
         }
 
@@ -86,26 +86,26 @@ pub fn quiet_since(
     reports: &BTreeMap<u64, Report>,
     now_ms: u64,
 ) -> Option<u64> {
-    let current = |node: &u64| {
+    let current_report = |node: &u64| {
         reports
             .get(node)
             .filter(|report| clocks_agree(report.clock_ms, now_ms))
     };
 
-    let by_time: BTreeSet<(u64, u64)> = reports
+    let by_quiet_since: BTreeSet<(u64, u64)> = reports
         .keys()
-        .filter_map(|node| Some((current(node)?.quiet_since_ms, *node)))
+        .filter_map(|node| Some((current_report(node)?.quiet_since_ms, *node)))
         .collect();
-    let starts = voters
+    let running_since_times = voters
         .iter()
         .flatten()
-        .map(|node| current(node).map_or(u64::MAX, |report| report.running_since_ms));
-    let all_running_since_ms = starts.max()?;
+        .map(|node| current_report(node).map_or(u64::MAX, |report| report.running_since_ms));
+    let all_running_since_ms = running_since_times.max()?;
 
-    let mut quiet = BTreeSet::new();
-    for (since_ms, node) in by_time {
-        quiet.insert(node);
-        if is_quorum(voters, &quiet) {
+    let mut quiet_nodes = BTreeSet::new();
+    for (since_ms, node) in by_quiet_since {
+        quiet_nodes.insert(node);
+        if is_quorum(voters, &quiet_nodes) {
             return Some(since_ms.min(all_running_since_ms));
         }
     }

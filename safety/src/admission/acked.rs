@@ -24,8 +24,8 @@ impl Acked {
         }
     }
 
-    /// The peer holds this node's log up to `matched`. This node leads in `term`, and has committed
-    /// up to `committed`.
+    /// Records that the peer holds this node's log up to `matched`. This node leads in `term`, and
+    /// has committed up to `committed`.
     pub fn acknowledged(
         &mut self,
         term: u64,
@@ -44,14 +44,14 @@ impl Acked {
         };
 
         // Both are in the leader's own log, so the lower index is the earlier position.
-        let floor = matched.map(|matched| {
+        let committed_on_peer = matched.map(|matched| {
             if matched.index <= committed.index {
                 matched
             } else {
                 committed
             }
         });
-        self.committed = self.committed.max(floor);
+        self.committed = self.committed.max(committed_on_peer);
     }
 
     /// What the peer acknowledged to this node as the leader of this term.
@@ -107,11 +107,10 @@ impl Behind {
 
         // Two nodes can lead in one term, one after the other. The second may have legitimately
         // truncated what this node acknowledged to the first.
-        if self
+        let was_acknowledged_to_peer = self
             .floor
-            .is_some_and(|floor| (floor.term, floor.node) == (term, peer))
-            && candidate > peer
-        {
+            .is_some_and(|floor| (floor.term, floor.node) == (term, peer));
+        if was_acknowledged_to_peer && candidate > peer {
             return Answer::Silent(reason);
         }
 

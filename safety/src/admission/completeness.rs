@@ -38,12 +38,12 @@ pub enum VoterState {
 pub struct Observations {
     unseen_max: Duration,
     /// The last time at which this node held every committed record.
-    complete: Option<Moment>,
-    /// Like `complete`, but proved only by answers, without assuming that closed or silent voters
+    complete_at: Option<Moment>,
+    /// Like `complete_at`, but proved only by answers, without assuming that closed or silent voters
     /// are down.
-    proved: Option<Moment>,
+    proved_at: Option<Moment>,
     /// When each voter last answered, by the monotonic clock.
-    answered: BTreeMap<u64, Duration>,
+    answered_at: BTreeMap<u64, Duration>,
 }
 
 impl Observations {
@@ -56,16 +56,15 @@ impl Observations {
 
     /// Records that this node had applied everything committed at `since`.
     pub fn complete(&mut self, since: Moment) {
-        self.complete = self.complete.max(Some(since));
-        self.proved = self.proved.max(Some(since));
+        self.complete_at = self.complete_at.max(Some(since));
+        self.proved_at = self.proved_at.max(Some(since));
     }
 
     /// Whether this node still holds every committed record.
     pub fn is_complete(&self, now: Moment) -> bool {
         let unproved_max = Duration::from_millis(GAP_MS).max(self.unseen_max);
-        recent(self.complete, now, self.unseen_max)
-            .and(recent(self.proved, now, unproved_max))
-            .is_some()
+        if_recent(self.complete_at, now, self.unseen_max).is_some()
+            && if_recent(self.proved_at, now, unproved_max).is_some()
     }
 
     /// Records a poll of all other voters that began at `started` and ends `now`.
@@ -76,31 +75,32 @@ impl Observations {
         (started, now): (Moment, Moment),
         states: &BTreeMap<u64, VoterState>,
     ) {
-        let answered = states
-            .iter()
-            .filter(|(_, state)| **state != VoterState::Silent);
-        self.answered
-            .extend(answered.map(|(node, _)| (*node, started.since_boot)));
+        for (node, state) in states {
+            if *state != VoterState::Silent {
+                self.answered_at.insert(*node, started.since_boot);
+            }
+        }
 
-        let Some(complete) = recent(self.complete, now, self.unseen_max) else {
+        let Some(complete) = if_recent(self.complete_at, now, self.unseen_max) else {
             return;
         };
 
         // A voter that fell silent long before this node was last complete is assumed to be down.
         // It cannot commit anything until it has rejoined.
-        let long_before = complete.since_boot.saturating_sub(self.unseen_max);
+        let assumed_down_before = complete.since_boot.saturating_sub(self.unseen_max);
         let may_commit = |node: &u64| match states.get(node) {
             Some(VoterState::Idle | VoterState::Starting | VoterState::Closed) => false,
             Some(VoterState::Active | VoterState::Refused) | None => true,
             Some(VoterState::Silent) => self
-                .answered
+                .answered_at
                 .get(node)
-                .is_some_and(|answered| *answered >= long_before),
+                .is_some_and(|answered| *answered >= assumed_down_before),
         };
 
         let others = voters.iter().flatten().copied().filter(|node| *node != me);
-        if !is_quorum(voters, &others.clone().filter(may_commit).collect()) {
-            self.complete = Some(complete.max(started));
+        let possible_committers = others.clone().filter(may_commit).collect();
+        if !is_quorum(voters, &possible_committers) {
+            self.complete_at = Some(complete.max(started));
         }
 
         let not_proved_idle = others.filter(|node| {
@@ -110,15 +110,15 @@ impl Observations {
             )
         });
 
-        if recent(self.proved, now, self.unseen_max).is_some()
+        if if_recent(self.proved_at, now, self.unseen_max).is_some()
             && !is_quorum(voters, &not_proved_idle.collect())
         {
-            self.proved = self.proved.max(Some(started));
+            self.proved_at = self.proved_at.max(Some(started));
         }
     }
 }
 
-fn recent(moment: Option<Moment>, now: Moment, age_max: Duration) -> Option<Moment> {
+fn if_recent(moment: Option<Moment>, now: Moment, age_max: Duration) -> Option<Moment> {
     moment.filter(|moment| now.since(*moment) < age_max)
 }
 

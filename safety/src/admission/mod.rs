@@ -77,16 +77,16 @@ pub fn judge(configs: &[BTreeSet<u64>], me: u64, responses: &Responses) -> Admis
         return Admission::Wait;
     }
 
-    let voters = || configs.iter().flatten().filter(|id| **id != me);
-    let reports = || voters().filter_map(|id| Some((id, responses.holdings.get(id)?)));
-    let complete =
+    let other_voters = || configs.iter().flatten().filter(|id| **id != me);
+    let reports = || other_voters().filter_map(|id| Some((id, responses.holdings.get(id)?)));
+    let complete_reports =
         reports().filter(|(id, status)| status.is_complete && responses.welcomed.contains(id));
-    if let Some(reach) = complete.map(|(_, status)| status.last).max() {
+    if let Some(reach) = complete_reports.map(|(_, status)| status.last).max() {
         return Admission::Enter { reach };
     }
 
     // Every disk was seen, so a record that none of them has cannot reappear.
-    if voters().all(|id| responses.holdings.contains_key(id)) {
+    if other_voters().all(|id| responses.holdings.contains_key(id)) {
         return Admission::Enter {
             reach: reports().map(|(_, status)| status.last).max().flatten(),
         };

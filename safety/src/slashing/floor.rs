@@ -135,9 +135,11 @@ impl ActiveFloor {
     /// Whether the floor was set by a clock that was ahead of this node's. A future floor that the
     /// operator chose on purpose with `cluster resume` does not count.
     pub fn is_ahead(&self, clock: SlotClock, now_ms: u64) -> bool {
-        let chosen_ms = now_ms.saturating_add(clock.margin_ms());
-        let is_chosen = self.cause == FloorCause::Resume && self.set_at_ms <= chosen_ms;
-        !is_chosen && self.marks.target > Floor::covering(clock, now_ms).target.saturating_add(1)
+        let latest_plausible_ms = now_ms.saturating_add(clock.margin_ms());
+        let is_chosen_by_operator =
+            self.cause == FloorCause::Resume && self.set_at_ms <= latest_plausible_ms;
+        !is_chosen_by_operator
+            && self.marks.target > Floor::covering(clock, now_ms).target.saturating_add(1)
     }
 
     /// Lowers the floor to `limit`. If `justified` is given, it becomes the source, because no

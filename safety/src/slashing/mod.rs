@@ -238,20 +238,23 @@ impl History {
     /// true of the history of a signer that took over from this one.
     #[must_use]
     pub fn is_covered_by(&self, import: &HistoryImport) -> bool {
-        let block = self.block.filter(|mark| mark.signed_root.is_some());
-        let vote = self
-            .attestation
-            .and_then(|mark| Some((mark.newest?.source, mark.max_target)));
-
-        block.is_none_or(|mark| {
+        let signed_block = self.block.filter(|mark| mark.signed_root.is_some());
+        let covers_block = signed_block.is_none_or(|mark| {
             import
                 .block
                 .is_some_and(|imported| imported.slot >= mark.max_slot)
-        }) && vote.is_none_or(|(source, target)| {
+        });
+
+        let signed_vote = self
+            .attestation
+            .and_then(|mark| Some((mark.newest?.source, mark.max_target)));
+        let covers_vote = signed_vote.is_none_or(|(source, target)| {
             import.attestation.is_some_and(|imported| {
                 imported.max_source_epoch >= source && imported.max_target_epoch >= target
             })
-        })
+        });
+
+        covers_block && covers_vote
     }
 }
 

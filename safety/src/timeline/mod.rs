@@ -92,7 +92,7 @@ impl Timeline {
         self.lineage.count_entry();
         if let Some(note) = note {
             self.rules = note.rules;
-            self.lineage.note_term(now_ms, note.term);
+            self.lineage.record_term(now_ms, note.term);
         }
 
         let (Some(rules), Some(newest_ms)) = (self.rules, self.newest_ms) else {
@@ -109,7 +109,8 @@ impl Timeline {
         let is_clock_behind_log = latest_ms - now_ms > GAP_MS
             && !self.floor.is_some_and(|floor| floor.marks.reaches(&marks));
         if is_gap || is_clock_behind_log {
-            let stalled_at = stalled_at(Floor::ceiling(rules.clock, newest_ms.min(now_ms)).target);
+            let ceiling_before_gap = Floor::ceiling(rules.clock, newest_ms.min(now_ms));
+            let stalled_at = stalled_at(ceiling_before_gap.target);
             self.raise(
                 ActiveFloor {
                     marks,
@@ -135,7 +136,8 @@ impl Timeline {
         })
     }
 
-    /// Raises the floor because records may be lost. See [`stalled_at`].
+    /// Raises the floor because records may be lost, and starts a branch. If the chain was stalled,
+    /// `stalled_at` is its last justified epoch: see [`stalled_at`].
     pub fn raise(&mut self, floor: ActiveFloor, stalled_at: Option<Epoch>) {
         let settled_source = self
             .fallback_source
@@ -147,7 +149,7 @@ impl Timeline {
             stalled_at.map(|justified| justified.max(settled_source.unwrap_or(0)));
 
         self.floor = Some(floor.max(self.floor));
-        self.lineage.branch(floor.set_at_ms);
+        self.lineage.start_branch(floor.set_at_ms);
     }
 
     /// Judges a message of an entry with the time `now_ms`, and records it in `history` if it is
@@ -221,7 +223,8 @@ impl Timeline {
         }
     }
 
-    /// Ends a pause, or the wait of a cluster that `is_restored`, and corrects the floor.
+    /// Corrects the floor, and lets a cluster sign again that was waiting for its operator after a
+    /// long gap or a restore.
     ///
     /// Returns the limit for the floors of single keys. Returns `None` and changes nothing if the
     /// correction is too old.
@@ -259,8 +262,8 @@ impl Timeline {
         Some(limit)
     }
 
-    /// Identifies the gap, if any, whose bound on the source is lifted once every voter follows
-    /// this log.
+    /// The id of the gap after which the cluster waits for all voters to return, if any. Once they
+    /// all follow this log, [`Self::voters_returned`] lowers the floor's source.
     pub fn awaited_return(&self) -> Option<u64> {
         self.fallback_source.and(self.lineage.last_branch())
     }
@@ -304,7 +307,10 @@ impl Timeline {
 
     /// The floor of a key that may also have one of its own.
     pub fn floor_with(&self, key_floor: Option<ActiveFloor>) -> Option<ActiveFloor> {
-        key_floor.map(|own| own.max(self.floor)).or(self.floor)
+        match key_floor {
+            Some(key_floor) => Some(key_floor.max(self.floor)),
+            None => self.floor,
+        }
     }
 
     /// The start of the gap after which the cluster waits for its operator, if it does.
@@ -312,8 +318,8 @@ impl Timeline {
         self.paused_since_ms
     }
 
-    /// Source and target of the last vote that was refused only for a floor's source, unless that
-    /// has ended.
+    /// Source and target of the last vote that was refused only because its source was below a
+    /// floor. `None` once votes are no longer refused for that reason.
     pub const fn blocked_vote(&self) -> Option<(Epoch, Epoch)> {
         self.blocked_vote
     }
@@ -330,8 +336,11 @@ impl Timeline {
 /// A source lags by one epoch on a healthy chain, and by two after a poor epoch. One current source
 /// disproves a stall: the other votes come from stale beacon nodes.
 pub fn stalled_at(votes: impl IntoIterator<Item = (Epoch, Epoch)>) -> Option<Epoch> {
-    let (source, target) = votes
-        .into_iter()
-        .fold((0, 0), |max, vote| (vote.0.max(max.0), vote.1.max(max.1)));
+    let (source, target) =
+        votes
+            .into_iter()
+            .fold((0, 0), |(max_source, max_target), (source, target)| {
+                (source.max(max_source), target.max(max_target))
+            });
     (target.saturating_sub(source) > 2).then_some(source)
 }

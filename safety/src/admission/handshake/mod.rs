@@ -136,7 +136,7 @@ pub struct Handshake {
     /// The members that did not answer in the last round.
     silent: BTreeSet<u64>,
     /// The first and the latest round with the result [`Admission::Unknown`].
-    unknown: Option<(Duration, Duration)>,
+    unknown_period: Option<(Duration, Duration)>,
     stranded_since: Option<Duration>,
 }
 
@@ -158,7 +158,7 @@ impl Handshake {
         let silent_were_retried = round.silent.keys().all(|node| self.silent.contains(node));
         self.silent = round.silent.keys().copied().collect();
 
-        match self.terms(local, round) {
+        match self.decide_terms(local, round) {
             Ok(terms) if is_registered => Action::Enter(terms),
             Ok(_) if silent_were_retried => {
                 self.is_registering = true;
@@ -169,9 +169,11 @@ impl Handshake {
         }
     }
 
-    /// Whether an admitted node has been short of [`Terms::reach`] for too long, with no leader to
-    /// catch up from. The nodes that held that position may be gone for good. If so, the caller
-    /// must poll the members and pass the round to [`Self::give_up_reach`].
+    /// Returns whether an admitted node has waited too long for its log to get to [`Terms::reach`],
+    /// with no leader to catch up from. The nodes that held that position may be gone for good. If
+    /// so, the caller must poll the members and pass the round to [`Self::give_up_reach`].
+    ///
+    /// Each call also starts or resets the timer of that wait.
     pub fn is_stranded(&mut self, now: Duration, lags_without_leader: bool) -> bool {
         self.stranded_since = lags_without_leader.then(|| self.stranded_since.unwrap_or(now));
         self.stranded_since
@@ -187,27 +189,29 @@ impl Handshake {
             return Err(Wait::Members);
         }
 
-        let responses = self.responses(local, round);
-        self.branch(local, &responses)
+        let responses = self.merge_reports(local, round);
+        self.terms_for_branch(local, &responses)
     }
 
-    fn terms(&mut self, local: &LocalView, round: &Round) -> Result<Terms, Wait> {
-        let responses = self.responses(local, round);
+    fn decide_terms(&mut self, local: &LocalView, round: &Round) -> Result<Terms, Wait> {
+        let responses = self.merge_reports(local, round);
         // A few lost answers do not restart the countdown.
-        self.unknown
+        self.unknown_period
             .take_if(|(_, latest)| local.now.saturating_sub(*latest) >= REPORT_MAX);
 
         match judge(&local.voters, self.me, &responses) {
             Admission::Wait => Err(Wait::Members),
             Admission::Enter { reach } => {
-                // A node that relies on a disk with a due floor needs the floor too. If only this
-                // node has one due, and others held every record throughout, that floor is in the
-                // past and stays unchanged.
+                // A node that relies on a peer with a due floor needs that floor too. This node's
+                // own due floor is not renewed if another voter held every record throughout: that
+                // floor is in the past, and stays unchanged.
                 let needs_floor = responses.holdings.values().any(|peer| peer.is_floor_due)
                     || (local.is_floor_due && !responses.is_nothing_lost());
-                let floor_with = needs_floor
-                    .then(|| self.floor_quorum(local, &responses))
-                    .transpose()?;
+                let floor_with = if needs_floor {
+                    Some(self.floor_quorum(local, &responses)?)
+                } else {
+                    None
+                };
                 Ok(Terms {
                     floor_with,
                     starts_branch: false,
@@ -216,9 +220,9 @@ impl Handshake {
                 })
             }
             Admission::Unknown => {
-                let since = self.unknown.map_or(local.now, |(since, _)| since);
-                self.unknown = Some((since, local.now));
-                let terms = self.branch(local, &responses)?;
+                let since = self.unknown_period.map_or(local.now, |(since, _)| since);
+                self.unknown_period = Some((since, local.now));
+                let terms = self.terms_for_branch(local, &responses)?;
 
                 let remaining = (since + UNKNOWN_MAX).saturating_sub(local.now);
                 // A floor that became due during this boot was announced by a peer whose own
@@ -233,7 +237,7 @@ impl Handshake {
         }
     }
 
-    fn branch(&self, local: &LocalView, responses: &Responses) -> Result<Terms, Wait> {
+    fn terms_for_branch(&self, local: &LocalView, responses: &Responses) -> Result<Terms, Wait> {
         Ok(Terms {
             floor_with: Some(self.floor_quorum(local, responses)?),
             starts_branch: true,
@@ -277,24 +281,20 @@ impl Handshake {
         }
     }
 
-    /// Combines a round with recent reports.
-    fn responses(&mut self, local: &LocalView, round: &Round) -> Responses {
-        self.reports.extend(
-            round
-                .holdings
-                .iter()
-                .map(|(node, holdings)| (*node, (local.now, *holdings))),
-        );
+    /// Stores the reports of this round, drops expired ones, and returns what is known of the other
+    /// voters.
+    fn merge_reports(&mut self, local: &LocalView, round: &Round) -> Responses {
+        for (node, status) in &round.holdings {
+            self.reports.insert(*node, (local.now, *status));
+        }
         // Also count the positions from hellos: a member that asked for admission and was refused
         // may be gone by now, but where its log ends is still known.
-        for (node, (at, last)) in &local.hellos {
-            self.reports.entry(*node).or_insert((
-                *at,
-                LogStatus {
-                    last: *last,
-                    ..LogStatus::default()
-                },
-            ));
+        for (node, (received_at, last)) in &local.hellos {
+            let status = LogStatus {
+                last: *last,
+                ..LogStatus::default()
+            };
+            self.reports.entry(*node).or_insert((*received_at, status));
         }
 
         self.reports
