@@ -110,7 +110,8 @@ pub(super) fn doublings(point: &blst_p2, count: usize) -> Vec<Point> {
     )
 }
 
-/// `a + Z * b + Z^2 * c + ..` for each group `a, b, c, ..` of `length` points, whatever the points.
+/// Splits `points` into groups `a, b, c, ..` of `length` points, and computes
+/// `a + Z * b + Z^2 * c + ..` for each. Unlike [`add_each`], this is correct for any points.
 pub(super) fn join_parts(points: &[Point], length: usize) -> Vec<Point> {
     let join = |group: &[Point]| {
         // All zeros is infinity.

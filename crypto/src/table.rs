@@ -57,12 +57,12 @@ impl Table {
     /// Builds the table, which costs as much as two signatures made without it.
     pub fn of(root: &blst_p2) -> Self {
         let powers = doublings(root, DIGITS * DIGIT_BITS);
-        let times = |bit: usize| powers.iter().skip(bit).step_by(DIGIT_BITS).copied();
+        let powers_at_bit = |bit: usize| powers.iter().skip(bit).step_by(DIGIT_BITS).copied();
 
         // Each round adds an even multiple to all odd ones below it, which doubles their number.
-        let mut multiples: Vec<Point> = times(0).collect();
+        let mut multiples: Vec<Point> = powers_at_bit(0).collect();
         for bit in 1..DIGIT_BITS {
-            let mut higher: Vec<Point> = times(bit).cycle().take(multiples.len()).collect();
+            let mut higher: Vec<Point> = powers_at_bit(bit).cycle().take(multiples.len()).collect();
             add_each(&mut higher, &multiples);
             multiples.append(&mut higher);
         }
@@ -110,10 +110,12 @@ impl Table {
     }
 }
 
-/// The parts of `(k + OFFSET) / 2 mod r`, lowest first.
+/// Splits `(k + OFFSET) / 2 mod r` into its four parts to the base `Z`, lowest first. `k` is the
+/// secret.
 ///
-/// Six of their bits, `b`, stand for the digit `2 * b - 63`. That doubles a part and lowers it by
-/// `2^66 - 1`, which leads back to `k`. Four parts are enough, since `r < Z^4`.
+/// Each group `b` of six bits in a part stands for the digit `2 * b - 63`. Reading a part in this
+/// way doubles it and subtracts `2^66 - 1`, which undoes the halving and the offset and so gives
+/// `k` again. Four parts are enough, since `r < Z^4`.
 fn parts(secret: &[u8; 32]) -> Zeroizing<[u64; PARTS]> {
     let (limbs, _) = secret.as_chunks();
     let mut number = blst_fr {
@@ -128,8 +130,8 @@ fn parts(secret: &[u8; 32]) -> Zeroizing<[u64; PARTS]> {
         blst_fr_rshift(number_ptr, number_ptr, 1);
     }
 
-    let parts = Zeroizing::new(std::array::from_fn(|done| {
-        divide_by_z(&mut number.l[..PARTS - done])
+    let parts = Zeroizing::new(std::array::from_fn(|part_index| {
+        divide_by_z(&mut number.l[..PARTS - part_index])
     }));
     number.l.zeroize();
 
@@ -142,16 +144,16 @@ fn divide_by_z(limbs: &mut [u64]) -> u64 {
     for limb in limbs.iter_mut().rev() {
         for _ in 0..u64::BITS {
             remainder = remainder << 1 | u128::from(*limb >> 63);
-            let fits = mask((remainder.wrapping_sub(Z.into()) >> 127) as u64 ^ 1);
-            remainder = remainder.wrapping_sub((Z & fits).into());
-            *limb = *limb << 1 | fits & 1;
+            let fits_mask = mask((remainder.wrapping_sub(Z.into()) >> 127) as u64 ^ 1);
+            remainder = remainder.wrapping_sub((Z & fits_mask).into());
+            *limb = *limb << 1 | fits_mask & 1;
         }
     }
 
     remainder as u64
 }
 
-/// The row's point for the digit that the lowest six bits stand for.
+/// Selects, in constant time, the row's point for the digit that the lowest six `bits` stand for.
 fn look_up(row: &[Point; MULTIPLES], bits: u64) -> Point {
     let negative = !bits >> (DIGIT_BITS - 1) & 1;
     let wanted = (bits ^ mask(negative)) % MULTIPLES as u64;
