@@ -109,7 +109,7 @@ impl DataDir {
         }
 
         if has_started {
-            Err(marker_missing(dir))
+            Err(missing_marker_error(dir))
         } else {
             Ok(())
         }
@@ -119,27 +119,26 @@ impl DataDir {
     /// the new incarnation. Fails if the directory already holds data.
     fn initialize(&self, has_log: bool) -> Result<[u8; 16], Error> {
         self.make_dirs()?;
-        let wal = self.wal(WalOptions::default(), true)?;
+        let wal = self.open_or_create_wal(WalOptions::default(), true)?;
         // A crash may have come after creating the log but before writing the marker, so a
         // directory with an empty log still counts as fresh.
         if has_log && (wal.vote().is_some() || wal.last().is_some() || wal.committed().is_some()) {
-            return Err(marker_missing(&self.dir));
+            return Err(missing_marker_error(&self.dir));
         }
         drop(wal);
 
         for name in [SNAPSHOTS, STATE] {
-            if !self
+            let entries = self
                 .disk
                 .list(&self.dir.join(name))
-                .with_context(failed(&self.dir, "looking for data"))?
-                .is_empty()
-            {
-                return Err(marker_missing(&self.dir));
+                .with_context(failed(&self.dir, "looking for data"))?;
+            if !entries.is_empty() {
+                return Err(missing_marker_error(&self.dir));
             }
         }
 
         if self.boot.has_started()? {
-            return Err(marker_missing(&self.dir));
+            return Err(missing_marker_error(&self.dir));
         }
 
         // Always generate a new incarnation, so that leftovers of an earlier one are not mistaken
@@ -168,7 +167,7 @@ impl DataDir {
     /// Increments the boot counter; durable on return. Call this once per process, after checking
     /// the directory's content and before opening any socket.
     pub fn next_boot(&self) -> Result<Boot, Error> {
-        self.boot.next(self.incarnation)
+        self.boot.record_next_boot(self.incarnation)
     }
 
     /// The latest known boots of the other nodes.
@@ -184,10 +183,10 @@ impl DataDir {
     /// Opens the log. An `initialized` directory without one is refused, regardless of
     /// `options.create`.
     pub fn open_wal(&self, options: WalOptions) -> Result<Wal, WalError> {
-        self.wal(options, false)
+        self.open_or_create_wal(options, false)
     }
 
-    fn wal(&self, options: WalOptions, create: bool) -> Result<Wal, WalError> {
+    fn open_or_create_wal(&self, options: WalOptions, create: bool) -> Result<Wal, WalError> {
         Wal::open(
             Arc::clone(&self.disk),
             &self.dir.join(LOG),
@@ -256,9 +255,10 @@ impl PastMarker {
 
 /// Fails if `cluster restore` was interrupted in `dir`.
 ///
-/// A finished restore may also leave [`RESTORING`] behind, but then that subdirectory holds no
-/// marker and `dir` has snapshots. Such a directory is not reported here, even if it has lost its
-/// own marker, because the error tells the operator to empty it.
+/// A finished restore may also leave the [`RESTORING`] subdirectory behind. In that case the
+/// subdirectory holds no `initialized` marker, and `dir` has snapshots. That case must not fail
+/// here, even if `dir` has lost its own marker: the error would tell the operator to empty a
+/// directory that holds data.
 pub fn check_no_unfinished_restore(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     let exists = |path: &Path| {
         disk.exists(path)
@@ -370,7 +370,7 @@ fn read_marker(disk: &Arc<dyn Disk>, dir: &Path) -> Result<NodeIdentity, Error> 
         .with_context(unusable)
 }
 
-fn marker_missing(dir: &Path) -> Error {
+fn missing_marker_error(dir: &Path) -> Error {
     Error::new(format!(
         "{} holds data but no `initialized` marker, so its owner is unknown",
         dir.display()

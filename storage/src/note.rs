@@ -95,10 +95,10 @@ impl Note {
     }
 
     pub(crate) fn read_json<T: DeserializeOwned>(&self) -> io::Result<Option<T>> {
-        Ok(self
-            .read()?
-            .map(|body| serde_json::from_str(&body))
-            .transpose()?)
+        match self.read()? {
+            Some(body) => Ok(Some(serde_json::from_str(&body)?)),
+            None => Ok(None),
+        }
     }
 
     pub(crate) fn write_json(&self, value: &impl Serialize) -> io::Result<()> {
@@ -113,10 +113,8 @@ impl Note {
 
     /// Reads a file that a node cannot do without.
     pub(crate) fn require<T>(&self, parse: impl FnOnce(&str) -> Option<T>) -> Result<T, Error> {
-        let body = self
-            .read()
-            .map_err(|error| self.unusable(&error))?
-            .ok_or_else(|| self.missing())?;
+        let body = self.read().map_err(|error| self.unusable(&error))?;
+        let body = body.ok_or_else(|| self.missing())?;
         parse(&body).ok_or_else(|| self.unusable(&damaged("its content is malformed")))
     }
 

@@ -4,9 +4,9 @@ use consigner_rules::Root;
 use consigner_rules::archive::ArchiveCursor;
 use tokio_postgres::types::Type;
 
-use super::columns::signed_index;
+use super::columns::index_to_bigint;
 use super::read::unsigned;
-use super::session::{Parameter, Transaction, column, fixed};
+use super::session::{Parameter, Transaction, column, fixed_bytes_column};
 use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind};
 
 /// One writer per cluster at a time. The first key is "CNSG"; this program's other locks have a
@@ -28,7 +28,8 @@ impl Archive {
         &mut self,
         cluster: &ArchivedCluster,
     ) -> Result<Option<ArchiveCursor>, ArchiveError> {
-        head(&self.begin("report its chain head").await?, cluster).await
+        let transaction = self.begin("report its chain head").await?;
+        read_head(&transaction, cluster).await
     }
 
     /// Fails with [`ErrorKind::Behind`] unless the chain ends at `expected`.
@@ -37,12 +38,8 @@ impl Archive {
         cluster: &ArchivedCluster,
         expected: &ArchiveCursor,
     ) -> Result<(), ArchiveError> {
-        check_head(
-            &self.begin("report its chain head").await?,
-            cluster,
-            expected,
-        )
-        .await
+        let transaction = self.begin("report its chain head").await?;
+        check_head(&transaction, cluster, expected).await
     }
 
     /// When any cluster last wrote, in Unix milliseconds by the database's clock; 0 if none has.
@@ -74,8 +71,8 @@ impl<'a> Append<'a> {
         before: ArchiveCursor,
         after: ArchiveCursor,
     ) -> Result<Self, ArchiveError> {
-        let after_index = signed_index(before.index)?;
-        let last_index = signed_index(after.index)?;
+        let after_index = index_to_bigint(before.index)?;
+        let last_index = index_to_bigint(after.index)?;
 
         transaction
             .query(LOCK, &[(&cluster.id, Type::INT4)])
@@ -99,14 +96,12 @@ impl<'a> Append<'a> {
         let to_bigint = |count: u64| {
             i64::try_from(count).map_err(|_| ArchiveError::bad_batch("too many rows to count"))
         };
+        let rows_in_link = to_bigint(self.after.rows.saturating_sub(self.before.rows))?;
         let values: [Parameter<'_>; 9] = [
             (&self.cluster, Type::INT4),
             (&self.after_index, Type::INT8),
             (&self.last_index, Type::INT8),
-            (
-                &to_bigint(self.after.rows.saturating_sub(self.before.rows))?,
-                Type::INT8,
-            ),
+            (&rows_in_link, Type::INT8),
             (&to_bigint(self.after.rows)?, Type::INT8),
             (&self.before.chain.0.as_slice(), Type::BYTEA),
             (&self.after.chain.0.as_slice(), Type::BYTEA),
@@ -124,7 +119,7 @@ pub(super) async fn check_head(
     cluster: &ArchivedCluster,
     expected: &ArchiveCursor,
 ) -> Result<(), ArchiveError> {
-    let head = head(transaction, cluster).await?;
+    let head = read_head(transaction, cluster).await?;
     if head.unwrap_or_else(|| ArchiveCursor::begin(&cluster.cluster_id)) == *expected {
         return Ok(());
     }
@@ -140,7 +135,7 @@ pub(super) async fn check_head(
     )))
 }
 
-async fn head(
+async fn read_head(
     transaction: &Transaction<'_>,
     cluster: &ArchivedCluster,
 ) -> Result<Option<ArchiveCursor>, ArchiveError> {
@@ -155,6 +150,6 @@ async fn head(
     Ok(Some(ArchiveCursor {
         index,
         rows: unsigned(column(row, 1)?)?,
-        chain: Root(fixed(row, 2)?),
+        chain: Root(fixed_bytes_column(row, 2)?),
     }))
 }

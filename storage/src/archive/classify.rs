@@ -48,6 +48,11 @@ const READ_ONLY: &str =
 
 /// Classifies the error of a statement that was part of `action`.
 pub(super) fn query_error(action: &str, limit: Duration, error: &Error) -> ArchiveError {
+    let is_unavailable = || match error.code() {
+        Some(code) => UNAVAILABLE_STATES.contains(code),
+        None => is_connection_lost(error),
+    };
+
     match error.code() {
         Some(&SqlState::READ_ONLY_SQL_TRANSACTION) => {
             with_cause(ErrorKind::ReadOnly, READ_ONLY, error)
@@ -68,17 +73,11 @@ pub(super) fn query_error(action: &str, limit: Duration, error: &Error) -> Archi
             ArchiveError::damaged(error.as_db_error().map_or("", |error| error.message()))
         }
         Some(code) if TIMEOUT_STATES.contains(code) => ArchiveError::deadline(action, limit),
-        code if code.map_or_else(
-            || is_connection_lost(error),
-            |code| UNAVAILABLE_STATES.contains(code),
-        ) =>
-        {
-            with_cause(
-                ErrorKind::Address,
-                "the archive's database cannot be reached, or closed the connection",
-                error,
-            )
-        }
+        _ if is_unavailable() => with_cause(
+            ErrorKind::Address,
+            "the archive's database cannot be reached, or closed the connection",
+            error,
+        ),
         _ => with_cause(
             ErrorKind::Other,
             &format!("the archive's database failed to {action}"),
@@ -127,13 +126,13 @@ fn certificate_rejected(reason: &str, cause: &Error) -> ArchiveError {
 }
 
 fn login_error(error: &Error, limit: Duration) -> ArchiveError {
-    let io = error
+    let io_error = error
         .source()
         .and_then(|source| source.downcast_ref::<std::io::Error>());
-    if let Some(tls) = io
+    let tls_error = io_error
         .and_then(std::io::Error::get_ref)
-        .and_then(|inner| inner.downcast_ref::<rustls::Error>())
-    {
+        .and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    if let Some(tls) = tls_error {
         if let Some(reason) = certificate_problem(error) {
             return untrusted_server(reason, error);
         }
@@ -146,14 +145,15 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
     }
 
     let cause = error.source().map(ToString::to_string).unwrap_or_default();
-    match error
+    let server_error = error
         .as_db_error()
-        .map(|error| (error.code(), error.message()))
-    {
+        .map(|error| (error.code(), error.message()));
+    match server_error {
         Some((_, text)) if text.contains("valid client certificate") => certificate_rejected(
             "the server requires a client certificate and received none that it trusts",
             error,
         ),
+        // SQLSTATE class 28 is "invalid authorization specification".
         Some((code, text))
             if code.code().starts_with("28") || text.contains("authentication failed") =>
         {

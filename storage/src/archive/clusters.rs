@@ -12,7 +12,7 @@ use consigner_rules::primitives::ClusterId;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use super::session::{Parameter, Transaction, column, fixed};
+use super::session::{Parameter, Transaction, column, fixed_bytes_column};
 use super::{Archive, ArchiveError, ErrorKind};
 
 /// A cluster that is registered in the archive.
@@ -52,13 +52,15 @@ impl Archive {
         identity: &ClusterIdentity,
     ) -> Result<ArchivedCluster, ArchiveError> {
         let transaction = self.begin("register this cluster").await?;
-        if let Some(cluster) = admitted(&all(&transaction).await?, identity)? {
+        let registered = list_clusters(&transaction).await?;
+        if let Some(cluster) = find_registration(&registered, identity)? {
             return Ok(cluster);
         }
 
         // Check again under the lock, because another node may be registering at the same time.
         transaction.query(LOCK, &[]).await?;
-        if let Some(cluster) = admitted(&all(&transaction).await?, identity)? {
+        let registered = list_clusters(&transaction).await?;
+        if let Some(cluster) = find_registration(&registered, identity)? {
             return Ok(cluster);
         }
 
@@ -67,7 +69,8 @@ impl Archive {
 
     /// All registered clusters, oldest first.
     pub async fn clusters(&mut self) -> Result<Vec<ArchivedCluster>, ArchiveError> {
-        all(&self.begin("list its clusters").await?).await
+        let transaction = self.begin("list its clusters").await?;
+        list_clusters(&transaction).await
     }
 
     /// The newest cluster that was adopted after this one and has written within this time.
@@ -84,14 +87,17 @@ impl Archive {
 
         let rows = transaction.query(SUCCESSOR, &values).await?;
         rows.first()
-            .map(|row| fixed(row, 0).map(ClusterId))
+            .map(|row| fixed_bytes_column(row, 0).map(ClusterId))
             .transpose()
     }
 }
 
 /// Fails unless all clusters belong to the chain with this genesis validators root.
 pub fn check_network(clusters: &[ArchivedCluster], expected: Root) -> Result<(), ArchiveError> {
-    match clusters.iter().map(|cluster| cluster.genesis_validators_root).find(|root| *root != expected) {
+    let mut roots = clusters
+        .iter()
+        .map(|cluster| cluster.genesis_validators_root);
+    match roots.find(|root| *root != expected) {
         None => Ok(()),
         Some(found) => Err(ErrorKind::OtherNetwork.error(format!(
             "the archive belongs to the chain with genesis validators root {found}, this cluster to {expected}"
@@ -99,8 +105,9 @@ pub fn check_network(clusters: &[ArchivedCluster], expected: Root) -> Result<(),
     }
 }
 
-/// The cluster's registration; `None` in an empty archive, and an error if it may not write here.
-fn admitted(
+/// Finds the cluster among the registered ones. Returns `None` if the archive is empty, and an
+/// error if the cluster may not write to it.
+fn find_registration(
     registered: &[ArchivedCluster],
     identity: &ClusterIdentity,
 ) -> Result<Option<ArchivedCluster>, ArchiveError> {
@@ -125,19 +132,19 @@ fn admitted(
     Ok(registration.cloned())
 }
 
-pub(super) async fn all(
+pub(super) async fn list_clusters(
     transaction: &Transaction<'_>,
 ) -> Result<Vec<ArchivedCluster>, ArchiveError> {
     let rows = transaction.query(ALL, &[]).await?;
-    rows.iter().map(of_row).collect()
+    rows.iter().map(parse_cluster).collect()
 }
 
-fn of_row(row: &Row) -> Result<ArchivedCluster, ArchiveError> {
+fn parse_cluster(row: &Row) -> Result<ArchivedCluster, ArchiveError> {
     Ok(ArchivedCluster {
         id: column(row, 0)?,
-        cluster_id: ClusterId(fixed(row, 1)?),
+        cluster_id: ClusterId(fixed_bytes_column(row, 1)?),
         network: column(row, 2)?,
-        genesis_validators_root: Root(fixed(row, 3)?),
+        genesis_validators_root: Root(fixed_bytes_column(row, 3)?),
         adopted: column(row, 4)?,
     })
 }

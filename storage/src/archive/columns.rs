@@ -68,24 +68,22 @@ impl<'a> TableRows<'a> {
                 ArchiveError::bad_batch("a change's ordinal does not fit in 31 bits")
             })?;
 
-            table_rows.push("log_index", Type::INT8_ARRAY, signed_index(row.index)?);
+            table_rows.push("log_index", Type::INT8_ARRAY, index_to_bigint(row.index)?);
             table_rows.push("ordinal", Type::INT4_ARRAY, ordinal);
             table_rows.push(
                 "proposed_at_ms",
                 Type::INT8_ARRAY,
                 row.proposed_at_ms.cast_signed(),
             );
-            table_rows.push(
-                "validator",
-                Type::INT4_ARRAY,
-                projection
-                    .public_key()
-                    .and_then(|key| ids.get(key).copied()),
-            );
+            let validator_id = projection
+                .public_key()
+                .and_then(|key| ids.get(key).copied());
+            table_rows.push("validator", Type::INT4_ARRAY, validator_id);
             table_rows.push_projection(projection);
         }
 
-        Ok(Some(table_rows).filter(|table_rows| !table_rows.columns.is_empty()))
+        let has_rows = !table_rows.columns.is_empty();
+        Ok(has_rows.then_some(table_rows))
     }
 
     fn push_projection(&mut self, projection: &'a Projection) {
@@ -173,7 +171,7 @@ impl<'a> TableRows<'a> {
 
     /// The statement that inserts all rows; with `skip_known`, rows whose key already exists are
     /// skipped.
-    pub(super) fn insert(&self, skip_known: bool) -> String {
+    pub(super) fn insert_sql(&self, skip_known: bool) -> String {
         let conflict = if skip_known {
             " ON CONFLICT (cluster, log_index, ordinal) DO NOTHING"
         } else {
@@ -183,22 +181,22 @@ impl<'a> TableRows<'a> {
         format!(
             "INSERT INTO consigner.{} (cluster, {}) SELECT $1, * FROM unnest({}){conflict}",
             self.table.name(),
-            self.names(""),
-            self.arrays()
+            self.column_names(""),
+            self.array_placeholders()
         )
     }
 
     /// The query for the first of these rows that is missing or stored with different content.
-    pub(super) fn differing(&self) -> String {
+    pub(super) fn first_mismatch_sql(&self) -> String {
         format!(
             "SELECT o.log_index, o.ordinal FROM unnest({}) AS o ({})
              LEFT JOIN consigner.{} t ON t.cluster = $1 AND t.log_index = o.log_index AND t.ordinal = o.ordinal
              WHERE ({}) IS DISTINCT FROM ({}) ORDER BY 1, 2 LIMIT 1",
-            self.arrays(),
-            self.names(""),
+            self.array_placeholders(),
+            self.column_names(""),
             self.table.name(),
-            self.names("o."),
-            self.names("t.")
+            self.column_names("o."),
+            self.column_names("t.")
         )
     }
 
@@ -213,7 +211,7 @@ impl<'a> TableRows<'a> {
         parameters
     }
 
-    fn arrays(&self) -> String {
+    fn array_placeholders(&self) -> String {
         (2..)
             .zip(&self.columns)
             .map(|(number, _)| format!("${number}"))
@@ -221,7 +219,7 @@ impl<'a> TableRows<'a> {
             .join(", ")
     }
 
-    fn names(&self, prefix: &str) -> String {
+    fn column_names(&self, prefix: &str) -> String {
         self.columns
             .iter()
             .map(|column| format!("{prefix}{}", column.name))
@@ -231,6 +229,6 @@ impl<'a> TableRows<'a> {
 }
 
 /// A log index as the tables store it.
-pub(super) fn signed_index(index: u64) -> Result<i64, ArchiveError> {
+pub(super) fn index_to_bigint(index: u64) -> Result<i64, ArchiveError> {
     i64::try_from(index).map_err(|_| ArchiveError::bad_batch("a log index has more than 63 bits"))
 }

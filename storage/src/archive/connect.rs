@@ -15,11 +15,12 @@ const FILES_DEADLINE: Duration = Duration::from_secs(1);
 impl ArchiveDb {
     /// Checks that [`ArchiveDb::connect`] can use the URL, without any I/O.
     pub fn check_url(&self) -> Result<(), ArchiveError> {
-        postgres::check_url(&self.url, &self.server).map_err(|fault| self.error(fault))
+        postgres::check_url(&self.url, &self.server).map_err(|fault| self.to_archive_error(fault))
     }
 
     /// Connects to the primary if there is one, because a standby may lag; otherwise to a standby.
     pub async fn connect(&self) -> Result<Archive, ArchiveError> {
+        // With a single host there is no choice to make, so any server is accepted.
         let has_several_hosts = postgres::has_several_hosts(&self.url, &self.server);
         match self.open(has_several_hosts).await {
             Err(error) if error.kind == ErrorKind::ReadOnly => self.open(false).await,
@@ -37,6 +38,7 @@ impl ArchiveDb {
         self.open(true).await
     }
 
+    /// Connects to the first server that answers. With `writable`, read-only servers are skipped.
     async fn open(&self, writable: bool) -> Result<Archive, ArchiveError> {
         let deadline = self.deadline;
         let target = Target {
@@ -56,12 +58,12 @@ impl ArchiveDb {
         .await;
         let session = result
             .unwrap_or(Err(ConnectFault::Silent(deadline)))
-            .map_err(|fault| self.error(fault))?;
+            .map_err(|fault| self.to_archive_error(fault))?;
 
         Ok(Archive { session, deadline })
     }
 
-    fn error(&self, fault: ConnectFault) -> ArchiveError {
+    fn to_archive_error(&self, fault: ConnectFault) -> ArchiveError {
         connect_error(fault, self.deadline)
     }
 }

@@ -48,23 +48,37 @@ impl RowFilter {
         } = columns.shown_marks();
         let has_no_duty_filter = self.epochs.is_none() && self.slots.is_none();
 
-        self.public_key
-            .is_none_or(|key| columns.public_key() == Some(&key))
-            && self
-                .since_ms
+        let matches_key = || {
+            self.public_key
+                .is_none_or(|key| columns.public_key() == Some(&key))
+        };
+        let matches_time = || {
+            self.since_ms
                 .is_none_or(|since| row.proposed_at_ms >= since)
-            && self
-                .tables
+        };
+        let matches_table = || {
+            self.tables
                 .as_ref()
                 .is_none_or(|tables| tables.contains(&columns.table()))
-            && self
-                .client
+        };
+        let matches_client = || {
+            self.client
                 .as_ref()
                 .is_none_or(|name| request.is_some_and(|request| request.peer == escape(name)))
-            && (self.node.is_none() || self.node == columns.node())
-            && (has_no_duty_filter
+        };
+        let matches_node = || self.node.is_none() || self.node == columns.node();
+        let matches_duty = || {
+            has_no_duty_filter
                 || is_duty_in_range(slot, &self.slots)
-                || is_duty_in_range(target_epoch, &self.epochs))
+                || is_duty_in_range(target_epoch, &self.epochs)
+        };
+
+        matches_key()
+            && matches_time()
+            && matches_table()
+            && matches_client()
+            && matches_node()
+            && matches_duty()
     }
 }
 

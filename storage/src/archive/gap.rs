@@ -33,16 +33,16 @@ impl Archive {
         reason: &str,
         node: u64,
     ) -> Result<(), ArchiveError> {
-        let mut skipped = *before;
-        skipped.skip(after.index);
-        if skipped != *after || before.index >= after.index {
+        let mut expected_after = *before;
+        expected_after.skip(after.index);
+        if expected_after != *after || before.index >= after.index {
             return Err(ArchiveError::bad_batch(
                 "the cursor after the gap does not follow from the cursor before it",
             ));
         }
 
-        let append =
-            Append::begin(self.begin("write a gap").await?, cluster, *before, *after).await?;
+        let transaction = self.begin("write a gap").await?;
+        let append = Append::begin(transaction, cluster, *before, *after).await?;
         // Stored rows are not lost, and a gap over them could never be verified.
         check_no_other_rows(
             &append.transaction,
@@ -79,7 +79,7 @@ async fn write_baseline(
         .iter()
         .map(|history| ids.get(&history.public_key))
         .collect();
-    let numbers = |field: fn(Marks) -> Option<u64>| -> Vec<Option<Uint>> {
+    let mark_column = |field: fn(Marks) -> Option<u64>| -> Vec<Option<Uint>> {
         baseline
             .iter()
             .map(|history| field(Marks::of_history(history)).map(Uint))
@@ -91,9 +91,15 @@ async fn write_baseline(
         (&append.cluster, Type::INT4),
         (&append.last_index, Type::INT8),
         (&validators, Type::INT4_ARRAY),
-        (&numbers(|marks| marks.slot), Type::NUMERIC_ARRAY),
-        (&numbers(|marks| marks.source_epoch), Type::NUMERIC_ARRAY),
-        (&numbers(|marks| marks.target_epoch), Type::NUMERIC_ARRAY),
+        (&mark_column(|marks| marks.slot), Type::NUMERIC_ARRAY),
+        (
+            &mark_column(|marks| marks.source_epoch),
+            Type::NUMERIC_ARRAY,
+        ),
+        (
+            &mark_column(|marks| marks.target_epoch),
+            Type::NUMERIC_ARRAY,
+        ),
         (&content, Type::BYTEA_ARRAY),
     ];
     append.transaction.query(BASELINE, &values).await.map(drop)

@@ -5,9 +5,9 @@ use consigner_rules::primitives::ClusterId;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use super::maxima::key;
+use super::maxima::public_key_of;
 use super::read::unsigned;
-use super::session::{Parameter, Transaction, column, fixed};
+use super::session::{Parameter, Transaction, column, fixed_bytes_column};
 use super::{Archive, ArchiveError, ArchivedCluster};
 
 /// Keys whose newest row, in this cluster or a later one, is a deletion.
@@ -61,12 +61,10 @@ impl Archive {
         cluster: &ArchivedCluster,
     ) -> Result<Vec<(PublicKey, Option<u64>, Option<u64>)>, ArchiveError> {
         let transaction = self.begin_read("list the deleted keys").await?;
-        transaction
+        let rows = transaction
             .query(REMOVED, &[(&cluster.id, Type::INT4)])
-            .await?
-            .iter()
-            .map(removed)
-            .collect()
+            .await?;
+        rows.iter().map(parse_removed_key).collect()
     }
 
     /// The keys that a cluster held when it last wrote.
@@ -74,40 +72,36 @@ impl Archive {
         &mut self,
         cluster: &ArchivedCluster,
     ) -> Result<Vec<PublicKey>, ArchiveError> {
-        held(
-            &self.begin_read("list the cluster's keys").await?,
-            cluster.id,
-            None,
-        )
-        .await
+        let transaction = self.begin_read("list the cluster's keys").await?;
+        query_held_keys(&transaction, cluster.id, None).await
     }
 
     /// The cluster that wrote last, and its keys (limited to `among` if given). `None` if no
-    /// cluster ever wrote, or if `own` is registered.
+    /// cluster ever wrote, or if `own_cluster_id` is registered.
     pub async fn other_writer(
         &mut self,
-        own: &ClusterId,
+        own_cluster_id: &ClusterId,
         among: Option<&[PublicKey]>,
     ) -> Result<Option<OtherWriter>, ArchiveError> {
         let transaction = self
             .begin_read("report which cluster wrote to it last")
             .await?;
         let writers = transaction
-            .query(LAST_WRITER, &[(&own.0.as_slice(), Type::BYTEA)])
+            .query(LAST_WRITER, &[(&own_cluster_id.0.as_slice(), Type::BYTEA)])
             .await?;
         let Some(writer) = writers.first() else {
             return Ok(None);
         };
 
         Ok(Some(OtherWriter {
-            cluster_id: ClusterId(fixed(writer, 1)?),
+            cluster_id: ClusterId(fixed_bytes_column(writer, 1)?),
             written_ms: unsigned(column(writer, 2)?)?,
-            keys: held(&transaction, column(writer, 0)?, among).await?,
+            keys: query_held_keys(&transaction, column(writer, 0)?, among).await?,
         }))
     }
 }
 
-async fn held(
+async fn query_held_keys(
     transaction: &Transaction<'_>,
     cluster: i32,
     among: Option<&[PublicKey]>,
@@ -116,16 +110,13 @@ async fn held(
         among.map(|keys| keys.iter().map(|key| key.0.as_slice()).collect());
     let values: [Parameter<'_>; 2] = [(&cluster, Type::INT4), (&among, Type::BYTEA_ARRAY)];
 
-    transaction
-        .query(HELD, &values)
-        .await?
-        .iter()
-        .map(key)
-        .collect()
+    let rows = transaction.query(HELD, &values).await?;
+    rows.iter().map(public_key_of).collect()
 }
 
-fn removed(row: &Row) -> Result<(PublicKey, Option<u64>, Option<u64>), ArchiveError> {
-    let at_ms = column::<i64>(row, 1)?.cast_unsigned();
+fn parse_removed_key(row: &Row) -> Result<(PublicKey, Option<u64>, Option<u64>), ArchiveError> {
+    let proposed_at_ms = column::<i64>(row, 1)?.cast_unsigned();
+    let removed_at_ms = (proposed_at_ms > 0).then_some(proposed_at_ms);
     let index = column::<Option<i64>>(row, 2)?.map(unsigned).transpose()?;
-    Ok((key(row)?, Some(at_ms).filter(|at_ms| *at_ms > 0), index))
+    Ok((public_key_of(row)?, removed_at_ms, index))
 }

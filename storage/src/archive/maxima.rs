@@ -14,7 +14,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use super::numeric::Uint;
-use super::session::{Parameter, column, fixed};
+use super::session::{Parameter, column, fixed_bytes_column};
 use super::{Archive, ArchiveError, ArchivedCluster};
 
 /// `$1`: a cluster's number, or NULL for all. Two blocks at one slot are two rows.
@@ -86,7 +86,7 @@ impl Archive {
         cluster: Option<&ArchivedCluster>,
     ) -> Result<Vec<HistoryImport>, ArchiveError> {
         let cluster = cluster.map(|cluster| cluster.id);
-        self.greatest(&OF_CLUSTER, (&cluster, Type::INT4)).await
+        self.query_maxima(&OF_CLUSTER, (&cluster, Type::INT4)).await
     }
 
     /// The signed maxima of these validators in all clusters. Reads only a few rows of each, so it
@@ -96,10 +96,11 @@ impl Archive {
         keys: &[PublicKey],
     ) -> Result<Vec<HistoryImport>, ArchiveError> {
         let keys: Vec<&[u8]> = keys.iter().map(|key| key.0.as_slice()).collect();
-        self.greatest(&OF_KEYS, (&keys, Type::BYTEA_ARRAY)).await
+        self.query_maxima(&OF_KEYS, (&keys, Type::BYTEA_ARRAY))
+            .await
     }
 
-    async fn greatest(
+    async fn query_maxima(
         &mut self,
         queries: &Queries,
         selector: Parameter<'_>,
@@ -113,10 +114,13 @@ impl Archive {
         let mut interchange = Interchange::new(Root([0; 32]));
         for row in transaction.query(queries.blocks, &values).await? {
             let block = SignedBlock {
-                slot: number(&row, 1)?,
-                signing_root: Some(Root(fixed(&row, 2)?)),
+                slot: u64_column(&row, 1)?,
+                signing_root: Some(Root(fixed_bytes_column(&row, 2)?)),
             };
-            interchange.records_mut(key(&row)?).blocks.push(block);
+            interchange
+                .records_mut(public_key_of(&row)?)
+                .blocks
+                .push(block);
         }
 
         for row in transaction.query(queries.attestations, &values).await? {
@@ -126,7 +130,7 @@ impl Archive {
         let mut keys = BTreeSet::new();
         let mut floors: Vec<Floor> = Vec::new();
         for row in transaction.query(queries.events, &values).await? {
-            let change: Change = decoded(&row)?;
+            let change: Change = decode_content(&row)?;
             if let Change::HistoryMerged(history) = &change {
                 add_history(&mut interchange, history);
             } else if let Change::KeyAdded(key) = change {
@@ -137,7 +141,7 @@ impl Archive {
         }
 
         for row in transaction.query(queries.baselines, &values).await? {
-            add_history(&mut interchange, &decoded(&row)?);
+            add_history(&mut interchange, &decode_content(&row)?);
         }
 
         keys.extend(interchange.validators().keys());
@@ -152,15 +156,15 @@ impl Archive {
 }
 
 fn add_attestation(interchange: &mut Interchange, row: &Row) -> Result<(), ArchiveError> {
-    let greatest_source = number(row, 1)?;
-    let target_epoch = number(row, 2)?;
-    let source_epoch = number(row, 3)?;
+    let greatest_source = u64_column(row, 1)?;
+    let target_epoch = u64_column(row, 2)?;
+    let source_epoch = u64_column(row, 3)?;
 
-    let attestations = &mut interchange.records_mut(key(row)?).attestations;
+    let attestations = &mut interchange.records_mut(public_key_of(row)?).attestations;
     attestations.push(SignedAttestation {
         source_epoch,
         target_epoch,
-        signing_root: Some(Root(fixed(row, 4)?)),
+        signing_root: Some(Root(fixed_bytes_column(row, 4)?)),
     });
 
     if greatest_source > source_epoch {
@@ -175,7 +179,7 @@ fn add_attestation(interchange: &mut Interchange, row: &Row) -> Result<(), Archi
 }
 
 /// The validator whose public key is the first column.
-pub(super) fn key(row: &Row) -> Result<PublicKey, ArchiveError> {
+pub(super) fn public_key_of(row: &Row) -> Result<PublicKey, ArchiveError> {
     let public_key: Option<&[u8]> = column(row, 0)?;
     if public_key.is_none() {
         return Err(ArchiveError::content(
@@ -183,14 +187,14 @@ pub(super) fn key(row: &Row) -> Result<PublicKey, ArchiveError> {
         ));
     }
 
-    Ok(PublicKey(fixed(row, 0)?))
+    Ok(PublicKey(fixed_bytes_column(row, 0)?))
 }
 
-fn number(row: &Row, index: usize) -> Result<u64, ArchiveError> {
+fn u64_column(row: &Row, index: usize) -> Result<u64, ArchiveError> {
     column::<Uint>(row, index).map(|number| number.0)
 }
 
-fn decoded<T: serde::de::DeserializeOwned>(row: &Row) -> Result<T, ArchiveError> {
+fn decode_content<T: serde::de::DeserializeOwned>(row: &Row) -> Result<T, ArchiveError> {
     let content: &[u8] = column(row, 0)?;
     codec::decode(content).map_err(|error| ArchiveError::content(format!("content: {error}")))
 }

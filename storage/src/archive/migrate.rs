@@ -84,7 +84,8 @@ pub struct Plan {
 impl Archive {
     /// Fails unless the tables are those that this binary knows.
     pub async fn check_schema(&mut self) -> Result<(), ArchiveError> {
-        let problem = match schema_version(&self.begin("report its schema version").await?).await? {
+        let version = schema_version(&self.begin("report its schema version").await?).await?;
+        let problem = match version {
             VERSION => return Ok(()),
             0 => "the database has no archive schema".to_owned(),
             older => format!("the archive has schema version {older}, this binary needs {VERSION}"),
@@ -95,7 +96,8 @@ impl Archive {
     /// Like [`Archive::check_schema`], but creates the tables in a database that has none. Existing
     /// tables are never upgraded, because that would lock out the nodes with an older binary.
     pub async fn ensure_schema(&mut self) -> Result<(), ArchiveError> {
-        if schema_version(&self.begin("report its schema version").await?).await? > 0 {
+        let version = schema_version(&self.begin("report its schema version").await?).await?;
+        if version > 0 {
             return self.check_schema().await;
         }
 
@@ -168,7 +170,7 @@ pub async fn adopt(
     let transaction = archive.begin("adopt a cluster").await?;
     transaction.query(clusters::LOCK, &[]).await?;
 
-    let known = clusters::all(&transaction).await?;
+    let known = clusters::list_clusters(&transaction).await?;
     if let Some(existing) = known.iter().find(|known| known.cluster_id == *cluster) {
         return Ok(existing.clone());
     }
@@ -212,7 +214,7 @@ async fn build_plan(transaction: &Transaction<'_>, roles: &Roles) -> Result<Plan
     check_roles(transaction, &grantees).await?;
     let grants = grantees
         .iter()
-        .flat_map(|(role, writes)| grants(role, *writes))
+        .flat_map(|(role, writes)| grant_statements(role, *writes))
         .collect();
 
     Ok(Plan {
@@ -235,10 +237,10 @@ async fn schema_version(transaction: &Transaction<'_>) -> Result<i32, ArchiveErr
     for row in transaction.query(APPLIED, &[]).await? {
         newest = column(&row, 0)?;
         let checksum: &[u8] = column(&row, 1)?;
-        if MIGRATIONS
+        let differs_from_binary = MIGRATIONS
             .iter()
-            .any(|own| own.version == newest && own.checksum() != checksum)
-        {
+            .any(|migration| migration.version == newest && migration.checksum() != checksum);
+        if differs_from_binary {
             let message =
                 format!("migration {newest} of the archive differs from the one in this binary");
             return Err(ErrorKind::Schema.error(message));
@@ -268,7 +270,7 @@ async fn check_tables(transaction: &Transaction<'_>) -> Result<(), ArchiveError>
         .query(MISSING_TABLES, &[(&tables, Type::TEXT_ARRAY)])
         .await?;
 
-    let name = |row| {
+    let describe_missing = |row| {
         Ok(format!(
             "table consigner.{} is missing",
             column::<&str>(row, 0)?
@@ -276,7 +278,7 @@ async fn check_tables(transaction: &Transaction<'_>) -> Result<(), ArchiveError>
     };
     let absent = absent
         .iter()
-        .map(name)
+        .map(describe_missing)
         .collect::<Result<Vec<_>, ArchiveError>>()?;
 
     if absent.is_empty() {
@@ -317,7 +319,7 @@ async fn check_roles(
 }
 
 /// Grants exactly these rights: the role's earlier ones are revoked first.
-fn grants(role: &str, writes: bool) -> Vec<String> {
+fn grant_statements(role: &str, writes: bool) -> Vec<String> {
     let role = quoted(role);
     let qualified_list = |tables: &[&str]| {
         tables

@@ -54,11 +54,11 @@ impl<'a> FromSql<'a> for Uint {
         let mut words = raw
             .chunks_exact(2)
             .map(|word| u16::from_be_bytes([word[0], word[1]]));
-        let mut next = || words.next().ok_or("numeric: too short");
-        let count = next()?;
-        let weight = next()?.cast_signed();
-        let sign = next()?;
-        let scale = next()?;
+        let mut next_word = || words.next().ok_or("numeric: too short");
+        let count = next_word()?;
+        let weight = next_word()?.cast_signed();
+        let sign = next_word()?;
+        let scale = next_word()?;
         if sign != POSITIVE || scale != 0 || raw.len() != 8 + 2 * usize::from(count) {
             return Err("numeric: not an unsigned whole number".into());
         }
@@ -75,10 +75,10 @@ impl<'a> FromSql<'a> for Uint {
         let mut value = 0_u64;
         // Trailing zeros are not sent.
         for digit in words.chain(std::iter::repeat(0)).take(places) {
-            let next = value
+            let shifted = value
                 .checked_mul(BASE)
                 .and_then(|value| value.checked_add(u64::from(digit)));
-            value = next.ok_or("numeric: more than 64 bits")?;
+            value = shifted.ok_or("numeric: more than 64 bits")?;
         }
 
         Ok(Self(value))

@@ -228,35 +228,45 @@ impl Projection {
                     violation,
                 );
             }
-            Change::DataKeyAdded(id) => {
-                (Events::Key, event("data_key_added").about(hex::encode(id)))
-            }
+            Change::DataKeyAdded(id) => (
+                Events::Key,
+                event("data_key_added").with_subject(hex::encode(id)),
+            ),
             Change::DataKeyRemoved(id) => (
                 Events::Key,
-                event("data_key_removed").about(hex::encode(id)),
+                event("data_key_removed").with_subject(hex::encode(id)),
             ),
             Change::KeysResealed { data_key, keys } => {
                 let subject = format!("{keys} keys under {}", hex::encode(data_key));
-                (Events::Key, event("keys_resealed").about(subject))
+                (Events::Key, event("keys_resealed").with_subject(subject))
             }
-            Change::KeyAdded(key) => (Events::Key, event("key_added").key(*key)),
-            Change::KeyRemoved(key) => (Events::Key, event("key_removed").key(*key)),
+            Change::KeyAdded(key) => (Events::Key, event("key_added").with_key(*key)),
+            Change::KeyRemoved(key) => (Events::Key, event("key_removed").with_key(*key)),
             Change::HistoryMerged(history) => (
                 Events::Key,
                 event("history_merged")
-                    .key(history.public_key)
-                    .marks(Marks::of_history(history)),
+                    .with_key(history.public_key)
+                    .with_marks(Marks::of_history(history)),
             ),
-            Change::HighWatermarkSet(limit) => (Events::Policy, high_watermark(limit.as_ref())),
+            Change::HighWatermarkSet(limit) => {
+                (Events::Policy, high_watermark_event(limit.as_ref()))
+            }
             Change::PolicyRenewed(version) => (
                 Events::Policy,
-                event("policy_renewed").about(format!("version {version}")),
+                event("policy_renewed").with_subject(format!("version {version}")),
             ),
-            Change::TokenAdded { id, name } => (Events::Policy, token("token_added", id, name)),
-            Change::TokenRevoked { id, name } => (Events::Policy, token("token_revoked", id, name)),
+            Change::TokenAdded { id, name } => {
+                (Events::Policy, token_event("token_added", id, name))
+            }
+            Change::TokenRevoked { id, name } => {
+                (Events::Policy, token_event("token_revoked", id, name))
+            }
             Change::ClusterInitialised(identity) => {
                 let subject = format!("{} on {}", identity.cluster_id, identity.network);
-                (Events::Cluster, event("cluster_initialised").about(subject))
+                (
+                    Events::Cluster,
+                    event("cluster_initialised").with_subject(subject),
+                )
             }
             Change::AuditAnchored(anchor) => {
                 let subject = format!(
@@ -266,44 +276,50 @@ impl Projection {
                 );
                 (
                     Events::Cluster,
-                    event("audit_anchored").node(anchor.node).about(subject),
+                    event("audit_anchored")
+                        .with_node(anchor.node)
+                        .with_subject(subject),
                 )
             }
             Change::RulesRaised(version) => (
                 Events::Cluster,
-                event("rules_raised").about(format!("version {version}")),
+                event("rules_raised").with_subject(format!("version {version}")),
             ),
-            Change::JoinTokenAdded { id, node } => {
-                (Events::Cluster, join_token("join_token_added", id, *node))
-            }
-            Change::JoinTokenRevoked { id, node } => {
-                (Events::Cluster, join_token("join_token_revoked", id, *node))
-            }
+            Change::JoinTokenAdded { id, node } => (
+                Events::Cluster,
+                join_token_event("join_token_added", id, *node),
+            ),
+            Change::JoinTokenRevoked { id, node } => (
+                Events::Cluster,
+                join_token_event("join_token_revoked", id, *node),
+            ),
             Change::NodeAdmitted {
                 node,
                 name,
                 incarnation: _,
             } => (
                 Events::Cluster,
-                event("node_admitted").node(*node).about(name),
+                event("node_admitted").with_node(*node).with_subject(name),
             ),
-            Change::NodeRetired { node } => (Events::Cluster, event("node_retired").node(*node)),
+            Change::NodeRetired { node } => {
+                (Events::Cluster, event("node_retired").with_node(*node))
+            }
             Change::Resumed(floor) => (
                 Events::Cluster,
-                event("resumed").marks(Marks::of_floor(floor)),
+                event("resumed").with_marks(Marks::of_floor(floor)),
             ),
             // Floors have always had these two kinds, and the view `low_watermarks` selects on
             // them.
             Change::FloorSet { public_key, floor } => {
                 let (events, event) = match public_key {
-                    Some(key) => (Events::Key, event("history_merged").key(*key)),
+                    Some(key) => (Events::Key, event("history_merged").with_key(*key)),
                     None => (Events::Cluster, event("resumed")),
                 };
                 (
                     events,
                     event
-                        .about(format!("floor set {}", floor.cause))
-                        .marks(Marks::of_floor(&floor.marks)),
+                        .with_subject(format!("floor set {}", floor.cause))
+                        .with_marks(Marks::of_floor(&floor.marks)),
                 )
             }
             Change::KeyFloorsCorrected { limit, justified } => {
@@ -311,7 +327,10 @@ impl Projection {
                     source_epoch: *justified,
                     ..Marks::of_floor(limit)
                 };
-                (Events::Cluster, event("key_floors_corrected").marks(marks))
+                (
+                    Events::Cluster,
+                    event("key_floors_corrected").with_marks(marks),
+                )
             }
         };
 
@@ -453,25 +472,25 @@ fn refused(change: &Change, request: SignedColumns, violation: &Violation) -> Pr
     })
 }
 
-fn high_watermark(limit: Option<&HighWatermark>) -> EventColumns {
+fn high_watermark_event(limit: Option<&HighWatermark>) -> EventColumns {
     let event = event("high_watermark_set");
     let Some(HighWatermark { epoch, slot }) = limit.copied() else {
-        return event.about("none");
+        return event.with_subject("none");
     };
 
-    event.marks(Marks {
+    event.with_marks(Marks {
         slot: Some(slot),
         source_epoch: Some(epoch),
         target_epoch: Some(epoch),
     })
 }
 
-fn token(kind: &'static str, id: &[u8; 8], name: &str) -> EventColumns {
-    event(kind).about(format!("{} {name}", hex::encode(id)))
+fn token_event(kind: &'static str, id: &[u8; 8], name: &str) -> EventColumns {
+    event(kind).with_subject(format!("{} {name}", hex::encode(id)))
 }
 
-fn join_token(kind: &'static str, id: &[u8; 8], node: u64) -> EventColumns {
-    event(kind).node(node).about(hex::encode(id))
+fn join_token_event(kind: &'static str, id: &[u8; 8], node: u64) -> EventColumns {
+    event(kind).with_node(node).with_subject(hex::encode(id))
 }
 
 fn event(kind: &str) -> EventColumns {
@@ -482,28 +501,28 @@ fn event(kind: &str) -> EventColumns {
 }
 
 impl EventColumns {
-    fn key(self, public_key: PublicKey) -> Self {
+    fn with_key(self, public_key: PublicKey) -> Self {
         Self {
             public_key: Some(public_key),
             ..self
         }
     }
 
-    fn node(self, node: u64) -> Self {
+    fn with_node(self, node: u64) -> Self {
         Self {
             node: Some(node),
             ..self
         }
     }
 
-    fn about(self, subject: impl AsRef<str>) -> Self {
+    fn with_subject(self, subject: impl AsRef<str>) -> Self {
         Self {
             subject: escape(subject.as_ref()).into_owned(),
             ..self
         }
     }
 
-    fn marks(self, marks: Marks) -> Self {
+    fn with_marks(self, marks: Marks) -> Self {
         Self { marks, ..self }
     }
 }

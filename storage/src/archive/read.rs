@@ -44,8 +44,13 @@ impl Archive {
         upto: u64,
         max: usize,
     ) -> Result<Vec<ArchiveRow>, ArchiveError> {
-        let range = (cluster.id, index_of(after), index_of(upto));
-        entries(&self.begin_read("read rows").await?, range, max.max(1)).await
+        let range = (
+            cluster.id,
+            saturating_bigint(after),
+            saturating_bigint(upto),
+        );
+        let transaction = self.begin_read("read rows").await?;
+        read_whole_entries(&transaction, range, max.max(1)).await
     }
 
     /// The gaps of a cluster, in log order.
@@ -55,7 +60,7 @@ impl Archive {
 }
 
 /// Converts a log index to `bigint`, saturating: no stored index is higher.
-pub(super) fn index_of(index: u64) -> i64 {
+pub(super) fn saturating_bigint(index: u64) -> i64 {
     i64::try_from(index).unwrap_or(i64::MAX)
 }
 
@@ -86,18 +91,19 @@ pub(super) async fn gaps(
 /// Cluster number, after, upto.
 pub(super) type Range = (i32, i64, i64);
 
-async fn entries(
+async fn read_whole_entries(
     transaction: &Transaction<'_>,
     range: Range,
     max: usize,
 ) -> Result<Vec<ArchiveRow>, ArchiveError> {
-    let mut rows = first(transaction, range, Some(max.saturating_add(1))).await?;
+    let mut rows = read_first_rows(transaction, range, Some(max.saturating_add(1))).await?;
     if let Some(first_omitted_index) = rows.get(max).map(|row| row.index) {
-        // The last entry may have more rows than were read.
+        // The rows that were read may end in the middle of an entry. Drop that entry, or read all
+        // of it if it is the only one.
         let complete_len = rows.partition_point(|row| row.index < first_omitted_index);
         if complete_len == 0 {
             let (cluster, _, _) = range;
-            rows = first(
+            rows = read_first_rows(
                 transaction,
                 (cluster, first_omitted_index - 1, first_omitted_index),
                 None,
@@ -108,11 +114,11 @@ async fn entries(
         }
     }
 
-    rows.into_iter().map(Stored::checked).collect()
+    rows.into_iter().map(Stored::into_row_or_error).collect()
 }
 
 /// The first rows across all tables, merged from the first rows of each.
-async fn first(
+async fn read_first_rows(
     transaction: &Transaction<'_>,
     (cluster, after, upto): Range,
     max: Option<usize>,
@@ -136,7 +142,7 @@ async fn first(
         }
     }
 
-    rows.sort_by_key(Stored::place);
+    rows.sort_by_key(Stored::position);
     rows.truncate(max.unwrap_or(usize::MAX));
     Ok(rows)
 }

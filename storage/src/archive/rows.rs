@@ -14,7 +14,7 @@ use super::numeric::Uint;
 use super::project::{
     EventColumns, Events, Marks, Projection, ProjectionError, RefusedColumns, SignedColumns, Table,
 };
-use super::session::{column, fixed};
+use super::session::{column, fixed_bytes_column};
 
 /// The columns before the table's own: log index, ordinal, time, and the validator's id and key.
 const COMMON_COLUMNS: usize = 5;
@@ -61,16 +61,16 @@ impl Stored {
             index,
             ordinal,
             proposed_at_ms,
-            change: change(table, row),
+            change: parse_change(table, row),
         })
     }
 
-    pub(super) const fn place(&self) -> (i64, i32) {
+    pub(super) const fn position(&self) -> (i64, i32) {
         (self.index, self.ordinal)
     }
 
     /// The row as it was archived.
-    pub(super) fn archived(self) -> Result<ArchiveRow, RowFault> {
+    pub(super) fn into_archive_row(self) -> Result<ArchiveRow, RowFault> {
         let negative = |_| RowFault::Unreadable("its log index or ordinal is negative".to_owned());
         let index = u64::try_from(self.index).map_err(negative)?;
         let ordinal = u32::try_from(self.ordinal).map_err(negative)?;
@@ -85,14 +85,14 @@ impl Stored {
 
     /// The row as it was archived, for callers that do not verify: a defect is an error that names
     /// its position.
-    pub(super) fn checked(self) -> Result<ArchiveRow, ArchiveError> {
+    pub(super) fn into_row_or_error(self) -> Result<ArchiveRow, ArchiveError> {
         let location = format!(
             "{}, log index {}, place {}",
             self.table.name(),
             self.index,
             self.ordinal
         );
-        self.archived().map_err(|fault| {
+        self.into_archive_row().map_err(|fault| {
             ArchiveError::content(format!(
                 "{location}: {fault}; run `consigner archive verify`"
             ))
@@ -127,74 +127,76 @@ const fn columns(table: Table) -> &'static str {
 }
 
 /// Reads a table-specific column; `index` counts from the end of the common columns.
-fn own<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<T, ArchiveError> {
+fn table_column<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<T, ArchiveError> {
     column(row, COMMON_COLUMNS + index)
 }
 
-fn change(table: Table, row: &Row) -> Result<Change, RowFault> {
-    let public_key = public_key(row)?;
-    let number = |index| own::<Uint>(row, index).map(|number| number.0);
+fn parse_change(table: Table, row: &Row) -> Result<Change, RowFault> {
+    let public_key = parse_public_key(row)?;
+    let number = |index| table_column::<Uint>(row, index).map(|number| number.0);
 
     let projection = match table {
         Table::Blocks => {
             let duty = AgreedDuty::Block { slot: number(3)? };
-            Projection::Signed(signed_columns(row, public_key, duty)?)
+            Projection::Signed(parse_signed_columns(row, public_key, duty)?)
         }
         Table::Attestations => {
             let duty = AgreedDuty::Attestation {
                 source_epoch: number(3)?,
                 target_epoch: number(4)?,
             };
-            Projection::Signed(signed_columns(row, public_key, duty)?)
+            Projection::Signed(parse_signed_columns(row, public_key, duty)?)
         }
         Table::Exits => {
             let duty = AgreedDuty::VoluntaryExit {
                 epoch: number(3)?,
                 validator_index: number(4)?,
             };
-            Projection::Signed(signed_columns(row, public_key, duty)?)
+            Projection::Signed(parse_signed_columns(row, public_key, duty)?)
         }
-        Table::Refusals => refused(row, public_key)?,
-        Table::KeyEvents => event(Events::Key, row, public_key)?,
-        Table::PolicyEvents => event(Events::Policy, row, public_key)?,
-        Table::ClusterEvents => event(Events::Cluster, row, public_key)?,
+        Table::Refusals => parse_refusal(row, public_key)?,
+        Table::KeyEvents => parse_event(Events::Key, row, public_key)?,
+        Table::PolicyEvents => parse_event(Events::Policy, row, public_key)?,
+        Table::ClusterEvents => parse_event(Events::Cluster, row, public_key)?,
     };
     Ok(projection.change()?)
 }
 
-fn public_key(row: &Row) -> Result<Option<PublicKey>, RowFault> {
+fn parse_public_key(row: &Row) -> Result<Option<PublicKey>, RowFault> {
     let (number, key): (Option<i32>, Option<&[u8]>) = (column(row, 3)?, column(row, 4)?);
     match (number, key) {
         (None, _) => Ok(None),
         (Some(number), None) => Err(RowFault::Validator(number)),
-        (Some(_), Some(_)) => Ok(Some(PublicKey(fixed(row, 4)?))),
+        (Some(_), Some(_)) => Ok(Some(PublicKey(fixed_bytes_column(row, 4)?))),
     }
 }
 
-fn signed_columns(
+fn parse_signed_columns(
     row: &Row,
     public_key: Option<PublicKey>,
     duty: AgreedDuty,
 ) -> Result<SignedColumns, RowFault> {
     let public_key =
         public_key.ok_or_else(|| RowFault::Unreadable("it names no validator".to_owned()))?;
-    let signing_root = Root(fixed(row, COMMON_COLUMNS)?);
-    let peer = own(row, 1)?;
+    let signing_root = Root(fixed_bytes_column(row, COMMON_COLUMNS)?);
+    let peer = table_column(row, 1)?;
     Ok(SignedColumns {
         public_key,
         duty,
         signing_root,
         peer,
-        node: node(row)?,
+        node: parse_node(row)?,
     })
 }
 
-fn node(row: &Row) -> Result<Option<u64>, RowFault> {
-    Ok(own::<Option<i64>>(row, 2)?.map(i64::cast_unsigned))
+fn parse_node(row: &Row) -> Result<Option<u64>, RowFault> {
+    Ok(table_column::<Option<i64>>(row, 2)?.map(i64::cast_unsigned))
 }
 
-fn marks(row: &Row) -> Result<Marks, RowFault> {
-    let mark = |index| own::<Option<Uint>>(row, index).map(|number| number.map(|number| number.0));
+fn parse_marks(row: &Row) -> Result<Marks, RowFault> {
+    let mark = |index| {
+        table_column::<Option<Uint>>(row, index).map(|number| number.map(|number| number.0))
+    };
     Ok(Marks {
         slot: mark(3)?,
         source_epoch: mark(4)?,
@@ -204,8 +206,8 @@ fn marks(row: &Row) -> Result<Marks, RowFault> {
 
 /// Reads a refusal. The duty comes from the `content` column, because the other columns cannot hold
 /// all fields of an exit. All other columns must agree with `content`.
-fn refused(row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFault> {
-    let content: Vec<u8> = own(row, 6)?;
+fn parse_refusal(row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFault> {
+    let content: Vec<u8> = table_column(row, 6)?;
     let decoded: Result<Change, _> = codec::decode(&content);
     let change = decoded.map_err(|error| ProjectionError::Content(error.to_string()))?;
     let duty = change
@@ -213,28 +215,32 @@ fn refused(row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFa
         .map(|refused| refused.duty)
         .ok_or(ProjectionError::Columns)?;
 
-    let request = signed_columns(row, public_key, duty)?;
-    let kind = own(row, 7)?;
-    let reason = own(row, 8)?;
+    let request = parse_signed_columns(row, public_key, duty)?;
+    let kind = table_column(row, 7)?;
+    let reason = table_column(row, 8)?;
     Ok(Projection::Refused(RefusedColumns {
         asked: request,
         kind,
-        marks: marks(row)?,
+        marks: parse_marks(row)?,
         reason,
         content,
     }))
 }
 
-fn event(events: Events, row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFault> {
-    let kind = own(row, 0)?;
-    let subject = own(row, 1)?;
-    let content = own(row, 6)?;
+fn parse_event(
+    events: Events,
+    row: &Row,
+    public_key: Option<PublicKey>,
+) -> Result<Projection, RowFault> {
+    let kind = table_column(row, 0)?;
+    let subject = table_column(row, 1)?;
+    let content = table_column(row, 6)?;
     let columns = EventColumns {
         kind,
         public_key,
-        node: node(row)?,
+        node: parse_node(row)?,
         subject,
-        marks: marks(row)?,
+        marks: parse_marks(row)?,
         content,
     };
     Ok(Projection::Event(events, columns))

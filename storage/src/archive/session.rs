@@ -136,11 +136,10 @@ impl Transaction<'_> {
         parameters: &[Parameter<'_>],
     ) -> Result<T, ArchiveError> {
         let rows = self.query(sql, parameters).await?;
-        column(
-            rows.first()
-                .ok_or_else(|| ArchiveError::content("an empty result"))?,
-            0,
-        )
+        let row = rows
+            .first()
+            .ok_or_else(|| ArchiveError::content("an empty result"))?;
+        column(row, 0)
     }
 
     /// Returns the number of rows changed.
@@ -169,15 +168,16 @@ pub(super) fn column<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<T
         let reason = error
             .source()
             .map_or_else(|| error.to_string(), ToString::to_string);
-        ArchiveError::content(format!(
-            "{}: {reason}",
-            row.columns().get(index).map_or("?", |column| column.name())
-        ))
+        let name = row.columns().get(index).map_or("?", |column| column.name());
+        ArchiveError::content(format!("{name}: {reason}"))
     })
 }
 
 /// A `bytea` column of a fixed length.
-pub(super) fn fixed<const N: usize>(row: &Row, index: usize) -> Result<[u8; N], ArchiveError> {
+pub(super) fn fixed_bytes_column<const N: usize>(
+    row: &Row,
+    index: usize,
+) -> Result<[u8; N], ArchiveError> {
     let bytes: &[u8] = column(row, index)?;
     bytes.try_into().map_err(|_| {
         ArchiveError::content(format!("a column has {} bytes, expected {N}", bytes.len()))

@@ -6,7 +6,7 @@ use tokio_postgres::types::{ToSql, Type};
 use super::filter::{RowFilter, SHOWN_MAX};
 use super::numeric::Uint;
 use super::project::{Table, escape};
-use super::read::index_of;
+use super::read::saturating_bigint;
 use super::rows::{Stored, select};
 use super::session::{Parameter, Transaction};
 use super::{Archive, ArchiveError, ArchivedCluster};
@@ -18,11 +18,12 @@ impl Archive {
         cluster: &ArchivedCluster,
         filter: &RowFilter,
     ) -> Result<Vec<ArchiveRow>, ArchiveError> {
-        newest(&self.begin_read("show rows").await?, cluster.id, filter).await
+        let transaction = self.begin_read("show rows").await?;
+        newest_rows(&transaction, cluster.id, filter).await
     }
 }
 
-async fn newest(
+async fn newest_rows(
     transaction: &Transaction<'_>,
     cluster: i32,
     filter: &RowFilter,
@@ -32,17 +33,17 @@ async fn newest(
         let Some(conditions) = Conditions::of(table, cluster, filter) else {
             continue;
         };
-        let sql = conditions.text(table);
+        let sql = conditions.select_sql(table);
         for row in transaction.query(&sql, &conditions.parameters()).await? {
             rows.push(Stored::of(table, &row)?);
         }
     }
 
-    rows.sort_by_key(Stored::place);
+    rows.sort_by_key(Stored::position);
     let surplus = rows.len().saturating_sub(filter.max.min(SHOWN_MAX));
     rows.into_iter()
         .skip(surplus)
-        .map(Stored::checked)
+        .map(Stored::into_row_or_error)
         .collect()
 }
 
@@ -78,7 +79,11 @@ impl Conditions {
         }
 
         if let Some(since) = filter.since_ms {
-            conditions.add("t.proposed_at_ms >= ?", index_of(since), Type::INT8);
+            conditions.add(
+                "t.proposed_at_ms >= ?",
+                saturating_bigint(since),
+                Type::INT8,
+            );
         }
 
         if let Some(client) = &filter.client {
@@ -96,13 +101,15 @@ impl Conditions {
         }
 
         if filter.epochs.is_some() || filter.slots.is_some() {
-            conditions.within(table, filter)?;
+            conditions.add_duty_ranges(table, filter)?;
         }
 
         Some(conditions)
     }
 
-    fn within(&mut self, table: Table, filter: &RowFilter) -> Option<()> {
+    /// Adds the condition for the filter's slots and epochs; `None` if no row of this table can
+    /// match.
+    fn add_duty_ranges(&mut self, table: Table, filter: &RowFilter) -> Option<()> {
         let mut alternatives = Vec::new();
         let (slot, epoch) = match table {
             Table::Blocks => (Some("t.slot"), None),
@@ -116,8 +123,8 @@ impl Conditions {
             let (Some(name), Some(range)) = (name, range) else {
                 continue;
             };
-            let first = self.value(Uint(*range.start()));
-            let last = self.value(Uint(*range.end()));
+            let first = self.bind_number(Uint(*range.start()));
+            let last = self.bind_number(Uint(*range.end()));
             alternatives.push(format!("{name} BETWEEN {first} AND {last}"));
         }
 
@@ -128,7 +135,8 @@ impl Conditions {
         Some(())
     }
 
-    fn value(&mut self, value: Uint) -> String {
+    /// Adds a parameter, and returns its placeholder.
+    fn bind_number(&mut self, value: Uint) -> String {
         self.values.push((Box::new(value), Type::NUMERIC));
         format!("${}", self.values.len())
     }
@@ -139,7 +147,7 @@ impl Conditions {
             .push(text.replace('?', &format!("${}", self.values.len())));
     }
 
-    fn text(&self, table: Table) -> String {
+    fn select_sql(&self, table: Table) -> String {
         let conditions = self.texts.join(" AND ");
         let order = "ORDER BY t.log_index DESC, t.ordinal DESC";
         format!(

@@ -9,7 +9,7 @@ use consigner_rules::PublicKey;
 use tokio_postgres::types::Type;
 
 use super::ArchiveError;
-use super::session::{Transaction, column, fixed};
+use super::session::{Transaction, column, fixed_bytes_column};
 
 const KNOWN: &str = "SELECT public_key, id FROM consigner.validators WHERE public_key = ANY ($1)";
 
@@ -38,7 +38,7 @@ pub(super) async fn validator_ids(
             .query(KNOWN, &[(&keys, Type::BYTEA_ARRAY)])
             .await?
         {
-            ids.insert(PublicKey(fixed(&row, 0)?), column(&row, 1)?);
+            ids.insert(PublicKey(fixed_bytes_column(&row, 0)?), column(&row, 1)?);
         }
 
         missing.retain(|key| !ids.contains_key(*key));

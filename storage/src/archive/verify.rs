@@ -12,21 +12,21 @@ use consigner_rules::command::HistoryImport;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use super::clusters::all;
+use super::clusters::list_clusters;
 use super::numeric::Uint;
 use super::project::{Marks, Table};
 use super::read::{Gap, gaps, unsigned};
 use super::rows::{Stored, select};
-use super::session::{Transaction, column, fixed};
+use super::session::{Transaction, column, fixed_bytes_column};
 use super::verify_report::{RowLocation, VerifyReport};
 use super::verify_walk::{Batch, Walk};
 use super::{Archive, ArchiveError, ArchivedCluster};
 
 /// Rows of one table that are fetched at one time; seven tables and some hundred bytes per row make
 /// a few megabytes.
-const FETCHED: usize = 2_000;
+const FETCH_ROWS: usize = 2_000;
 
-const WHAT: &str = "be verified";
+const ACTION: &str = "be verified";
 
 const BATCHES: &str =
     "SELECT after_index, last_index, rows, rows_after, chain_before, chain_after, gap
@@ -52,14 +52,13 @@ pub async fn verify(
     mut progress: impl FnMut(u64, u64),
 ) -> Result<VerifyReport, ArchiveError> {
     let transaction = archive
-        .begin_read(WHAT)
+        .begin_read(ACTION)
         .await?
         .with_deadline_per_statement();
-    let total = unsigned(
-        transaction
-            .value(TOTAL, &[(&cluster.id, Type::INT4)])
-            .await?,
-    )?;
+    let total: i64 = transaction
+        .value(TOTAL, &[(&cluster.id, Type::INT4)])
+        .await?;
+    let total = unsigned(total)?;
 
     let mut batches = Cursor::open(
         &transaction,
@@ -72,11 +71,11 @@ pub async fn verify(
     let mut rows = Rows::open(&transaction, cluster.id).await?;
 
     let mut walk = Walk::new(cluster, confirmed);
-    while let Some(batch) = batches.next(batch).await? {
+    while let Some(batch) = batches.next(parse_batch).await? {
         walk.begin_batch(&batch);
         while let Some(row) = rows.next(batch.end.index.cast_signed()).await? {
             walk.add_row(Some(&batch), row);
-            if walk.report.rows.is_multiple_of(FETCHED as u64) {
+            if walk.report.rows.is_multiple_of(FETCH_ROWS as u64) {
                 progress(walk.report.rows, total);
             }
         }
@@ -94,17 +93,17 @@ pub async fn verify(
     Ok(walk.into_report())
 }
 
-fn batch(row: &Row) -> Result<Batch, ArchiveError> {
+fn parse_batch(row: &Row) -> Result<Batch, ArchiveError> {
     let number = |index| unsigned(column(row, index)?);
     let end = ArchiveCursor {
         index: number(1)?,
         rows: number(3)?,
-        chain: Root(fixed(row, 5)?),
+        chain: Root(fixed_bytes_column(row, 5)?),
     };
     Ok(Batch {
         after: number(0)?,
         rows: number(2)?,
-        chain_before: Root(fixed(row, 4)?),
+        chain_before: Root(fixed_bytes_column(row, 4)?),
         end,
         is_gap: column(row, 6)?,
     })
@@ -135,7 +134,7 @@ impl<'t> Cursor<'t> {
             ))
             .await?;
 
-        let fetch = format!("FETCH FORWARD {FETCHED} FROM consigner_{name}");
+        let fetch = format!("FETCH FORWARD {FETCH_ROWS} FROM consigner_{name}");
         Ok(Self {
             transaction,
             fetch,
@@ -150,7 +149,7 @@ impl<'t> Cursor<'t> {
     ) -> Result<Option<T>, ArchiveError> {
         if self.rows.is_empty() && !self.is_exhausted {
             self.rows = self.transaction.query(&self.fetch, &[]).await?.into();
-            self.is_exhausted = self.rows.len() < FETCHED;
+            self.is_exhausted = self.rows.len() < FETCH_ROWS;
         }
         self.rows.pop_front().as_ref().map(parse).transpose()
     }
@@ -190,7 +189,7 @@ impl<'t> Rows<'t> {
             .iter_mut()
             .map(|(_, _, next)| next)
             .filter(|next| next.is_some());
-        let first = candidates.min_by_key(|next| next.as_ref().map(Stored::place));
+        let first = candidates.min_by_key(|next| next.as_ref().map(Stored::position));
         Ok(first.and_then(|next| next.take_if(|row| row.index <= upto)))
     }
 }
@@ -201,7 +200,7 @@ async fn check_unknown_clusters(
     transaction: &Transaction<'_>,
     walk: &mut Walk<'_>,
 ) -> Result<(), ArchiveError> {
-    let clusters = all(transaction).await?;
+    let clusters = list_clusters(transaction).await?;
     let tables = Table::ALL
         .map(Table::name)
         .into_iter()
@@ -210,8 +209,8 @@ async fn check_unknown_clusters(
     for table in tables {
         // Skips from number to number through the index, without reading the rows in between.
         let sql = format!("SELECT min(cluster) FROM consigner.{table} WHERE cluster >= $1");
-        let mut from = Some(i32::MIN);
-        while let Some(lower_bound) = from {
+        let mut next_lower_bound = Some(i32::MIN);
+        while let Some(lower_bound) = next_lower_bound {
             let Some(number) = transaction
                 .value::<Option<i32>>(&sql, &[(&lower_bound, Type::INT4)])
                 .await?
@@ -224,7 +223,7 @@ async fn check_unknown_clusters(
                     "there are rows with the cluster number {number}, which the table clusters \
                      does not have"
                 );
-                walk.fault(
+                walk.report_fault(
                     RowLocation {
                         table: Some(table),
                         ..RowLocation::default()
@@ -236,7 +235,7 @@ async fn check_unknown_clusters(
             if walk.verifier.more_findings > 0 {
                 return Ok(());
             }
-            from = number.checked_add(1);
+            next_lower_bound = number.checked_add(1);
         }
     }
 
@@ -265,11 +264,11 @@ async fn check_baselines(
         .map(|gap: &Gap| (gap.upto, gap.after))
         .collect();
 
-    while let Some((upto, validator, fault)) = cursor.next(baseline).await? {
-        let after = u64::try_from(upto)
+    while let Some((upto, validator, fault)) = cursor.next(parse_baseline).await? {
+        let gap_range = u64::try_from(upto)
             .ok()
             .and_then(|upto| Some((*gap_starts.get(&upto)?, upto)));
-        let fault = if after.is_none() {
+        let fault = if gap_range.is_none() {
             Some("there is no such gap".to_owned())
         } else {
             fault
@@ -280,9 +279,9 @@ async fn check_baselines(
                 table: Some("baselines"),
                 index: Some(upto),
                 ordinal: None,
-                batch: after,
+                batch: gap_range,
             };
-            walk.fault(
+            walk.report_fault(
                 location,
                 format!("the baseline of validator number {validator} was altered: {reason}"),
             );
@@ -293,7 +292,7 @@ async fn check_baselines(
 }
 
 /// Returns the last index, the validator, and the fault if there is one.
-fn baseline(row: &Row) -> Result<(i64, i32, Option<String>), ArchiveError> {
+fn parse_baseline(row: &Row) -> Result<(i64, i32, Option<String>), ArchiveError> {
     let upto = column(row, 0)?;
     let validator = column(row, 1)?;
 

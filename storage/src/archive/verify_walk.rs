@@ -100,15 +100,15 @@ impl<'a> Walk<'a> {
         match self.verifier.follow(&Link::between(before, batch.end)) {
             None => {}
             Some(Break::Skips) => {
-                self.fault(
+                self.report_fault(
                     location,
                     format!("no batch covers the log indexes ({previous_end}, {after}]: a batch was deleted"),
                 );
             }
             Some(Break::Overlaps) => {
-                self.fault(location, format!("this batch begins after log index {after}, but the previous batch ends at {previous_end}"));
+                self.report_fault(location, format!("this batch begins after log index {after}, but the previous batch ends at {previous_end}"));
             }
-            Some(Break::Forks) => self.fault(
+            Some(Break::Forks) => self.report_fault(
                 location,
                 "this batch does not begin with the hash that the previous batch ends with",
             ),
@@ -116,7 +116,7 @@ impl<'a> Walk<'a> {
 
         let total = previous_total.saturating_add(batch.rows);
         if after == previous_end && total != batch.end.rows {
-            self.fault(
+            self.report_fault(
                 location,
                 format!(
                     "this batch records a running total of {} rows, but the batches add up to {total}",
@@ -136,12 +136,8 @@ impl<'a> Walk<'a> {
     /// Checks a row that comes before the end of `batch`, or after the last batch.
     pub(super) fn add_row(&mut self, batch: Option<&Batch>, row: Stored) {
         self.report.rows += 1;
-        if let Some((_, count)) = self
-            .report
-            .tables
-            .iter_mut()
-            .find(|(name, _)| *name == row.table.name())
-        {
+        let mut table_counts = self.report.tables.iter_mut();
+        if let Some((_, count)) = table_counts.find(|(name, _)| *name == row.table.name()) {
             *count += 1;
         }
 
@@ -155,9 +151,9 @@ impl<'a> Walk<'a> {
         };
 
         match batch {
-            None => return self.fault(location, "this row belongs to no batch"),
+            None => return self.report_fault(location, "this row belongs to no batch"),
             Some(batch) if batch.is_gap => {
-                return self.fault(
+                return self.report_fault(
                     location,
                     "this row is in a range that is recorded as lost (a gap)",
                 );
@@ -170,13 +166,13 @@ impl<'a> Walk<'a> {
             .replace((row.index, row.ordinal, row.proposed_at_ms));
         let previous_in_entry = previous.filter(|(index, _, _)| *index == row.index);
         if previous_in_entry.is_some_and(|(_, ordinal, _)| ordinal == row.ordinal) {
-            return self.fault(location, "another row has the same log index and place");
+            return self.report_fault(location, "another row has the same log index and place");
         }
 
         let expected_ordinal =
             previous_in_entry.map_or(0, |(_, ordinal, _)| i64::from(ordinal) + 1);
         if expected_ordinal != i64::from(row.ordinal) {
-            self.fault(
+            self.report_fault(
                 location,
                 format!(
                     "rows are missing before this one: place {expected_ordinal} of this log entry was expected"
@@ -185,15 +181,15 @@ impl<'a> Walk<'a> {
         }
 
         if previous_in_entry.is_some_and(|(_, _, time)| time != row.proposed_at_ms) {
-            self.fault(
+            self.report_fault(
                 location,
                 "this row has a different time than the previous row of the same log entry",
             );
         }
 
-        let row = match row.archived() {
+        let row = match row.into_archive_row() {
             Ok(row) => row,
-            Err(fault) => return self.fault(location, fault),
+            Err(fault) => return self.report_fault(location, fault),
         };
 
         self.compare_cluster_cursor(row.index.saturating_sub(1));
@@ -212,7 +208,7 @@ impl<'a> Walk<'a> {
         self.computed.pass(batch.end.index);
 
         if self.rows_in_batch != batch.rows {
-            self.fault(
+            self.report_fault(
                 location,
                 format!(
                     "this batch was written with {} rows, but now has {}",
@@ -227,7 +223,7 @@ impl<'a> Walk<'a> {
             let message = format!(
                 "the rows of this batch hash to {computed}, but the stored hash is {stored}"
             );
-            self.fault(
+            self.report_fault(
                 location,
                 format!("{message}: a row or the batch itself was altered"),
             );
@@ -246,7 +242,7 @@ impl<'a> Walk<'a> {
                 "the archive ends at log index {end}, but the cluster's cursor is at {}",
                 head.seq
             );
-            self.fault(
+            self.report_fault(
                 RowLocation::default(),
                 format!("{message}: the newest batches were lost"),
             );
@@ -265,7 +261,7 @@ impl<'a> Walk<'a> {
             .iter()
             .filter(|gap| !listed_ranges.contains(gap))
         {
-            self.fault(
+            self.report_fault(
                 location(None, gap),
                 "this batch is marked as a gap, but the table `gaps` does not list it",
             );
@@ -274,7 +270,7 @@ impl<'a> Walk<'a> {
             .iter()
             .filter(|gap| !marked_ranges.contains(gap))
         {
-            self.fault(
+            self.report_fault(
                 location(Some("gaps"), gap),
                 "this gap is listed in the table `gaps`, but no batch marks it as a gap",
             );
@@ -283,7 +279,7 @@ impl<'a> Walk<'a> {
         self.report.gaps = listed;
     }
 
-    pub(super) fn fault(&mut self, location: RowLocation, what: impl fmt::Display) {
+    pub(super) fn report_fault(&mut self, location: RowLocation, what: impl fmt::Display) {
         self.verifier.report(Finding {
             location,
             what: what.to_string(),
@@ -321,7 +317,7 @@ impl<'a> Walk<'a> {
         );
 
         if listed != recorded {
-            self.fault(
+            self.report_fault(
                 location,
                 format!(
                     "the table `clusters` says {listed}, but the cluster's initialisation row says \
@@ -344,7 +340,7 @@ impl<'a> Walk<'a> {
                 "at log index {seq} {name} records {} rows with the hash {}",
                 hash.0, hash.1
             );
-            self.fault(
+            self.report_fault(
                 RowLocation::default(),
                 format!("{expected}, but the archive has {rows} rows with the hash {chain}"),
             );

@@ -11,7 +11,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use super::chain::{Append, check_head};
-use super::columns::{TableRows, signed_index};
+use super::columns::{TableRows, index_to_bigint};
 use super::project::{Projection, Table};
 use super::read::Range;
 use super::session::{Parameter, Transaction, column};
@@ -48,14 +48,10 @@ impl Archive {
     ) -> Result<u64, ArchiveError> {
         check_batch(before, rows, after)?;
 
-        let append =
-            Append::begin(self.begin("write a batch").await?, cluster, *before, *after).await?;
-        let inserted = insert_missing(
-            &append.transaction,
-            (cluster.id, append.after_index, append.last_index),
-            rows,
-        )
-        .await?;
+        let transaction = self.begin("write a batch").await?;
+        let append = Append::begin(transaction, cluster, *before, *after).await?;
+        let range = (cluster.id, append.after_index, append.last_index);
+        let inserted = insert_missing(&append.transaction, range, rows).await?;
 
         append.commit(false, node).await?;
         Ok(inserted)
@@ -76,12 +72,8 @@ impl Archive {
         let transaction = self.begin("compare rows").await?;
         check_head(&transaction, cluster, head).await?;
 
-        let inserted = insert_missing(
-            &transaction,
-            (cluster.id, signed_index(after)?, signed_index(upto)?),
-            rows,
-        )
-        .await?;
+        let range = (cluster.id, index_to_bigint(after)?, index_to_bigint(upto)?);
+        let inserted = insert_missing(&transaction, range, rows).await?;
 
         transaction.commit().await?;
         Ok(inserted)
@@ -102,17 +94,14 @@ async fn insert_missing(
         .collect();
 
     create_partitions(transaction, rows).await?;
-    let validators = validator_ids(
-        transaction,
-        projected
-            .iter()
-            .filter_map(|(_, projection)| projection.public_key())
-            .collect(),
-    )
-    .await?;
+    let public_keys = projected
+        .iter()
+        .filter_map(|(_, projection)| projection.public_key())
+        .collect();
+    let validators = validator_ids(transaction, public_keys).await?;
 
     // The range is usually empty, and then there is nothing to compare.
-    let has_rows = !stored_places(transaction, range, 1).await?.is_empty();
+    let has_rows = !stored_positions(transaction, range, 1).await?.is_empty();
     let mut inserted = 0;
     for table in Table::ALL {
         let Some(rows) = TableRows::of(table, &projected, &validators)? else {
@@ -121,15 +110,15 @@ async fn insert_missing(
 
         let parameters = rows.parameters(&cluster);
         inserted += transaction
-            .execute(&rows.insert(has_rows), &parameters)
+            .execute(&rows.insert_sql(has_rows), &parameters)
             .await?;
         if has_rows
             && let Some(row) = transaction
-                .query(&rows.differing(), &parameters)
+                .query(&rows.first_mismatch_sql(), &parameters)
                 .await?
                 .first()
         {
-            return Err(conflict(place(row)?));
+            return Err(conflict(parse_position(row)?));
         }
     }
 
@@ -151,7 +140,7 @@ async fn create_partitions(
         .collect();
     let first_indexes = first_indexes
         .into_iter()
-        .map(signed_index)
+        .map(index_to_bigint)
         .collect::<Result<Vec<_>, _>>()?;
 
     transaction
@@ -207,15 +196,17 @@ pub(super) async fn check_no_other_rows(
 ) -> Result<(), ArchiveError> {
     let mut expected: BTreeSet<(u64, u32)> =
         rows.iter().map(|row| (row.index, row.ordinal)).collect();
-    let stored = stored_places(transaction, range, expected.len() + 1).await?;
-    stored
-        .into_iter()
-        .find(|place| !expected.remove(place))
-        .map_or(Ok(()), |other| Err(conflict(other)))
+    let stored = stored_positions(transaction, range, expected.len() + 1).await?;
+    for position in stored {
+        if !expected.remove(&position) {
+            return Err(conflict(position));
+        }
+    }
+    Ok(())
 }
 
 /// Log index and ordinal of up to `max` rows in the range.
-async fn stored_places(
+async fn stored_positions(
     transaction: &Transaction<'_>,
     (cluster, after, upto): Range,
     max: usize,
@@ -233,16 +224,12 @@ async fn stored_places(
         (&after, Type::INT8),
         (&upto, Type::INT8),
     ];
-    transaction
-        .query(&sql, &range)
-        .await?
-        .iter()
-        .map(place)
-        .collect()
+    let rows = transaction.query(&sql, &range).await?;
+    rows.iter().map(parse_position).collect()
 }
 
 /// Reads a log index and an ordinal, which is the row's position within that log entry.
-fn place(row: &Row) -> Result<(u64, u32), ArchiveError> {
+fn parse_position(row: &Row) -> Result<(u64, u32), ArchiveError> {
     Ok((
         column::<i64>(row, 0)?.cast_unsigned(),
         column::<i32>(row, 1)?.cast_unsigned(),

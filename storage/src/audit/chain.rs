@@ -62,9 +62,8 @@ impl LineChain {
             raw.parse()
         };
         parsed.or_else(|reason| {
-            location
-                .with_seq(self.next_seq().or(raw.claimed_seq()))
-                .fault(reason)
+            let seq = self.next_seq().or(raw.claimed_seq());
+            location.with_seq(seq).fault(reason)
         })
     }
 
@@ -77,7 +76,7 @@ impl LineChain {
         next_claimed_seq: Option<u64>,
     ) -> Result<(), AuditError> {
         let starts_file = location.line == 1 || self.last.seq.is_none();
-        self.follow(record, &location, next_claimed_seq)?;
+        self.check_link_and_advance(record, &location, next_claimed_seq)?;
 
         if record.is_checkpoint() {
             let Some(signer) = record.signer() else {
@@ -97,9 +96,10 @@ impl LineChain {
             self.unsigned += 1;
         }
 
+        // A checkpoint directly after a deletion signs it.
         if record.is_checkpoint() && self.next_seq() == location.seq {
-            self.deleted
-                .extend(self.deletion.take().and_then(|(_, upto)| upto));
+            let deleted_upto = self.deletion.take().and_then(|(_, upto)| upto);
+            self.deleted.extend(deleted_upto);
         }
         self.check_deletion_signed()?;
 
@@ -112,13 +112,14 @@ impl LineChain {
 
     /// A deletion counts only if the very next line is a checkpoint.
     pub(super) fn check_deletion_signed(&self) -> Result<(), AuditError> {
-        self.deletion
-            .as_ref()
-            .map_or(Ok(()), |(location, _)| location.fault(UNSIGNED_DELETION))
+        match &self.deletion {
+            Some((location, _)) => location.fault(UNSIGNED_DELETION),
+            None => Ok(()),
+        }
     }
 
     /// Checks that `record` has the next sequence number and the hash of the previous line.
-    fn follow(
+    fn check_link_and_advance(
         &mut self,
         record: &Record<'_>,
         location: &LineLocation,

@@ -60,11 +60,8 @@ impl LineReader {
 
     fn read_line(&mut self) -> io::Result<RawLine> {
         let mut bytes = Vec::new();
-        self.offset += self
-            .reader
-            .by_ref()
-            .take(LINE_BYTES_MAX as u64 + 1)
-            .read_until(b'\n', &mut bytes)? as u64;
+        let mut limited = self.reader.by_ref().take(LINE_BYTES_MAX as u64 + 1);
+        self.offset += limited.read_until(b'\n', &mut bytes)? as u64;
 
         let has_newline = bytes.pop_if(|last| *last == b'\n').is_some();
         let is_too_long = bytes.len() > LINE_BYTES_MAX;

@@ -71,7 +71,8 @@ pub(super) fn write(
 pub(super) fn read(
     dir: Directory<'_>,
 ) -> Result<Result<Option<HeadFile>, &'static str>, FileError> {
-    Ok(dir.read_optional(HEAD)?.as_deref().map(parse).transpose())
+    let bytes = dir.read_optional(HEAD)?;
+    Ok(bytes.as_deref().map(parse).transpose())
 }
 
 fn parse(bytes: &[u8]) -> Result<HeadFile, &'static str> {

@@ -141,11 +141,10 @@ impl RawLine {
 }
 
 fn split_hash(text: &str) -> Option<(&str, Hash)> {
-    let (hashed, tail) = text.split_at_checked(text.len().checked_sub(TAIL_BYTES)?)?;
-    Some((
-        hashed,
-        unhex(tail.strip_prefix(HASH_FIELD)?.strip_suffix("\"}")?)?,
-    ))
+    let hashed_len = text.len().checked_sub(TAIL_BYTES)?;
+    let (hashed, tail) = text.split_at_checked(hashed_len)?;
+    let digits = tail.strip_prefix(HASH_FIELD)?.strip_suffix("\"}")?;
+    Some((hashed, unhex(digits)?))
 }
 
 /// A line that matches its own hash.
@@ -238,9 +237,8 @@ impl Record<'_> {
         let signature: [u8; 64] = unhex(self.fields.signature.as_deref()?)?;
 
         let unsigned_tail_len = SIGNATURE_FIELD.len() + 2 * signature.len() + 1 + TAIL_BYTES;
-        let (signed, rest) = self
-            .text
-            .split_at_checked(self.text.len().checked_sub(unsigned_tail_len)?)?;
+        let signed_len = self.text.len().checked_sub(unsigned_tail_len)?;
+        let (signed, rest) = self.text.split_at_checked(signed_len)?;
 
         let is_last_field = rest.starts_with(SIGNATURE_FIELD);
         (is_last_field && is_signed(&public, CHECKPOINT_PURPOSE, signed, &signature))

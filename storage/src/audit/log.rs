@@ -48,9 +48,8 @@ impl AuditLog {
         let thread = thread::Builder::new()
             .name("audit".to_owned())
             .spawn(move || writer.run());
-        let writer = Mutex::new(Some(
-            thread.map_err(failed("starting the writer of", &options.dir))?,
-        ));
+        let thread = thread.map_err(failed("starting the writer of", &options.dir))?;
+        let writer = Mutex::new(Some(thread));
 
         Ok(Self {
             disk,
@@ -65,13 +64,15 @@ impl AuditLog {
     /// Queues a line without waiting. If the queue is full the line is dropped, and a later line
     /// records how many were.
     pub fn append(&self, entry: AuditEntry) {
-        self.queue.append(bounded(entry));
+        self.queue.append(truncate_text_fields(entry));
     }
 
     /// Writes a line, and calls `done` when it would survive a power cut.
     pub fn append_durably(&self, entry: AuditEntry, done: Written) {
-        self.queue
-            .submit(Request::Line(Box::new(bounded(entry)), Some(done)));
+        self.queue.submit(Request::Line(
+            Box::new(truncate_text_fields(entry)),
+            Some(done),
+        ));
     }
 
     /// Starts a new segment numbered above `after`. Used when the caller knows that lines once
@@ -122,7 +123,7 @@ impl Drop for AuditLog {
 }
 
 /// Truncates the free-text fields, whose length callers control.
-fn bounded(mut entry: AuditEntry) -> AuditEntry {
+fn truncate_text_fields(mut entry: AuditEntry) -> AuditEntry {
     for text in [&mut entry.identity, &mut entry.reason]
         .into_iter()
         .filter(|text| text.len() > FIELD_BYTES_MAX)

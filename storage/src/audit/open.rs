@@ -101,9 +101,8 @@ impl Scan {
             seq.saturating_sub(1)..seq,
             record.link().prev.unwrap_or_default(),
         );
-        self.contradicts_head_file |= predecessor_mismatch
-            .or(chain.verifier.compare(seq..=seq, record.hash))
-            .is_some();
+        let line_mismatch = chain.verifier.compare(seq..=seq, record.hash);
+        self.contradicts_head_file |= predecessor_mismatch.is_some() || line_mismatch.is_some();
 
         // A deletion is intact only together with its checkpoint.
         if !record.is_deletion() {
@@ -139,20 +138,16 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
         without_intact_line.push(scan);
     }
 
-    let last = newest.head.map_or(0, |head| head.seq);
+    let last_seq = newest.head.map_or(0, |head| head.seq);
     let break_reason = match head_result {
         Ok(_) => break_cause(&key, new_key_reason, head_file, &newest),
         Err(why) => Some(format!("the head file cannot be used: {why}")),
     };
     if let Some(reason) = break_reason {
-        let lost = newest.lost
-            + without_intact_line
-                .iter()
-                .map(|scan| scan.lost)
-                .sum::<u64>();
-        let after = last
-            .max(head_file.map_or(0, |head| head.seq))
-            .saturating_add(lost);
+        let lost_in_newer_files: u64 = without_intact_line.iter().map(|scan| scan.lost).sum();
+        let lost = newest.lost + lost_in_newer_files;
+        let head_file_seq = head_file.map_or(0, |head| head.seq);
+        let after = last_seq.max(head_file_seq).saturating_add(lost);
         return Ok(Recovered {
             key,
             numbers,
@@ -163,8 +158,12 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
     let mut torn = Vec::new();
     for scan in &without_intact_line {
         // A crash left even the first line of this file incomplete.
-        let (saved_as, torn_record) =
-            torn_tail_record(dir, scan.number, last + 1, &dir.read(&name(scan.number))?)?;
+        let (saved_as, torn_record) = torn_tail_record(
+            dir,
+            scan.number,
+            last_seq + 1,
+            &dir.read(&name(scan.number))?,
+        )?;
         dir.rename(&name(scan.number), &saved_as)?;
         torn.push(torn_record);
         numbers.pop();
@@ -184,7 +183,7 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
         newest.bytes,
         2 * BATCH_BYTES as u64,
         |tail| {
-            let (saved_as, torn_record) = torn_tail_record(dir, newest.number, last + 1, tail)?;
+            let (saved_as, torn_record) = torn_tail_record(dir, newest.number, last_seq + 1, tail)?;
             torn.push(torn_record);
             dir.replace(&saved_as, tail, GROUP_READABLE)
         },
@@ -235,14 +234,16 @@ fn check_head_owner(
     )))
 }
 
+/// Why the chain cannot continue from `newest`, the newest file with an intact line; `None` if it
+/// can.
 fn break_cause(
     key: &AuditKey,
     new_key_reason: Option<String>,
     head: Option<HeadFile>,
     newest: &Scan,
 ) -> Option<String> {
-    let last = newest.head.map(|head| head.seq);
-    if new_key_reason.is_some() && (head.is_some() || last.is_some()) {
+    let last_seq = newest.head.map(|head| head.seq);
+    if new_key_reason.is_some() && (head.is_some() || last_seq.is_some()) {
         return new_key_reason;
     }
 
@@ -258,22 +259,22 @@ fn break_cause(
     }
 
     let Some(HeadFile { seq, .. }) = head else {
-        return (last > Some(1)).then(|| "the head file is gone".to_owned());
+        return (last_seq > Some(1)).then(|| "the head file is gone".to_owned());
     };
-    let Some(last) = last else {
+    let Some(last_seq) = last_seq else {
         return Some(format!(
             "the lines are gone: the last checkpoint was line {seq}"
         ));
     };
 
-    if seq > last {
+    if seq > last_seq {
         let damage = newest
             .damage
             .as_ref()
             .map(|error| format!(" ({error})"))
             .unwrap_or_default();
         return Some(format!(
-            "the lines end at {last}, but the last checkpoint was line {seq}{damage}"
+            "the lines end at {last_seq}, but the last checkpoint was line {seq}{damage}"
         ));
     }
 

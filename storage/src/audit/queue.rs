@@ -142,9 +142,8 @@ impl Queue {
     pub(super) fn next(&self, due: Option<Instant>) -> Work {
         let mut state = self.lock();
         loop {
-            if state.failure.is_none()
-                && (!state.requests.is_empty() || state.dropped + state.lost > 0)
-            {
+            let has_unreported_losses = state.dropped + state.lost > 0;
+            if state.failure.is_none() && (!state.requests.is_empty() || has_unreported_losses) {
                 return take_batch(&mut state.requests);
             }
             if state.is_closed {
@@ -163,7 +162,7 @@ impl Queue {
 
     /// Records a disk failure that lost `lost` entries. Fails requests with a waiting caller; other
     /// lines stay queued.
-    pub(super) fn fail(&self, error: &AuditError, lost: u64) {
+    pub(super) fn record_disk_failure(&self, error: &AuditError, lost: u64) {
         let mut state = self.lock();
         let (kept, refused) = state
             .requests

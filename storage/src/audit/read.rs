@@ -58,10 +58,11 @@ pub fn read_lines<T: DeserializeOwned>(
     let mut withheld = 0;
     for number in numbers {
         for raw in LineReader::open(dir, *number)? {
-            match raw?
+            let raw = raw?;
+            let parsed = raw
                 .parse()
-                .map(|record| (serde_json::from_str(record.text), record.text))
-            {
+                .map(|record| (serde_json::from_str(record.text), record.text));
+            match parsed {
                 Ok((Ok(line), text)) => {
                     if visit(line, text).is_break() {
                         return Ok(withheld);
@@ -78,7 +79,7 @@ pub fn read_lines<T: DeserializeOwned>(
 /// Looks for the line `sequence`, from the newest file backwards.
 pub(super) fn find(dir: Directory<'_>, sequence: u64) -> Result<Lookup, AuditError> {
     let numbers = files::list(dir)?;
-    let mut is_deleted = numbers.first().is_some_and(|oldest| *oldest > 1);
+    let mut may_be_in_deleted_file = numbers.first().is_some_and(|oldest| *oldest > 1);
 
     for number in numbers.into_iter().rev() {
         for raw in LineReader::open(dir, number)? {
@@ -94,19 +95,19 @@ pub(super) fn find(dir: Directory<'_>, sequence: u64) -> Result<Lookup, AuditErr
                 continue;
             }
             if raw.claimed_seq() > Some(sequence) {
-                if raw
+                let starts_segment = raw
                     .parse()
-                    .is_ok_and(|record| record.fields.why == Some(CheckpointCause::Break))
-                {
+                    .is_ok_and(|record| record.fields.why == Some(CheckpointCause::Break));
+                if starts_segment {
                     return Ok(Lookup::Behind);
                 }
                 break;
             }
-            is_deleted = false;
+            may_be_in_deleted_file = false;
         }
     }
 
-    Ok(if is_deleted {
+    Ok(if may_be_in_deleted_file {
         Lookup::Behind
     } else {
         Lookup::Missing

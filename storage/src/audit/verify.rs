@@ -43,7 +43,7 @@ pub fn verify(
     if dir.is_dir() {
         verify_on(Directory::new(&RealDisk, dir), expect, progress)
     } else {
-        no_lines(dir, expect, None)
+        verify_empty_log(dir, expect, None)
     }
 }
 
@@ -60,7 +60,7 @@ pub(super) fn verify_on(
 
     let numbers = files::list(dir)?;
     let Some(&oldest) = numbers.first() else {
-        return no_lines(dir.path, expect, head_file);
+        return verify_empty_log(dir.path, expect, head_file);
     };
 
     let mut log = AuditFiles {
@@ -77,10 +77,10 @@ pub(super) fn verify_on(
         log.chain.verifier.head = Some(ChainHead::default());
     }
 
-    log.read(oldest, progress)?;
+    log.verify_files(oldest, progress)?;
     if log.report.lines == 0 {
         let Some(from) = expect.from else {
-            return no_lines(dir.path, expect, head_file);
+            return verify_empty_log(dir.path, expect, head_file);
         };
         return Err(AuditError::Options(format!(
             "there is no checkpoint at or after line {from}"
@@ -96,7 +96,7 @@ pub(super) fn verify_on(
 
 /// The result for a log without lines: a fault if an anchor or the head file proves that lines
 /// existed, otherwise [`AuditError::Nothing`].
-fn no_lines(
+fn verify_empty_log(
     dir: &Path,
     expect: &Expect,
     head: Option<HeadFile>,
@@ -107,13 +107,12 @@ fn no_lines(
         .iter()
         .flatten()
         .filter(|anchor| Some(anchor.node) == node);
-    let newest = anchors
-        .max_by_key(|anchor| anchor.sequence)
-        .map(witness)
-        .or(head.map(HeadFile::witness));
+    let newest_anchor = anchors.max_by_key(|anchor| anchor.sequence).map(witness);
+    let Some(newest) = newest_anchor.or(head.map(HeadFile::witness)) else {
+        return Err(AuditError::Nothing(dir.to_owned()));
+    };
 
-    let newest = newest.ok_or_else(|| AuditError::Nothing(dir.to_owned()))?;
-    LineLocation::of_file(dir.to_owned(), Some(1)).fault(cut_off(1, newest))
+    LineLocation::of_file(dir.to_owned(), Some(1)).fault(cut_off_message(1, newest))
 }
 
 /// A log that is being verified: its chain, and who is expected to have written it.
@@ -131,22 +130,22 @@ struct AuditFiles<'a> {
 }
 
 impl AuditFiles<'_> {
-    fn read(&mut self, oldest: u64, progress: Progress<'_>) -> Result<(), AuditError> {
+    fn verify_files(&mut self, oldest: u64, progress: Progress<'_>) -> Result<(), AuditError> {
         let total: u64 = self
             .numbers
             .iter()
-            .map(|number| self.len(*number))
+            .map(|number| self.file_len(*number))
             .sum::<Result<_, _>>()?;
 
         let mut done = 0;
         for (&number, expected) in self.numbers.iter().zip(oldest..) {
             if number != expected {
                 return self
-                    .file(&name(expected), self.chain.next_seq())
+                    .location_of(&name(expected), self.chain.next_seq())
                     .fault(FILE_GONE);
             }
-            self.read_file(number, &mut |bytes| progress(done + bytes, total))?;
-            done += self.len(number)?;
+            self.verify_file(number, &mut |bytes| progress(done + bytes, total))?;
+            done += self.file_len(number)?;
         }
 
         Ok(())
@@ -154,12 +153,16 @@ impl AuditFiles<'_> {
 
     /// Verifies one file. Tolerates lines left by a failed write, and an incomplete end if the file
     /// is still being written.
-    fn read_file(&mut self, number: u64, progress: &mut dyn FnMut(u64)) -> Result<(), AuditError> {
+    fn verify_file(
+        &mut self,
+        number: u64,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<(), AuditError> {
         let last_durable = self.last_durable(number)?;
         let is_last = self.numbers.last() == Some(&number);
         let reader = LineReader::open(self.dir, number)?;
         let len = reader.len;
-        let mut location = self.file(&name(number), None);
+        let mut location = self.location_of(&name(number), None);
         self.report.files += 1;
 
         if len == 0 {
@@ -170,7 +173,7 @@ impl AuditFiles<'_> {
             if self.numbers.len() == 1 {
                 return location.fault("this file is empty, and the log has no other file");
             }
-            self.notice(
+            self.add_notice(
                 &location,
                 "empty: the node has just created this file, or stopped before writing to it",
             );
@@ -185,22 +188,20 @@ impl AuditFiles<'_> {
                 let message = format!(
                     "{count} lines from here on were skipped: the disk failed while the node was writing them"
                 );
-                self.notice(&location, message);
+                self.add_notice(&location, message);
                 return Ok(());
             }
 
             // With `from`, skip lines until the first checkpoint at or after it.
             if self.report.lines == 0
-                && self
-                    .expect
-                    .from
-                    .is_some_and(|from| !is_checkpoint_from(&raw, from))
+                && let Some(from) = self.expect.from
+                && !is_checkpoint_from(&raw, from)
             {
                 continue;
             }
 
-            if raw.is_cut && is_last && self.grows(number, len)? {
-                self.notice(&location, BEING_WRITTEN);
+            if raw.is_cut && is_last && self.wait_for_growth(number, len)? {
+                self.add_notice(&location, BEING_WRITTEN);
                 return Ok(());
             }
 
@@ -208,7 +209,7 @@ impl AuditFiles<'_> {
             let next_claimed_seq = lines
                 .peek()
                 .and_then(|line| line.as_ref().ok()?.claimed_seq());
-            self.add(
+            self.verify_line(
                 &record,
                 &location.with_seq(Some(record.fields.seq)),
                 next_claimed_seq,
@@ -217,15 +218,15 @@ impl AuditFiles<'_> {
         }
 
         // A deletion and its checkpoint are one write, of which only the first line may be visible.
-        if is_last && self.chain.deletion.is_some() && self.grows(number, len)? {
+        if is_last && self.chain.deletion.is_some() && self.wait_for_growth(number, len)? {
             self.chain.deletion = None;
-            self.notice(&location, BEING_WRITTEN);
+            self.add_notice(&location, BEING_WRITTEN);
         }
 
         Ok(())
     }
 
-    fn add(
+    fn verify_line(
         &mut self,
         record: &Record<'_>,
         location: &LineLocation,
@@ -233,7 +234,7 @@ impl AuditFiles<'_> {
     ) -> Result<(), AuditError> {
         let seq = record.fields.seq;
         if self.report.lines == 0 {
-            self.start(record, location);
+            self.record_first_line(record, location);
         }
 
         self.check_writer(record)
@@ -252,10 +253,10 @@ impl AuditFiles<'_> {
         }
 
         if let Some(witness) = self.chain.verifier.compare(seq..=seq, record.hash) {
-            return location.fault(rewritten(witness));
+            return location.fault(rewritten_message(witness));
         }
         if let Some(message) = record.notice() {
-            self.notice(location, message);
+            self.add_notice(location, message);
         }
 
         self.report.last_seq = seq;
@@ -266,7 +267,7 @@ impl AuditFiles<'_> {
 
     /// Handles the first line, which names the node that wrote the log and so determines which
     /// anchors apply.
-    fn start(&mut self, record: &Record<'_>, location: &LineLocation) {
+    fn record_first_line(&mut self, record: &Record<'_>, location: &LineLocation) {
         self.report.node = record.fields.node;
         self.report.first_seq = record.fields.seq;
         self.report.first_time_ms = record.fields.time_ms;
@@ -285,7 +286,7 @@ impl AuditFiles<'_> {
             .extend(self.anchors.values().copied().map(witness));
 
         if self.expect.from.is_some() {
-            self.notice(
+            self.add_notice(
                 location,
                 format!(
                     "verification starts at line {}, as requested; earlier lines were not checked",
@@ -304,16 +305,15 @@ impl AuditFiles<'_> {
             &self.report.node,
         )?;
 
-        match record
-            .fields
-            .format
-            .filter(|format| record.is_checkpoint() && *format != FORMAT)
+        if let Some(format) = record.fields.format
+            && record.is_checkpoint()
+            && format != FORMAT
         {
-            Some(format) => Err(format!(
+            return Err(format!(
                 "this version of consigner cannot read audit format {format}"
-            )),
-            None => Ok(()),
+            ));
         }
+        Ok(())
     }
 
     /// Checks who signed the last checkpoint, and for which cluster. The signer must be
@@ -364,7 +364,7 @@ impl AuditFiles<'_> {
             let upto = self.report.first_seq.saturating_sub(1);
             if !self.chain.deleted.contains(&upto) {
                 return self
-                    .file(&name(oldest.saturating_sub(1)), Some(upto))
+                    .location_of(&name(oldest.saturating_sub(1)), Some(upto))
                     .fault(FILE_GONE);
             }
             let message = format!(
@@ -383,13 +383,13 @@ impl AuditFiles<'_> {
     fn check_head_file(&self, head: Option<HeadFile>) -> Result<(), AuditError> {
         let Some(head) = head else {
             return self
-                .file(HEAD, Some(self.report.last_seq))
+                .location_of(HEAD, Some(self.report.last_seq))
                 .fault("this file is missing");
         };
 
-        let location = self.file(HEAD, Some(head.seq));
+        let location = self.location_of(HEAD, Some(head.seq));
         if Some(head.public_key) != self.chain.signer {
-            return location.fault(self.key_replaced(&hex::encode(head.public_key)));
+            return location.fault(self.key_replaced_message(&hex::encode(head.public_key)));
         }
 
         let found = head::owner(head.node, &hex::encode(head.cluster));
@@ -412,12 +412,12 @@ impl AuditFiles<'_> {
             Ok(Some(key)) if key.public == signer => {}
             Ok(Some(key)) => {
                 return self
-                    .file(KEY, seq)
-                    .fault(self.key_replaced(&hex::encode(key.public)));
+                    .location_of(KEY, seq)
+                    .fault(self.key_replaced_message(&hex::encode(key.public)));
             }
             Ok(None) => {
                 return self
-                    .file(KEY, seq)
+                    .location_of(KEY, seq)
                     .fault("damaged: this file holds no valid key");
             }
             Err(error)
@@ -440,7 +440,9 @@ impl AuditFiles<'_> {
                     .chars()
                     .take(64)
                     .collect();
-                return self.file(PUBLIC_KEY, seq).fault(self.key_replaced(&found));
+                return self
+                    .location_of(PUBLIC_KEY, seq)
+                    .fault(self.key_replaced_message(&found));
             }
             None => self.report.notices.push(
                 self.first
@@ -490,7 +492,11 @@ impl AuditFiles<'_> {
             let seq = anchor.head.seq;
             if seq >= first_seq {
                 // No line has this number: it is among those left unused by a failed write.
-                return self.chain.last.with_seq(Some(seq)).fault(rewritten(anchor));
+                return self
+                    .chain
+                    .last
+                    .with_seq(Some(seq))
+                    .fault(rewritten_message(anchor));
             }
             let message = format!(
                 "the cluster's anchor of line {seq} was not checked: it precedes the first verified line"
@@ -498,12 +504,8 @@ impl AuditFiles<'_> {
             self.report.notices.push(whole_log.finding(message));
         }
 
-        self.report.anchor = self
-            .anchors
-            .keys()
-            .next_back()
-            .copied()
-            .filter(|seq| *seq >= first_seq);
+        let newest_anchor = self.anchors.keys().next_back().copied();
+        self.report.anchor = newest_anchor.filter(|seq| *seq >= first_seq);
         Ok(())
     }
 
@@ -519,25 +521,25 @@ impl AuditFiles<'_> {
             line: last.line + 1,
             ..last.with_seq(Some(next))
         }
-        .fault(cut_off(next, witness))
+        .fault(cut_off_message(next, witness))
     }
 
-    fn key_replaced(&self, found: &str) -> String {
+    fn key_replaced_message(&self, found: &str) -> String {
         format!(
             "replaced: this file holds the key {found}, but the checkpoints are signed with {}",
             self.report.public_key
         )
     }
 
-    fn file(&self, name: &str, seq: Option<u64>) -> LineLocation {
+    fn location_of(&self, name: &str, seq: Option<u64>) -> LineLocation {
         LineLocation::of_file(self.dir.path.join(name), seq)
     }
 
-    fn notice(&mut self, location: &LineLocation, message: impl Into<String>) {
+    fn add_notice(&mut self, location: &LineLocation, message: impl Into<String>) {
         self.chain.verifier.report(location.finding(message));
     }
 
-    fn len(&self, number: u64) -> Result<u64, FileError> {
+    fn file_len(&self, number: u64) -> Result<u64, FileError> {
         Ok(LineReader::open(self.dir, number)?.len)
     }
 
@@ -561,11 +563,11 @@ impl AuditFiles<'_> {
 
     /// Whether the file grows beyond `len` within a short wait, which means that the reader saw
     /// part of a write in progress.
-    fn grows(&self, number: u64, len: u64) -> Result<bool, FileError> {
+    fn wait_for_growth(&self, number: u64, len: u64) -> Result<bool, FileError> {
         let (_never_sends, pause) = mpsc::channel::<()>();
         for _ in 0..GROWTH_CHECKS {
             let _timeout = pause.recv_timeout(GROWTH_PAUSE);
-            if self.len(number)? > len {
+            if self.file_len(number)? > len {
                 return Ok(true);
             }
         }
@@ -610,14 +612,14 @@ fn witness(anchor: &AuditAnchor) -> Witness {
     }
 }
 
-fn rewritten(Witness { name, head }: Witness) -> String {
+fn rewritten_message(Witness { name, head }: Witness) -> String {
     format!(
         "rewritten: {name} records a different hash for this line: {}",
         hex::encode(head.hash)
     )
 }
 
-fn cut_off(from: u64, Witness { name, head }: Witness) -> String {
+fn cut_off_message(from: u64, Witness { name, head }: Witness) -> String {
     format!(
         "cut off: lines {from} to {0} are missing at the end; {name} has a record of line {0}",
         head.seq

@@ -117,36 +117,37 @@ impl Writer {
 
         // A running writer tolerates a failure to replace the head file, but opening the log does
         // not.
-        writer
-            .head_error
-            .take()
-            .map_or(Ok(writer), |error| Err(error.into()))
+        match writer.head_error.take() {
+            Some(error) => Err(error.into()),
+            None => Ok(writer),
+        }
     }
 
     /// Works until the log is closed and its queue is empty.
     pub(super) fn run(mut self) {
         loop {
-            match self.queue.next(self.retry_at.or(self.checkpoint_due())) {
+            let wake_at = self.retry_at.or(self.checkpoint_due());
+            match self.queue.next(wake_at) {
                 Work::Lines(entries, waiters) => self.write_batch(entries, waiters),
                 Work::Segment {
                     after,
                     reason,
                     done,
                 } => {
-                    let started = self
+                    let result = self
                         .start_segment(after, reason)
-                        .inspect_err(|error| self.fail(error, 1, 0));
-                    done(started.map(|()| self.head.seq));
+                        .inspect_err(|error| self.abandon_file(error, 1, 0));
+                    done(result.map(|()| self.head.seq));
                 }
-                Work::Due if self.retry_at.is_some() => self.retry(),
-                Work::Due => self.sign(CheckpointCause::Periodic),
+                Work::Due if self.retry_at.is_some() => self.retry_in_new_file(),
+                Work::Due => self.write_checkpoint(CheckpointCause::Periodic),
                 Work::Close if self.retry_at.is_some() => {
-                    self.retry();
+                    self.retry_in_new_file();
                     if self.retry_at.is_some() {
                         return;
                     }
                 }
-                Work::Close => return self.sign(CheckpointCause::Stop),
+                Work::Close => return self.write_checkpoint(CheckpointCause::Stop),
             }
         }
     }
@@ -164,7 +165,7 @@ impl Writer {
     }
 
     /// The number of the newest file; 0 if there is none.
-    fn number(&self) -> u64 {
+    fn newest_file_number(&self) -> u64 {
         self.numbers.last().copied().unwrap_or_default()
     }
 
@@ -187,13 +188,13 @@ impl Writer {
             lines.push(self.checkpoint(CheckpointCause::Periodic));
         }
 
-        let first = self.head.seq + 1;
+        let first_seq = self.head.seq + 1;
         if let Err(error) = self.append(&lines) {
-            self.fail(&error, lines.len() as u64, waiters.len() as u64);
-            return waiters
-                .into_iter()
-                .flatten()
-                .for_each(|done| done(Err(error.clone())));
+            self.abandon_file(&error, lines.len() as u64, waiters.len() as u64);
+            for done in waiters.into_iter().flatten() {
+                done(Err(error.clone()));
+            }
+            return;
         }
 
         let mut state = self.queue.lock();
@@ -201,32 +202,31 @@ impl Writer {
         state.lost -= lost;
         drop(state);
 
-        for (seq, done) in (first..).zip(waiters) {
+        for (seq, done) in (first_seq..).zip(waiters) {
             if let Some(done) = done {
                 done(Ok(seq));
             }
         }
 
-        if self
+        let is_file_full = self
             .file
             .as_ref()
-            .is_some_and(|file| file.len >= self.options.rotate_bytes)
-            && let Err(error) = self.rotate()
-        {
-            self.fail(&error, ROTATION_WRITE_LINES, 0);
+            .is_some_and(|file| file.len >= self.options.rotate_bytes);
+        if is_file_full && let Err(error) = self.rotate() {
+            self.abandon_file(&error, ROTATION_WRITE_LINES, 0);
         }
 
         if self
             .checkpoint_due()
             .is_some_and(|due| due <= Instant::now())
         {
-            self.sign(CheckpointCause::Periodic);
+            self.write_checkpoint(CheckpointCause::Periodic);
         }
     }
 
-    fn sign(&mut self, cause: CheckpointCause) {
+    fn write_checkpoint(&mut self, cause: CheckpointCause) {
         if let Err(error) = self.append(&[self.checkpoint(cause)]) {
-            self.fail(&error, 1, 0);
+            self.abandon_file(&error, 1, 0);
         }
     }
 
@@ -234,8 +234,8 @@ impl Writer {
         self.append(&[self.checkpoint(CheckpointCause::Full)])?;
         self.start_file(self.head, self.checkpoint(CheckpointCause::File))?;
 
-        // True when there are more than `files_max` files; a `files_max` of 0 keeps all files.
-        while (1..self.numbers.len()).contains(&self.options.files_max) {
+        // A `files_max` of 0 keeps all files.
+        while self.options.files_max > 0 && self.numbers.len() > self.options.files_max {
             self.delete_oldest()?;
         }
         Ok(())
@@ -280,7 +280,7 @@ impl Writer {
     }
 
     /// Tries to continue in a fresh file after a failed write.
-    fn retry(&mut self) {
+    fn retry_in_new_file(&mut self) {
         let reason = self.queue.lock().failure.clone().unwrap_or_default();
         let after = self.head.seq;
         let predecessor = ChainHead {
@@ -288,16 +288,15 @@ impl Writer {
             ..self.head
         };
 
-        if let Err(error) = self.start_file(
-            predecessor,
-            self.signer
-                .checkpoint(CheckpointCause::Gap, reason, Some(after)),
-        ) {
-            return self.fail(&error, 0, 0);
+        let checkpoint = self
+            .signer
+            .checkpoint(CheckpointCause::Gap, reason, Some(after));
+        if let Err(error) = self.start_file(predecessor, checkpoint) {
+            return self.abandon_file(&error, 0, 0);
         }
 
         tracing::warn!(
-            file = name(self.number()),
+            file = name(self.newest_file_number()),
             after,
             "the audit log continues in a fresh file"
         );
@@ -310,12 +309,12 @@ impl Writer {
 
     /// Abandons the current file after a failed write of `lines` lines, some of which may have
     /// reached the disk. `lost_entries` of those lines were audit entries.
-    fn fail(&mut self, error: &AuditError, lines: u64, lost_entries: u64) {
+    fn abandon_file(&mut self, error: &AuditError, lines: u64, lost_entries: u64) {
         tracing::error!(%error, lost = lost_entries, "the audit log cannot be written; a fresh file will be tried");
         self.file = None;
         self.skipped += lines;
         self.retry_at = Some(Instant::now() + self.backoff.next_pause());
-        self.queue.fail(error, lost_entries);
+        self.queue.record_disk_failure(error, lost_entries);
     }
 
     /// Starts the next file with a checkpoint that follows `before`.
@@ -323,14 +322,14 @@ impl Writer {
         let lines = [checkpoint];
         let (text, head) = self.compose(before, &lines)?;
 
-        let number = self.number().saturating_add(1);
+        let number = self.newest_file_number().saturating_add(1);
         let mut file = FileWriter::create(self.dir(), &name(number), GROUP_READABLE)?;
         file.append_durably(text.as_bytes())?;
         self.dir().sync()?;
 
         self.file = Some(file);
         self.numbers.push(number);
-        self.commit(&lines, head);
+        self.record_durable_write(&lines, head);
         Ok(())
     }
 
@@ -341,7 +340,7 @@ impl Writer {
             .as_mut()
             .ok_or_else(|| AuditError::Failing("no file is open".to_owned()))?;
         file.append_durably(text.as_bytes())?;
-        self.commit(lines, head);
+        self.record_durable_write(lines, head);
         Ok(())
     }
 
@@ -352,7 +351,7 @@ impl Writer {
     }
 
     /// Updates the chain head, the counters and the head file after `lines` have become durable.
-    fn commit(&mut self, lines: &[Body], head: ChainHead) {
+    fn record_durable_write(&mut self, lines: &[Body], head: ChainHead) {
         // If a write contains a checkpoint, the checkpoint is its last line.
         let is_signed = matches!(lines.last(), Some(Body::Checkpoint { .. }));
 

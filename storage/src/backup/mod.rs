@@ -74,11 +74,11 @@ pub fn decode(bytes: &[u8]) -> Result<Content, Error> {
         bail!("{DAMAGED}");
     }
 
-    content(rest)
+    parse_content(rest)
         .context("the backup is malformed although its checksum is right: another program wrote it")
 }
 
-fn content(bytes: &[u8]) -> Option<Content> {
+fn parse_content(bytes: &[u8]) -> Option<Content> {
     let (meta, rest) = snapshot_body::field(bytes)?;
     let (count, body) = rest.split_first_chunk()?;
     let records = snapshot_body::decode(body).ok()?;

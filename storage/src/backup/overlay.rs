@@ -32,7 +32,7 @@ impl OverlayDisk {
 
 impl Inner {
     /// The file's content in memory, copied from the underlying disk on first use.
-    fn copied(&mut self, path: &Path) -> io::Result<Arc<Mutex<Vec<u8>>>> {
+    fn load_into_memory(&mut self, path: &Path) -> io::Result<Arc<Mutex<Vec<u8>>>> {
         if let Some(file) = self.files.get(path) {
             return Ok(Arc::clone(file));
         }
@@ -53,7 +53,9 @@ impl Disk for OverlayDisk {
             OpenMode::Read if !inner.files.contains_key(path) && !inner.removed.contains(path) => {
                 RealDisk.open(path, OpenMode::Read)
             }
-            OpenMode::Read | OpenMode::ReadWrite => Ok(Box::new(MemoryFile(inner.copied(path)?))),
+            OpenMode::Read | OpenMode::ReadWrite => {
+                Ok(Box::new(MemoryFile(inner.load_into_memory(path)?)))
+            }
             OpenMode::Replace | OpenMode::ReplaceWith(_) => {
                 let file = Arc::new(Mutex::new(Vec::new()));
                 inner.files.insert(path.to_path_buf(), Arc::clone(&file));
@@ -108,7 +110,7 @@ impl Disk for OverlayDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut inner = self.lock();
-        let file = inner.copied(from)?;
+        let file = inner.load_into_memory(from)?;
 
         inner.files.remove(from);
         inner.removed.insert(from.to_path_buf());

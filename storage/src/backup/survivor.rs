@@ -77,11 +77,8 @@ impl Survivor {
         let mut newest = UNIX_EPOCH;
         for name in [LOG, SNAPSHOTS] {
             for entry in std::fs::read_dir(self.dir.join(name)).with_context(failed())? {
-                newest = newest.max(
-                    entry
-                        .and_then(|entry| entry.metadata()?.modified())
-                        .with_context(failed())?,
-                );
+                let modified = entry.and_then(|entry| entry.metadata()?.modified());
+                newest = newest.max(modified.with_context(failed())?);
             }
         }
 

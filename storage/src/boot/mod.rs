@@ -54,11 +54,11 @@ impl Boot {
     /// exactly that form.
     #[must_use]
     pub fn parse(incarnation: &str, tag: &str) -> Option<Boot> {
-        let (counter, nonce) = tag.split_once('-')?;
-        let counter = counter
-            .parse()
-            .ok()
-            .filter(|parsed: &u64| parsed.to_string() == counter)?;
+        let (digits, nonce) = tag.split_once('-')?;
+        let counter: u64 = digits.parse().ok()?;
+        if counter.to_string() != digits {
+            return None;
+        }
 
         Some(Boot {
             incarnation: unhex(incarnation)?,
@@ -132,7 +132,7 @@ impl BootFiles {
     }
 
     /// Increments the boot counter durably, and returns the new boot.
-    pub(crate) fn next(&self, incarnation: [u8; 16]) -> Result<Boot, Error> {
+    pub(crate) fn record_next_boot(&self, incarnation: [u8; 16]) -> Result<Boot, Error> {
         let counter = self
             .counter()?
             .checked_add(1)

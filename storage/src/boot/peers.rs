@@ -30,18 +30,18 @@ impl PeerBook {
     /// Atomically replaces the stored boot of each given node; durable on return. After an error,
     /// none of the given boots counts as recorded.
     pub fn record(&mut self, boots: impl IntoIterator<Item = (u64, Boot)>) -> std::io::Result<()> {
-        let mut next = self.boots.clone();
-        next.extend(boots);
-        if next == self.boots {
+        let mut updated = self.boots.clone();
+        updated.extend(boots);
+        if updated == self.boots {
             return Ok(());
         }
 
-        let line = |(node, boot): (&u64, &Boot)| {
+        let format_line = |(node, boot): (&u64, &Boot)| {
             format!("node {node} {} {}\n", boot.incarnation_hex(), boot.tag())
         };
         self.note
-            .write(&next.iter().map(line).collect::<String>())?;
-        self.boots = next;
+            .write(&updated.iter().map(format_line).collect::<String>())?;
+        self.boots = updated;
         Ok(())
     }
 }
@@ -55,8 +55,9 @@ fn parse(line: &str) -> Option<(u64, Boot)> {
     let node = words.next()?.parse().ok()?;
     let incarnation = words.next()?;
     let tag = words.next()?;
-    words
-        .next()
-        .is_none()
-        .then_some((node, Boot::parse(incarnation, tag)?))
+    if words.next().is_some() {
+        return None;
+    }
+
+    Some((node, Boot::parse(incarnation, tag)?))
 }

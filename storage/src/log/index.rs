@@ -110,7 +110,7 @@ impl Index {
     }
 
     /// Records an entry's location, unless it was truncated or purged meanwhile.
-    pub(crate) fn locate(&mut self, index: u64, ticket: u64, location: Location) {
+    pub(crate) fn set_location(&mut self, index: u64, ticket: u64, location: Location) {
         if let Some(slot) = self
             .slots
             .get_mut(&index)
@@ -127,7 +127,7 @@ impl Index {
             .slots
             .last_key_value()
             .map_or(self.start, |(_, slot)| slot.end);
-        self.forget(&removed);
+        self.release_cached_bytes(&removed);
     }
 
     /// Drops entries up to and including `upto`; a position at or below the purged one changes
@@ -142,14 +142,14 @@ impl Index {
         self.start = removed
             .last_key_value()
             .map_or(self.start, |(_, slot)| slot.end);
-        self.forget(&removed);
+        self.release_cached_bytes(&removed);
 
         if self.purged.is_none_or(|purged| purged.index < upto.index) {
             self.purged = Some(upto);
         }
     }
 
-    fn forget(&mut self, removed: &BTreeMap<u64, Slot>) {
+    fn release_cached_bytes(&mut self, removed: &BTreeMap<u64, Slot>) {
         let bytes: usize = removed
             .values()
             .filter_map(|slot| slot.payload.as_ref())
@@ -182,14 +182,14 @@ impl Index {
 
     /// Upper bound on the disk bytes of the entries after `index`, or of all entries for `None`.
     pub(crate) fn bytes_after(&self, index: Option<u64>) -> u64 {
-        let upto = index.and_then(|index| self.slots.range(..=index).next_back());
-        self.end
-            .saturating_sub(upto.map_or(self.start, |(_, slot)| slot.end))
+        let last_excluded = index.and_then(|index| self.slots.range(..=index).next_back());
+        let excluded_end = last_excluded.map_or(self.start, |(_, slot)| slot.end);
+        self.end.saturating_sub(excluded_end)
     }
 
     /// The newest entry that is followed by at least `bytes` bytes of entries; `None` if there is
     /// no such entry.
-    pub(crate) fn before_last(&self, bytes: u64) -> Option<LogPosition> {
+    pub(crate) fn purge_limit_keeping(&self, bytes: u64) -> Option<LogPosition> {
         let has_enough_after = |slot: &&Slot| self.end.saturating_sub(slot.end) >= bytes;
         self.slots
             .values()
@@ -279,10 +279,13 @@ mod tests {
     #[test]
     fn the_entry_before_the_last_bytes_is_found() {
         let index = filled();
-        assert_eq!(index.before_last(0), Some(position(4)));
-        assert_eq!(index.before_last(1), Some(position(3)));
-        assert_eq!(index.before_last(2 * SMALL), Some(position(2)));
-        assert_eq!(index.before_last(2 * SMALL + LARGE), Some(position(1)));
-        assert_eq!(index.before_last(u64::MAX), None);
+        assert_eq!(index.purge_limit_keeping(0), Some(position(4)));
+        assert_eq!(index.purge_limit_keeping(1), Some(position(3)));
+        assert_eq!(index.purge_limit_keeping(2 * SMALL), Some(position(2)));
+        assert_eq!(
+            index.purge_limit_keeping(2 * SMALL + LARGE),
+            Some(position(1))
+        );
+        assert_eq!(index.purge_limit_keeping(u64::MAX), None);
     }
 }

@@ -95,7 +95,7 @@ impl State {
         }
     }
 
-    fn full(&self) -> bool {
+    fn is_queue_full(&self) -> bool {
         self.queue.len() >= QUEUE_CALLS || self.queued_bytes >= QUEUE_BYTES
     }
 }
@@ -143,7 +143,7 @@ impl Shared {
         prepare: impl FnOnce(&mut State) -> Result<Vec<(Record, u64)>, WalError>,
     ) {
         let mut state = self.lock();
-        while state.full() && state.refusal().is_none() {
+        while state.is_queue_full() && state.refusal().is_none() {
             self.not_full.wait(&mut state);
         }
 
@@ -187,12 +187,11 @@ impl Shared {
         while let Some(call) = state.queue.pop_front() {
             bytes += call.bytes();
             calls.push(call);
-            if bytes >= FRAME_TARGET_BYTES
-                || state
-                    .queue
-                    .front()
-                    .is_some_and(|next| bytes + next.bytes() > FRAME_TARGET_BYTES)
-            {
+            let next_would_overflow = state
+                .queue
+                .front()
+                .is_some_and(|next| bytes + next.bytes() > FRAME_TARGET_BYTES);
+            if bytes >= FRAME_TARGET_BYTES || next_would_overflow {
                 break;
             }
         }

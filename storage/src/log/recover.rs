@@ -65,7 +65,7 @@ pub(crate) fn recover(
     dir: &Path,
     options: &WalOptions,
 ) -> Result<Recovered, WalError> {
-    let numbers = prepare(disk, dir, options)?;
+    let numbers = prepare_directory(disk, dir, options)?;
     Phase::Log.begin(Some(numbers.len() as u64));
 
     let suspect = disk
@@ -79,11 +79,8 @@ pub(crate) fn recover(
     };
     let mut end = None;
     for (i, number) in numbers.iter().enumerate() {
-        if i > 0
-            && numbers
-                .get(i - 1)
-                .and_then(|previous| previous.checked_add(1))
-                != Some(*number)
+        if let Some(previous) = numbers[..i].last()
+            && previous.checked_add(1) != Some(*number)
         {
             return Err(WalError::Incomplete(format!(
                 "segment {} is missing",
@@ -91,7 +88,8 @@ pub(crate) fn recover(
             )));
         }
 
-        end = Some(scan.segment(disk, dir, *number, i + 1 == numbers.len())?);
+        let is_last = i + 1 == numbers.len();
+        end = Some(scan.replay_segment(disk, dir, *number, is_last)?);
         Phase::Log.step();
     }
 
@@ -117,16 +115,20 @@ pub(crate) fn recover(
 }
 
 /// Removes temporary files and lists the segments; creates the first one in a new log.
-fn prepare(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<Vec<u64>, WalError> {
-    let fail = |action: &'static str| WalError::io(format!("{action} {}", dir.display()));
-    for name in disk.list(dir).map_err(fail("listing"))? {
+fn prepare_directory(
+    disk: &dyn Disk,
+    dir: &Path,
+    options: &WalOptions,
+) -> Result<Vec<u64>, WalError> {
+    let io_error = |action: &'static str| WalError::io(format!("{action} {}", dir.display()));
+    for name in disk.list(dir).map_err(io_error("listing"))? {
         if name.ends_with(&format!(".{TEMPORARY_EXTENSION}")) {
             disk.remove(&dir.join(name))
-                .map_err(fail("removing a temporary file in"))?;
+                .map_err(io_error("removing a temporary file in"))?;
         }
     }
 
-    let numbers = segment::list(disk, dir).map_err(fail("listing"))?;
+    let numbers = segment::list(disk, dir).map_err(io_error("listing"))?;
     if !numbers.is_empty() {
         return Ok(numbers);
     }
@@ -184,15 +186,15 @@ struct Scan {
 }
 
 impl Scan {
-    fn segment(
+    fn replay_segment(
         &mut self,
         disk: &dyn Disk,
         dir: &Path,
         number: u64,
         is_last: bool,
     ) -> Result<ValidEnd, WalError> {
-        let (file, bytes) =
-            load(disk, dir, number).map_err(WalError::io(format!("reading segment {number}")))?;
+        let (file, bytes) = load_segment(disk, dir, number)
+            .map_err(WalError::io(format!("reading segment {number}")))?;
         let head = SegmentHeader::decode(&bytes, number)?;
         self.check_head(&head, &bytes, is_last)?;
 
@@ -206,7 +208,7 @@ impl Scan {
 
         let mut offset = usize::try_from(FRAMES_START).unwrap_or(usize::MAX);
         let size = usize::try_from(head.size).unwrap_or(usize::MAX);
-        while let Some((extent, chain)) = self.frame(&bytes, size, offset, next, number)? {
+        while let Some((extent, chain)) = self.replay_frame(&bytes, size, offset, next, number)? {
             offset += extent;
             next = Expected {
                 nonce: next.nonce,
@@ -278,16 +280,17 @@ impl Scan {
         Ok(())
     }
 
-    /// Replays the frame at `at`; `None` if there is no valid one.
-    fn frame(
+    /// Replays the frame at `frame_offset`, and returns its length and its CRC; `None` if no valid
+    /// frame starts there.
+    fn replay_frame(
         &mut self,
         bytes: &Bytes,
-        size: usize,
-        at: usize,
-        next: Expected,
-        number: u64,
+        segment_size: usize,
+        frame_offset: usize,
+        expected: Expected,
+        segment_number: u64,
     ) -> Result<Option<(usize, u32)>, WalError> {
-        let rest = bytes.get(at..size).unwrap_or_default();
+        let rest = bytes.get(frame_offset..segment_size).unwrap_or_default();
         let Some(header) = frame::decode_header(rest) else {
             return Ok(None);
         };
@@ -299,7 +302,7 @@ impl Scan {
             });
         }
 
-        if header.expected != next {
+        if header.expected != expected {
             return Ok(None);
         }
         let Some(chain) = frame::check_body(&header, rest) else {
@@ -308,27 +311,29 @@ impl Scan {
 
         let corrupt = |reason: String| {
             WalError::Corrupt(format!(
-                "segment {number}, frame {}: {reason}",
-                next.sequence
+                "segment {segment_number}, frame {}: {reason}",
+                expected.sequence
             ))
         };
-        let frame = bytes.slice(at..at + header.extent());
+        let frame = bytes.slice(frame_offset..frame_offset + header.extent());
         let records = frame::decode_records(&header, &frame)
             .map_err(|record| corrupt(record.0.to_owned()))?;
 
-        if at as u64 == FRAMES_START {
+        if frame_offset as u64 == FRAMES_START {
             let records = records.into_iter().map(|(_, record)| record);
             self.replay
-                .checkpoint(records, self.segments.len() == 1)
+                .apply_checkpoint(records, self.segments.len() == 1)
                 .map_err(corrupt)?;
         } else {
             for (offset, record) in records {
                 let location = Location {
-                    segment: number,
-                    offset: (at + offset) as u64,
+                    segment: segment_number,
+                    offset: (frame_offset + offset) as u64,
                 };
                 update_max_indexes(&mut self.segments, &record);
-                self.replay.record(record, location).map_err(corrupt)?;
+                self.replay
+                    .apply_record(record, location)
+                    .map_err(corrupt)?;
             }
         }
 
@@ -347,16 +352,19 @@ pub(crate) fn update_max_indexes(segments: &mut VecDeque<Segment>, record: &Reco
         }
         Record::Truncate(from) => {
             for segment in segments.iter_mut() {
-                segment.max_index = segment
-                    .max_index
-                    .and_then(|max| Some(max.min(from.checked_sub(1)?)));
+                let last_kept = from.checked_sub(1);
+                segment.max_index = segment.max_index.min(last_kept);
             }
         }
         Record::Vote(_) | Record::Purge(_) | Record::Committed(_) | Record::Last(_) => {}
     }
 }
 
-fn load(disk: &dyn Disk, dir: &Path, number: u64) -> io::Result<(Arc<dyn DiskFile>, Bytes)> {
+fn load_segment(
+    disk: &dyn Disk,
+    dir: &Path,
+    number: u64,
+) -> io::Result<(Arc<dyn DiskFile>, Bytes)> {
     let path = segment::path(dir, number);
     let bytes = disk::read_file(disk, &path)?;
     Ok((

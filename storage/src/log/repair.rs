@@ -15,34 +15,32 @@ const TORN_EXTENSION: &str = "torn";
 /// Copies of torn tails to keep; each is at most one frame.
 const TORN_COPIES: usize = 8;
 
-/// Rewrites and syncs the last segment (a crash or a failed fsync may have left its frames in the
-/// page cache only), every live segment if there is a suspect mark, and the directory.
+/// Rewrites and syncs the last segment, because a crash or a failed fsync may have left its frames
+/// only in the page cache. If the log is marked as suspect, does the same for every live segment.
+/// Also syncs the directory.
 pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Result<(), WalError> {
     if let (Some(torn), Some(last)) = (&log.torn, log.segments.back()) {
         report_cut(last, log.valid_end, torn);
         keep_copy(disk, dir, last.number, log.valid_end, torn);
     }
 
-    let fail = |number: u64| WalError::io(format!("making segment {number} durable"));
+    let io_error = |number: u64| WalError::io(format!("making segment {number} durable"));
     let count = log.segments.len();
     if let Some(last) = log.segments.back() {
-        rewrite_last(last, log).map_err(fail(last.number))?;
+        rewrite_last(last, log).map_err(io_error(last.number))?;
     }
     disk.sync_dir(dir)
         .map_err(WalError::io("syncing the log directory"))?;
 
     // A seal implies a successor, so seal only now that the successor and its name are durable.
     for segment in log.segments.iter().take(count.saturating_sub(1)) {
-        let rewritten = if log.suspect {
-            rewrite(disk, dir, segment)
-        } else {
-            Ok(())
-        };
+        if log.suspect {
+            rewrite(disk, dir, segment).map_err(io_error(segment.number))?;
+        }
 
         // The crash may have come between creating a segment and sealing its predecessor.
-        let sealed =
-            rewritten.and_then(|()| segment::seal(&*segment.file, segment.number, log.next.nonce));
-        sealed.map_err(fail(segment.number))?;
+        segment::seal(&*segment.file, segment.number, log.next.nonce)
+            .map_err(io_error(segment.number))?;
         Phase::Log.step();
     }
 

@@ -27,7 +27,7 @@ impl Checkpoint {
     }
 
     /// Applies one record.
-    pub(crate) fn note(&mut self, record: &Record) {
+    pub(crate) fn apply(&mut self, record: &Record) {
         match record {
             Record::Entry(position, _) => self.last = Some(position.index),
             Record::Vote(vote) => self.vote = Some(vote.clone()),
@@ -60,7 +60,7 @@ impl Replay {
 
     /// Applies a segment's checkpoint. The first is the starting point; later ones must match the
     /// replayed state.
-    pub(crate) fn checkpoint(
+    pub(crate) fn apply_checkpoint(
         &mut self,
         records: impl Iterator<Item = Record>,
         is_first_segment: bool,
@@ -69,7 +69,7 @@ impl Replay {
         for record in records {
             match record {
                 Record::Vote(_) | Record::Purge(_) | Record::Committed(_) | Record::Last(_) => {
-                    found.note(&record)
+                    found.apply(&record)
                 }
                 Record::Entry(..) | Record::Truncate(_) => {
                     return Err(
@@ -93,17 +93,19 @@ impl Replay {
     }
 
     /// Applies one record after the checkpoint.
-    pub(crate) fn record(&mut self, record: Record, location: Location) -> Result<(), String> {
+    pub(crate) fn apply_record(
+        &mut self,
+        record: Record,
+        location: Location,
+    ) -> Result<(), String> {
         match &record {
             Record::Entry(position, payload) => {
                 self.check_entry(*position)?;
                 self.index.push(*position, payload.clone(), Some(location));
             }
             Record::Truncate(from) => {
-                if self
-                    .checkpoint
-                    .purged
-                    .is_some_and(|purged| *from <= purged.index)
+                if let Some(purged) = self.checkpoint.purged
+                    && *from <= purged.index
                 {
                     return Err(format!(
                         "truncation from {from} would remove entries that are already purged (up \
@@ -114,10 +116,8 @@ impl Replay {
                 self.index.truncate(*from);
             }
             Record::Purge(upto) => {
-                if self
-                    .checkpoint
-                    .purged
-                    .is_some_and(|purged| upto.index <= purged.index)
+                if let Some(purged) = self.checkpoint.purged
+                    && upto.index <= purged.index
                 {
                     return Err(format!(
                         "purge up to {} does not advance the purged position",
@@ -130,7 +130,7 @@ impl Replay {
             Record::Vote(_) | Record::Committed(_) => {}
         }
 
-        self.checkpoint.note(&record);
+        self.checkpoint.apply(&record);
         Ok(())
     }
 

@@ -71,28 +71,30 @@ pub(crate) fn create(
     head: SegmentHeader,
     checkpoint: &[u8],
 ) -> Result<Arc<dyn DiskFile>, WalError> {
-    let name = path(dir, head.number);
-    let temporary = name.with_extension(TEMPORARY_EXTENSION);
-    let fail = |action: &str| WalError::io(format!("{action} segment {}", name.display()));
+    let final_path = path(dir, head.number);
+    let temporary = final_path.with_extension(TEMPORARY_EXTENSION);
+    let io_error =
+        |action: &str| WalError::io(format!("{action} segment {}", final_path.display()));
 
     let file = disk
         .open(&temporary, OpenMode::Replace)
-        .map_err(fail("creating"))?;
-    fill(&*file, head.size).map_err(fail("filling"))?;
+        .map_err(io_error("creating"))?;
+    fill_with_zeros(&*file, head.size).map_err(io_error("filling"))?;
     file.write_all_at(&head.encode(), 0)
-        .map_err(fail("writing the header of"))?;
+        .map_err(io_error("writing the header of"))?;
     file.write_all_at(checkpoint, FRAMES_START)
-        .map_err(fail("writing the checkpoint of"))?;
-    file.sync_data().map_err(fail("syncing"))?;
+        .map_err(io_error("writing the checkpoint of"))?;
+    file.sync_data().map_err(io_error("syncing"))?;
 
-    disk.rename(&temporary, &name).map_err(fail("renaming"))?;
+    disk.rename(&temporary, &final_path)
+        .map_err(io_error("renaming"))?;
     disk.sync_dir(dir)
-        .map_err(fail("syncing the directory of"))?;
+        .map_err(io_error("syncing the directory of"))?;
 
     Ok(Arc::from(file))
 }
 
-fn fill(file: &dyn DiskFile, size: u64) -> io::Result<()> {
+fn fill_with_zeros(file: &dyn DiskFile, size: u64) -> io::Result<()> {
     let zeros = vec![0; FILL_BYTES.min(usize::try_from(size).unwrap_or(FILL_BYTES))];
     let mut offset = 0;
     while offset < size {

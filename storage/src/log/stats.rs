@@ -34,10 +34,8 @@ impl WalStats {
         self.fsync_total_us += micros;
         self.fsync_max_us = self.fsync_max_us.max(micros);
 
-        if let Some(count) = self
-            .fsync_buckets
-            .get_mut(FSYNC_BUCKETS_US.partition_point(|bound| *bound < micros))
-        {
+        let bucket = FSYNC_BUCKETS_US.partition_point(|bound| *bound < micros);
+        if let Some(count) = self.fsync_buckets.get_mut(bucket) {
             *count += 1;
         }
     }

@@ -114,10 +114,8 @@ impl Wal {
     /// nothing to drop.
     pub fn truncate_from(&self, index: u64, done: Done) {
         self.shared.submit(done, |state| {
-            if state
-                .index
-                .purged()
-                .is_some_and(|purged| index <= purged.index)
+            if let Some(purged) = state.index.purged()
+                && index <= purged.index
             {
                 return Err(WalError::Misuse(format!(
                     "cannot truncate from index {index}, which is already purged"
@@ -137,10 +135,8 @@ impl Wal {
     /// `upto` durable.
     pub fn purge(&self, upto: LogPosition, done: Done) {
         self.shared.submit(done, |state| {
-            if state
-                .index
-                .purged()
-                .is_some_and(|purged| upto.index <= purged.index)
+            if let Some(purged) = state.index.purged()
+                && upto.index <= purged.index
             {
                 return Ok(Vec::new());
             }
@@ -205,8 +201,8 @@ impl Wal {
     /// The newest entry that is followed by at least `bytes` bytes, counted as in
     /// [`Wal::bytes_after`]. Purging up to this entry retains that many bytes. Scans the retained
     /// entries, so do not call it per request.
-    pub fn before_last(&self, bytes: u64) -> Option<LogPosition> {
-        self.shared.lock().index.before_last(bytes)
+    pub fn purge_limit_keeping(&self, bytes: u64) -> Option<LogPosition> {
+        self.shared.lock().index.purge_limit_keeping(bytes)
     }
 
     /// The number of open segment files. Each is [`WalOptions::segment_bytes`] long, or longer if
@@ -240,10 +236,8 @@ impl Wal {
         range: impl RangeBounds<u64>,
         max_bytes: usize,
     ) -> Result<Vec<(LogPosition, Bytes)>, WalError> {
-        let found = self.collect(
-            (range.start_bound().cloned(), range.end_bound().cloned()),
-            max_bytes,
-        )?;
+        let bounds = (range.start_bound().cloned(), range.end_bound().cloned());
+        let found = self.locate_payloads(bounds, max_bytes)?;
 
         let load = |(position, payload): (LogPosition, Payload)| match payload {
             Payload::Cached(bytes) => Ok((position, bytes)),
@@ -257,7 +251,7 @@ impl Wal {
         entries.inspect_err(|error| self.shared.poison(error))
     }
 
-    fn collect(
+    fn locate_payloads(
         &self,
         range: (Bound<u64>, Bound<u64>),
         max_bytes: usize,
@@ -304,10 +298,8 @@ impl Drop for Wal {
         self.shared.close();
         // A callback on the writer thread may drop the last reference, and a thread cannot join
         // itself.
-        if let Some(writer) = self
-            .writer
-            .take()
-            .filter(|writer| writer.thread().id() != thread::current().id())
+        if let Some(writer) = self.writer.take()
+            && writer.thread().id() != thread::current().id()
             && writer.join().is_err()
         {
             tracing::error!("the log's writer thread panicked");

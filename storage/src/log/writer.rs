@@ -23,7 +23,7 @@ pub(crate) struct Writer {
     shared: Arc<Shared>,
     segments: VecDeque<Segment>,
     /// Offset of the next frame in the last segment.
-    at: u64,
+    write_offset: u64,
     next: Expected,
     /// The checkpoint as of the last durable frame.
     durable: Checkpoint,
@@ -45,14 +45,14 @@ impl Writer {
     pub(crate) fn new(
         shared: Arc<Shared>,
         segments: VecDeque<Segment>,
-        at: u64,
+        write_offset: u64,
         next: Expected,
         durable: Checkpoint,
     ) -> Writer {
         Writer {
             shared,
             segments,
-            at,
+            write_offset,
             next,
             durable,
         }
@@ -105,10 +105,10 @@ impl Writer {
         let start = self.make_room(frame::extent(body_len) as u64)?;
         self.write_frame(&records)?;
 
-        self.locate(&records, &tickets, start);
+        self.record_locations(&records, &tickets, start);
         for record in &records {
             update_max_indexes(&mut self.segments, record);
-            self.durable.note(record);
+            self.durable.apply(record);
         }
 
         if records
@@ -121,11 +121,11 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes and syncs the frame at `self.at`, and advances past it.
+    /// Writes and syncs the frame at `self.write_offset`, and advances past it.
     fn write_frame(&mut self, records: &[Record]) -> Result<(), WalError> {
         let (bytes, chain) = frame::encode(self.next, records);
-        let active = self.active()?;
-        let fail = |action: &str| {
+        let active = self.active_segment()?;
+        let io_error = |action: &str| {
             WalError::io(format!(
                 "{action} frame {} in segment {}",
                 self.next.sequence, active.number
@@ -134,11 +134,11 @@ impl Writer {
 
         active
             .file
-            .write_all_at(&bytes, self.at)
-            .map_err(fail("writing"))?;
+            .write_all_at(&bytes, self.write_offset)
+            .map_err(io_error("writing"))?;
 
         let started = Instant::now();
-        active.file.sync_data().map_err(fail("syncing"))?;
+        active.file.sync_data().map_err(io_error("syncing"))?;
         let elapsed = started.elapsed();
 
         let entries = records
@@ -150,7 +150,7 @@ impl Writer {
             .stats
             .add_frame(entries as u64, bytes.len() as u64, elapsed);
 
-        self.at += bytes.len() as u64;
+        self.write_offset += bytes.len() as u64;
         self.next = Expected {
             sequence: self.next.sequence + 1,
             chain,
@@ -159,7 +159,7 @@ impl Writer {
         Ok(())
     }
 
-    fn active(&self) -> Result<&Segment, WalError> {
+    fn active_segment(&self) -> Result<&Segment, WalError> {
         self.segments
             .back()
             .ok_or_else(|| WalError::Incomplete("the log has no segment to write to".into()))
@@ -167,10 +167,10 @@ impl Writer {
 
     /// Starts a new segment when the frame does not fit; returns where the frame goes.
     fn make_room(&mut self, extent: u64) -> Result<u64, WalError> {
-        if self.at.saturating_add(extent) > self.active()?.size {
+        if self.write_offset.saturating_add(extent) > self.active_segment()?.size {
             self.start_segment(extent)?;
         }
-        Ok(self.at)
+        Ok(self.write_offset)
     }
 
     /// See [`super::Wal::end_segment`].
@@ -185,7 +185,7 @@ impl Writer {
 
     /// Continues in a new segment that has room for a frame of `extent` bytes.
     fn start_segment(&mut self, extent: u64) -> Result<(), WalError> {
-        let active = self.active()?;
+        let active = self.active_segment()?;
         let old_file = Arc::clone(&active.file);
         let old_number = active.number;
         let number = old_number + 1;
@@ -214,7 +214,7 @@ impl Writer {
             max_index: None,
             file,
         });
-        self.at = frames_start;
+        self.write_offset = frames_start;
         self.next = Expected {
             sequence: self.next.sequence + 1,
             chain,
@@ -224,7 +224,7 @@ impl Writer {
     }
 
     /// Records the entries' locations in the index, so that their payloads can be evicted.
-    fn locate(&self, records: &[Record], tickets: &[u64], start: u64) {
+    fn record_locations(&self, records: &[Record], tickets: &[u64], start: u64) {
         let Some(segment) = self.segments.back().map(|segment| segment.number) else {
             return;
         };
@@ -235,7 +235,7 @@ impl Writer {
             if let (Record::Entry(position, _), Some(ticket)) = (record, tickets.get(i)) {
                 state
                     .index
-                    .locate(position.index, *ticket, Location { segment, offset });
+                    .set_location(position.index, *ticket, Location { segment, offset });
             }
             offset += record.encoded_len() as u64;
         }
@@ -253,12 +253,12 @@ impl Writer {
         {
             let number = front.number;
             let path = segment::path(&self.shared.dir, front.number);
-            let fail = || WalError::io(format!("removing segment {number}"));
-            self.shared.disk.remove(&path).map_err(fail())?;
+            let io_error = || WalError::io(format!("removing segment {number}"));
+            self.shared.disk.remove(&path).map_err(io_error())?;
             self.shared
                 .disk
                 .sync_dir(&self.shared.dir)
-                .map_err(fail())?;
+                .map_err(io_error())?;
 
             self.segments.pop_front();
             self.shared.lock().files.remove(&number);

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Outbox, OutboxError, check_order, since};
+use super::{Outbox, OutboxError, check_order, open_range_after};
 use crate::segments::{Page, Row, SegmentError};
 
 impl Outbox {
@@ -26,7 +26,7 @@ impl Outbox {
             let catalog = self.catalog();
             let from = after.max(catalog.floor());
             let coverage = self.coverage(&catalog)?;
-            coverage.gaps(from, upto.min(since(&coverage)))
+            coverage.gaps(from, upto.min(open_range_after(&coverage)))
         };
 
         for &(after, upto) in gaps.as_slice() {
@@ -53,7 +53,7 @@ impl Outbox {
         }
 
         let segment = self.finish_segment(writer, upto)?;
-        self.adopt(Arc::new(segment));
+        self.add_to_catalog(Arc::new(segment));
         Ok(())
     }
 
@@ -71,7 +71,7 @@ impl Outbox {
         let mut after = after.max(catalog.floor());
         while after < upto {
             let mut page = Page::new(after, upto, COMPARE_BATCH_ROWS);
-            self.gather(&catalog, &mut page)?;
+            self.fill_page(&catalog, &mut page)?;
             let end = page.bound();
             let local_rows: BTreeMap<u64, Vec<u8>> = page.finish()?.into_iter().collect();
 

@@ -121,14 +121,14 @@ impl Outbox {
     /// are complete: reading may find damage.
     pub fn read_after(&self, after: u64, max: usize) -> Result<Vec<Row>, OutboxError> {
         let mut page = Page::new(after, u64::MAX, max.max(1));
-        self.gather(&self.catalog(), &mut page)?;
+        self.fill_page(&self.catalog(), &mut page)?;
         Ok(page.finish()?)
     }
 
     /// The log index after which no row is missing here; `u64::MAX` while that is not known.
     /// Snapshots, purges, retention and damage raise it; spilling does not.
-    pub fn since(&self) -> Result<u64, OutboxError> {
-        Ok(since(&self.coverage(&self.catalog())?))
+    pub fn open_range_after(&self) -> Result<u64, OutboxError> {
+        Ok(open_range_after(&self.coverage(&self.catalog())?))
     }
 
     /// The ranges `(after, upto]` whose rows are missing here, oldest first. Only the span between
@@ -136,7 +136,7 @@ impl Outbox {
     pub fn holes(&self) -> Result<Vec<(u64, u64)>, OutboxError> {
         let catalog = self.catalog();
         let coverage = self.coverage(&catalog)?;
-        match since(&coverage) {
+        match open_range_after(&coverage) {
             // Nothing is known yet: the state machine has not started.
             u64::MAX => Ok(Vec::new()),
             since => Ok(coverage.gaps(catalog.floor(), since).as_slice().to_vec()),
@@ -213,16 +213,18 @@ impl Outbox {
     /// The size of the rows after log index `after`. A segment that spans it counts in full.
     pub fn size_after(&self, after: u64) -> Result<Size, OutboxError> {
         let mut size = Size::default();
-        if self.store.outbox_scan(0, after, 1)?.is_empty() {
+        let has_earlier_rows = !self.store.outbox_scan(0, after, 1)?.is_empty();
+        if !has_earlier_rows {
             size.rows = self.store.outbox_len();
             size.bytes = self.store.outbox_bytes();
         } else {
             let mut from = after;
-            while let rows @ [.., (last, _)] = self
-                .store
-                .outbox_scan(from, u64::MAX, COUNT_BATCH_ROWS)?
-                .as_slice()
-            {
+            loop {
+                let rows = self.store.outbox_scan(from, u64::MAX, COUNT_BATCH_ROWS)?;
+                let Some((last, _)) = rows.last() else {
+                    break;
+                };
+
                 size.rows += rows.len() as u64;
                 size.bytes += rows
                     .iter()
@@ -279,11 +281,12 @@ impl Outbox {
         }
 
         let mut page = Page::new(floor, u64::MAX, 1);
-        self.gather(&catalog, &mut page)?;
-        let row = page.finish()?.pop();
-        Ok(row
-            .map(|(index, row)| decode_row(index, &row).map(|(ms, _)| (index, ms)))
-            .transpose()?)
+        self.fill_page(&catalog, &mut page)?;
+        let Some((index, row)) = page.finish()?.pop() else {
+            return Ok(None);
+        };
+        let (proposed_at_ms, _) = decode_row(index, &row)?;
+        Ok(Some((index, proposed_at_ms)))
     }
 
     /// The ranges that are complete here, over store and segments.
@@ -303,7 +306,7 @@ impl Outbox {
 
     /// The store's rows in `(after, upto]`. A damaged row is recorded in `damaged` and returned
     /// without content.
-    fn scan(&self, after: u64, upto: u64, max: usize) -> Result<Vec<FoundRow>, StateError> {
+    fn scan_store(&self, after: u64, upto: u64, max: usize) -> Result<Vec<FoundRow>, StateError> {
         let rows = self.store.outbox_scan(after, upto, max)?;
         for (index, _) in rows.iter().filter(|(_, row)| row.is_none()) {
             if self.damaged.lock().insert(*index) {
@@ -318,7 +321,7 @@ impl Outbox {
     }
 
     /// Fills a page from segments and store.
-    fn gather(&self, catalog: &Catalog, page: &mut Page) -> Result<(), OutboxError> {
+    fn fill_page(&self, catalog: &Catalog, page: &mut Page) -> Result<(), OutboxError> {
         page.read(&*self.disk, &catalog.segments)?;
 
         let mut after = page.after();
@@ -326,7 +329,7 @@ impl Outbox {
             // Ask for one row more than fits, because that extra row marks the page as full. Keep
             // scanning until the store has no more rows in range; otherwise later rows from
             // segments could be mistaken for the next ones.
-            let rows = self.scan(after, page.bound(), page.max().saturating_add(1))?;
+            let rows = self.scan_store(after, page.bound(), page.max().saturating_add(1))?;
             let Some((last, _)) = rows.last() else {
                 return Ok(());
             };
@@ -353,13 +356,12 @@ impl Outbox {
     }
 }
 
-/// Where the open-ended range begins.
-fn since(coverage: &Ranges) -> u64 {
-    coverage
-        .as_slice()
-        .last()
-        .filter(|(_, upto)| *upto == u64::MAX)
-        .map_or(u64::MAX, |(after, _)| *after)
+/// The log index after which the open-ended range begins; `u64::MAX` if there is none.
+fn open_range_after(coverage: &Ranges) -> u64 {
+    match coverage.as_slice().last() {
+        Some(&(after, u64::MAX)) => after,
+        Some(_) | None => u64::MAX,
+    }
 }
 
 /// Checks that the indexes rise strictly within `(after, upto]`.

@@ -79,17 +79,15 @@ impl Outbox {
         if self.store.outbox_len() == 0 {
             segments.pop();
         }
-        segments.truncate(
-            segments
-                .iter()
-                .take_while(|segment| segment.info.upto <= upto)
-                .count(),
-        );
+        let removable_count = segments
+            .iter()
+            .take_while(|segment| segment.info.upto <= upto)
+            .count();
+        segments.truncate(removable_count);
 
-        let expired_count = self
-            .count_over_size(&segments, retention.bytes)
-            .max(self.count_over_age(&segments, retention.age, now_ms)?);
-        segments.truncate(expired_count);
+        let over_size_count = self.count_over_size(&segments, retention.bytes);
+        let over_age_count = self.count_over_age(&segments, retention.age, now_ms)?;
+        segments.truncate(over_size_count.max(over_age_count));
         let Some(last) = segments.last() else {
             return Ok(0);
         };
@@ -141,7 +139,7 @@ impl Outbox {
         let Some(age) = age else { return Ok(0) };
         let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         let now_ms = now_ms.min(self.newest_ms()?.unwrap_or(now_ms));
-        let Some(oldest_kept) = now_ms.checked_sub(age) else {
+        let Some(cutoff_ms) = now_ms.checked_sub(age) else {
             return Ok(0);
         };
 
@@ -151,7 +149,7 @@ impl Outbox {
         let mut count = 0;
         for (i, segment) in segments.iter().enumerate().rev() {
             newest = newest.min(segment.info.newest_ms);
-            if newest < oldest_kept && count == 0 {
+            if newest < cutoff_ms && count == 0 {
                 count = i + 1;
             }
         }
@@ -162,7 +160,8 @@ impl Outbox {
     /// When the newest row was proposed.
     fn newest_ms(&self) -> Result<Option<u64>, OutboxError> {
         if let Some((index, row)) = self.store.outbox_last()? {
-            return Ok(decode_row(index, &row).map(|(ms, _)| Some(ms))?);
+            let (proposed_at_ms, _) = decode_row(index, &row)?;
+            return Ok(Some(proposed_at_ms));
         }
 
         Ok(self
@@ -172,16 +171,18 @@ impl Outbox {
             .map(|segment| segment.info.newest_ms))
     }
 
-    /// Writes the new base, then removes these segments. If the replicated state has the cursor too
-    /// (`is_in_state`) and the disk is full, the base is written after the removal instead. A
-    /// segment that cannot be removed stays.
+    /// Makes `cursor` the new base, then removes the segments. A segment that cannot be removed
+    /// stays.
+    ///
+    /// On a full disk the base may be written after the removal instead, but only if the replicated
+    /// state also holds the cursor (`is_cursor_replicated`).
     fn remove_segments(
         &self,
-        old: &[Arc<Segment>],
+        segments_to_remove: &[Arc<Segment>],
         cursor: ArchiveCursor,
-        is_in_state: bool,
+        is_cursor_replicated: bool,
     ) -> Result<usize, OutboxError> {
-        if old.is_empty() {
+        if segments_to_remove.is_empty() {
             return Ok(0);
         }
 
@@ -192,7 +193,7 @@ impl Outbox {
         let mut is_durable = true;
         if advances_base {
             match write_base(&*self.disk, &self.dir, &self.cluster_id, &cursor) {
-                Err(error) if is_in_state && is_disk_full(&error) => is_durable = false,
+                Err(error) if is_cursor_replicated && is_disk_full(&error) => is_durable = false,
                 result => result?,
             }
         }
@@ -202,13 +203,15 @@ impl Outbox {
             if advances_base {
                 (catalog.base, catalog.is_base_durable) = (Some(cursor), is_durable);
             }
-            catalog
-                .segments
-                .retain(|kept| !old.iter().any(|gone| Arc::ptr_eq(kept, gone)));
+            catalog.segments.retain(|kept| {
+                !segments_to_remove
+                    .iter()
+                    .any(|gone| Arc::ptr_eq(kept, gone))
+            });
         }
 
         // The catalog lock has been released, so readers do not wait for the disk.
-        let removed = self.unlink(old);
+        let removed = self.unlink(segments_to_remove);
         if !is_durable {
             match write_base(&*self.disk, &self.dir, &self.cluster_id, &cursor) {
                 // The base will be written with the next segment, or by the purge at the next
@@ -226,22 +229,23 @@ impl Outbox {
 
     /// Deletes the files of segments that were removed from the catalog. If a file cannot be
     /// deleted, its segment is put back into the catalog.
-    fn unlink(&self, old: &[Arc<Segment>]) -> Result<usize, OutboxError> {
+    fn unlink(&self, segments: &[Arc<Segment>]) -> Result<usize, OutboxError> {
         let mut first_error = None;
-        for segment in old {
+        for segment in segments {
             if let Err(source) = self.disk.remove(segment.path())
                 && source.kind() != ErrorKind::NotFound
             {
-                self.adopt(Arc::clone(segment));
-                first_error.get_or_insert(SegmentError::Io(records::failed(
-                    "removing",
-                    segment.path(),
-                )(source)));
+                self.add_to_catalog(Arc::clone(segment));
+                let error = records::failed("removing", segment.path())(source);
+                first_error.get_or_insert(SegmentError::Io(error));
             }
         }
 
         // A file that reappears after a crash is harmless: it is removed again.
-        first_error.map_or(Ok(old.len()), |error| Err(error.into()))
+        match first_error {
+            Some(error) => Err(error.into()),
+            None => Ok(segments.len()),
+        }
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Outbox, OutboxError, since};
+use super::{Outbox, OutboxError, open_range_after};
 use crate::segments::{Page, Ranges, Segment, SegmentError, SegmentWriter};
 
 /// When the store exceeds either limit, its oldest rows move to a segment until it is down to half
@@ -39,13 +39,13 @@ impl Outbox {
 
         let mut store_only = self.store_coverage()?;
         store_only.remove_all(&self.catalog().coverage());
-        let open_from = since(&store_only);
+        let open_range_start = open_range_after(&store_only);
         for &(after, end) in store_only.within(0, upto).as_slice() {
             // A range before a hole is covered to its end, even if its last entries have no rows.
-            let precedes_hole = after < open_from;
-            if let Some(segment) = self.write_run(after, end, precedes_hole, goal)? {
+            let precedes_hole = after < open_range_start;
+            if let Some(segment) = self.write_segment(after, end, precedes_hole, goal)? {
                 let info = segment.info.clone();
-                self.adopt(Arc::new(segment));
+                self.add_to_catalog(Arc::new(segment));
                 self.store
                     .outbox_take_spilled(info.after, info.upto, &BTreeSet::new())?;
                 return Ok(info.entries);
@@ -58,14 +58,14 @@ impl Outbox {
     /// Writes rows from the start of `(after, end]` into a segment, until `goal` is met, the
     /// segment is full or the rows run out. Returns `None` if the range has no rows or its first
     /// row is damaged.
-    fn write_run(
+    fn write_segment(
         &self,
         after: u64,
         end: u64,
         precedes_hole: bool,
         goal: SpillLimits,
     ) -> Result<Option<Segment>, OutboxError> {
-        let mut rows = self.scan(after, end, SCAN_BATCH_ROWS)?;
+        let mut rows = self.scan_store(after, end, SCAN_BATCH_ROWS)?;
         if rows.first().is_none_or(|(_, row)| row.is_none()) {
             return Ok(None);
         }
@@ -89,15 +89,14 @@ impl Outbox {
                 upto = index;
                 count += 1;
                 bytes += row.len() as u64;
-                if (count >= goal.rows && bytes >= goal.bytes)
-                    || count >= SEGMENT_ROWS
-                    || bytes >= SEGMENT_BYTES
-                {
+                let is_goal_met = count >= goal.rows && bytes >= goal.bytes;
+                let is_segment_full = count >= SEGMENT_ROWS || bytes >= SEGMENT_BYTES;
+                if is_goal_met || is_segment_full {
                     break 'run;
                 }
             }
 
-            rows = self.scan(upto, end, SCAN_BATCH_ROWS)?;
+            rows = self.scan_store(upto, end, SCAN_BATCH_ROWS)?;
             is_drained = rows.is_empty();
         }
 
@@ -110,7 +109,7 @@ impl Outbox {
     }
 
     /// Makes a segment visible to readers.
-    pub(super) fn adopt(&self, segment: Arc<Segment>) {
+    pub(super) fn add_to_catalog(&self, segment: Arc<Segment>) {
         let mut catalog = self.catalog_mut();
         catalog.segments.push(segment);
         catalog.sort();
@@ -147,7 +146,10 @@ impl Outbox {
         }
 
         let fault = segment.faults().first().cloned();
-        fault.map_or(Ok(segment), |fault| Err(SegmentError::Fault(fault)))
+        match fault {
+            Some(fault) => Err(SegmentError::Fault(fault)),
+            None => Ok(segment),
+        }
     }
 
     /// Removes from the store the rows that a segment holds identically. Duplicates arise from a
@@ -171,7 +173,7 @@ impl Outbox {
         upto: u64,
         covered: &Ranges,
     ) -> Result<Option<u64>, OutboxError> {
-        let rows = self.scan(after, upto, SCAN_BATCH_ROWS)?;
+        let rows = self.scan_store(after, upto, SCAN_BATCH_ROWS)?;
         let Some(last) = rows.last().map(|(index, _)| *index) else {
             return Ok(None);
         };

@@ -27,9 +27,9 @@ pub(super) async fn connect_to_first<F: Future<Output = Result<Session, ConnectF
     deadline: Duration,
     open: impl Fn(Config) -> F,
 ) -> Result<Session, ConnectFault> {
-    let limit = config
+    let address_timeout = config
         .get_connect_timeout()
-        .map_or(deadline, |limit| deadline.min(*limit));
+        .map_or(deadline, |address_timeout| deadline.min(*address_timeout));
     let hosts = config.get_hosts();
     let ports = config.get_ports();
     let mut time_left = deadline;
@@ -42,34 +42,39 @@ pub(super) async fn connect_to_first<F: Future<Output = Result<Session, ConnectF
             .copied()
             .unwrap_or(DEFAULT_PORT);
         let hostaddr = config.get_hostaddrs().get(i).copied();
-        let name = match (host, hostaddr) {
-            (Host::Tcp(name), None) if name.parse::<IpAddr>().is_err() => {
-                Some(format!("{name}:{port}"))
+        let host_port = match (host, hostaddr) {
+            (Host::Tcp(host_port), None) if host_port.parse::<IpAddr>().is_err() => {
+                Some(format!("{host_port}:{port}"))
             }
             (Host::Tcp(_) | Host::Unix(_), _) => None,
         };
 
-        if let Some(name) = &name
-            && let Err(error) = dial::prepare(name).await
+        if let Some(host_port) = &host_port
+            && let Err(error) = dial::prepare(host_port).await
         {
             faults.push(ConnectFault::Lookup(format!(
-                "{name}: {error}; check the URL and the name servers"
+                "{host_port}: {error}; check the URL and the name servers"
             )));
             continue;
         }
 
         let started = Instant::now();
-        let end = started + time_left / u32::try_from(hosts.len() - i).unwrap_or(u32::MAX);
+        let hosts_left = u32::try_from(hosts.len() - i).unwrap_or(u32::MAX);
+        let host_deadline = started + time_left / hosts_left;
         let attempt = |address| {
             let result = timeout_at(
-                end.min(Instant::now() + limit),
-                open(narrowed(config, host, port, address)),
+                host_deadline.min(Instant::now() + address_timeout),
+                open(single_address_config(config, host, port, address)),
             );
-            async move { result.await.unwrap_or(Err(ConnectFault::Silent(limit))) }
+            async move {
+                result
+                    .await
+                    .unwrap_or(Err(ConnectFault::Silent(address_timeout)))
+            }
         };
 
-        let result = match name {
-            Some(name) => race(&name, |address| attempt(Some(address))).await,
+        let result = match host_port {
+            Some(host_port) => race(&host_port, |address| attempt(Some(address))).await,
             None => attempt(hostaddr).await.map_err(|fault| vec![fault]),
         };
 
@@ -80,10 +85,8 @@ pub(super) async fn connect_to_first<F: Future<Output = Result<Session, ConnectF
         time_left = time_left.saturating_sub(started.elapsed());
     }
 
-    Err(faults
-        .into_iter()
-        .max_by_key(weight)
-        .unwrap_or(ConnectFault::Silent(deadline)))
+    let most_informative = faults.into_iter().max_by_key(informativeness);
+    Err(most_informative.unwrap_or(ConnectFault::Silent(deadline)))
 }
 
 /// The first session that an address of `HOST:PORT` gives, or the faults of all.
@@ -106,7 +109,12 @@ async fn race<F: Future<Output = Result<Session, ConnectFault>>>(
 
 /// The URL's settings for one address. Built from scratch, because the driver cannot remove hosts
 /// from a configuration.
-fn narrowed(config: &Config, host: &Host, port: u16, address: Option<IpAddr>) -> Config {
+fn single_address_config(
+    config: &Config,
+    host: &Host,
+    port: u16,
+    address: Option<IpAddr>,
+) -> Config {
     let mut single = Config::new();
     match host {
         Host::Tcp(name) => single.host(name),
@@ -133,7 +141,7 @@ fn narrowed(config: &Config, host: &Host, port: u16, address: Option<IpAddr>) ->
 }
 
 /// How informative a fault is: a refusal beats a standby, which beats silence or absence.
-fn weight(fault: &ConnectFault) -> u8 {
+fn informativeness(fault: &ConnectFault) -> u8 {
     match fault {
         ConnectFault::Connect(error) => {
             let io = error

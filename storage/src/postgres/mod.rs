@@ -102,17 +102,18 @@ pub(crate) async fn connect(target: &Target<'_>) -> Result<Session, ConnectFault
     let source = target.password.clone();
     let server = target.server.clone();
     // The file system may hang, and the async threads must stay free for signing.
-    let task = tokio::task::spawn_blocking(move || credentials(&source, &server, mode));
+    let task = tokio::task::spawn_blocking(move || read_credentials(&source, &server, mode));
     let (password, tls) = task
         .await
         .map_err(|_| ConnectFault::Password("reading it failed".to_owned()))??;
 
-    let open = |address| open(address, target, password.as_ref(), tls.clone());
+    let open =
+        |single_config| connect_to_address(single_config, target, password.as_ref(), tls.clone());
     hosts::connect_to_first(&config, target.deadline, open).await
 }
 
 /// Connects to one address.
-async fn open(
+async fn connect_to_address(
     mut config: Config,
     target: &Target<'_>,
     password: Option<&Zeroizing<String>>,
@@ -135,7 +136,7 @@ async fn open(
                     ChannelBinding::Require => DriverBinding::Require,
                     ChannelBinding::Prefer => DriverBinding::Prefer,
                 });
-            let (client, connection) = config.connect(tls).await.map_err(refused)?;
+            let (client, connection) = config.connect(tls).await.map_err(classify_connect_error)?;
             Ok(spawn_driver(client, connection))
         }
         None => {
@@ -143,14 +144,17 @@ async fn open(
             config
                 .ssl_mode(SslMode::Disable)
                 .channel_binding(DriverBinding::Disable);
-            let (client, connection) = config.connect(NoTls).await.map_err(refused)?;
+            let (client, connection) = config
+                .connect(NoTls)
+                .await
+                .map_err(classify_connect_error)?;
             Ok(spawn_driver(client, connection))
         }
     }
 }
 
 /// Only the driver's error text distinguishes a read-only server from an unreachable one.
-fn refused(error: tokio_postgres::Error) -> ConnectFault {
+fn classify_connect_error(error: tokio_postgres::Error) -> ConnectFault {
     let is_read_only = error
         .source()
         .is_some_and(|source| source.to_string() == "database does not allow writes");
@@ -171,7 +175,7 @@ pub(crate) fn certificate_problem(error: &tokio_postgres::Error) -> Option<&'sta
 }
 
 /// Reads password and certificates. Blocking.
-fn credentials(
+fn read_credentials(
     password: &PasswordSource,
     server: &ServerProof,
     mode: Verify,
@@ -191,10 +195,8 @@ fn credentials(
     let identity = identity
         .as_ref()
         .map(|(cert, key)| (cert.as_path(), key.as_path()));
-    Ok((
-        password,
-        Some(MakeRustlsConnect::new(tls::config(ca, identity, mode)?)),
-    ))
+    let tls_config = tls::config(ca, identity, mode)?;
+    Ok((password, Some(MakeRustlsConnect::new(tls_config))))
 }
 
 fn spawn_driver<S, T>(client: Client, connection: Connection<S, T>) -> Session

@@ -22,7 +22,7 @@ pub(super) fn config(
         problem,
     };
 
-    let verifier = Verifier::new(read(ca, pem::certificates_in)?, mode)
+    let verifier = Verifier::new(read_pem(ca, pem::certificates_in)?, mode)
         .map_err(|error| file_fault(ca, error.to_string()))?;
     let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
@@ -34,11 +34,11 @@ pub(super) fn config(
         return Ok(builder.with_no_client_auth());
     };
 
-    let chain = read(cert, pem::certificates_in)?;
+    let chain = read_pem(cert, pem::certificates_in)?;
     let private = builder
         .crypto_provider()
         .key_provider
-        .load_private_key(read(key, pem::private_key_in)?);
+        .load_private_key(read_pem(key, pem::private_key_in)?);
     let private = private.map_err(|_| {
         file_fault(
             key,
@@ -48,12 +48,8 @@ pub(super) fn config(
 
     // Compare the keys here, because rustls's own check would refuse an X.509 version 1
     // certificate. Whether to accept such a certificate is the server's decision.
-    if chain
-        .first()
-        .and_then(|leaf| PublicKey::of(leaf))
-        .map(|public| public.info)
-        != private.public_key()
-    {
+    let leaf_key = chain.first().and_then(|leaf| PublicKey::of(leaf));
+    if leaf_key.map(|public| public.info) != private.public_key() {
         return Err(file_fault(
             cert,
             format!(
@@ -63,14 +59,14 @@ pub(super) fn config(
         ));
     }
 
-    Ok(
-        builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(
-            chain, private,
-        )))),
-    )
+    let resolver = SingleCertAndKey::from(CertifiedKey::new(chain, private));
+    Ok(builder.with_client_cert_resolver(Arc::new(resolver)))
 }
 
-fn read<T>(path: &Path, parse: fn(&Path, &[u8]) -> Result<T, PemError>) -> Result<T, ConnectFault> {
+fn read_pem<T>(
+    path: &Path,
+    parse: fn(&Path, &[u8]) -> Result<T, PemError>,
+) -> Result<T, ConnectFault> {
     let file_fault = |problem: String| ConnectFault::File {
         path: path.to_owned(),
         problem,

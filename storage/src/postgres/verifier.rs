@@ -154,10 +154,10 @@ fn check_usable(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), 
         return Err(CertificateError::Expired);
     }
 
-    if !certificate
+    let allows_server_auth = certificate
         .extended_key_usage()
-        .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.server_auth))
-    {
+        .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.server_auth));
+    if !allows_server_auth {
         return Err(CertificateError::InvalidPurpose);
     }
 
@@ -187,11 +187,14 @@ fn may_issue(issuer: &X509Certificate<'_>, cas_below: usize) -> bool {
     };
     let allows_depth = |limit: Option<u32>| limit.is_none_or(|limit| cas_below <= limit as usize);
 
-    basic.is_none_or(|basic| basic.value.ca && allows_depth(basic.value.path_len_constraint))
-        && issuer
-            .key_usage()
-            .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
-        && matches!(issuer.name_constraints(), Ok(None))
+    let is_ca =
+        basic.is_none_or(|basic| basic.value.ca && allows_depth(basic.value.path_len_constraint));
+    let may_sign_certificates = issuer
+        .key_usage()
+        .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
+    let has_no_name_constraints = matches!(issuer.name_constraints(), Ok(None));
+
+    is_ca && may_sign_certificates && has_no_name_constraints
 }
 
 /// Whether the certificate is for `host`. The common name is used only if the certificate has no
@@ -218,19 +221,14 @@ fn matches_host(certificate: &X509Certificate<'_>, host: &str) -> bool {
         IpAddr::V4(address) => address.octets().to_vec(),
         IpAddr::V6(address) => address.octets().to_vec(),
     });
-    let has_own_kind = if address.is_some() {
+    let has_alternative_of_host_kind = if address.is_some() {
         !addresses.is_empty()
     } else {
         !names.is_empty()
     };
-    if !has_own_kind {
-        names.extend(
-            certificate
-                .subject()
-                .iter_common_name()
-                .next()
-                .and_then(|name| name.as_str().ok()),
-        );
+    if !has_alternative_of_host_kind {
+        let common_name = certificate.subject().iter_common_name().next();
+        names.extend(common_name.and_then(|name| name.as_str().ok()));
     }
 
     let domain = host

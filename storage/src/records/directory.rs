@@ -110,9 +110,11 @@ impl<'a> Directory<'a> {
 
     /// `None` if there is no such file.
     pub(crate) fn read_optional(self, name: &str) -> Result<Option<Vec<u8>>, FileError> {
-        self.run("looking for", name, |path| self.disk.exists(path))?
-            .then(|| self.read(name))
-            .transpose()
+        let exists = self.run("looking for", name, |path| self.disk.exists(path))?;
+        if !exists {
+            return Ok(None);
+        }
+        self.read(name).map(Some)
     }
 
     /// Replaces a file atomically and durably.

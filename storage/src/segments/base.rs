@@ -33,11 +33,9 @@ pub(crate) fn write_base(
         &cursor.rows.to_le_bytes(),
         cursor.chain.as_bytes(),
     ];
-    Ok(Directory::new(disk, dir).replace(
-        NAME,
-        &seal(MAGIC, &body.concat(), LEN),
-        OpenMode::Replace,
-    )?)
+    let bytes = seal(MAGIC, &body.concat(), LEN);
+    Directory::new(disk, dir).replace(NAME, &bytes, OpenMode::Replace)?;
+    Ok(())
 }
 
 pub(super) fn read_base(

@@ -35,9 +35,9 @@ impl Catalog {
         cluster_id: &ClusterId,
     ) -> Result<Self, SegmentError> {
         let mut catalog = Self::default();
-        for name in
-            &Directory::new(disk, dir).list(|name| name.ends_with(SUFFIX).then_some(name))?
-        {
+        let names =
+            Directory::new(disk, dir).list(|name| name.ends_with(SUFFIX).then_some(name))?;
+        for name in &names {
             Phase::Outbox.step();
             match Segment::open(disk, dir, name, cluster_id) {
                 Ok(segment) => catalog.segments.push(Arc::new(segment)),

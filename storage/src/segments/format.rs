@@ -260,12 +260,12 @@ impl BlockHeader {
 
         let rows = split_rows(&plain)?;
         let ends = rows.first().zip(rows.last());
-        if ends.map(|(first, last)| Extent {
+        let found_extent = ends.map(|(first, last)| Extent {
             first: first.0,
             last: last.0,
             entries: to_u32(rows.len()),
-        }) != Some(self.extent)
-        {
+        });
+        if found_extent != Some(self.extent) {
             return Err("its entries do not match its header".into());
         }
 

@@ -78,5 +78,7 @@ pub(super) fn name_stem(after: u64, upto: u64) -> String {
 /// The entries that a file should hold, by its name.
 pub(super) fn range_of(name: &str) -> Option<(u64, u64)> {
     let mut numbers = name.strip_suffix(SUFFIX)?.split('-').map(str::parse::<u64>);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?)).filter(|(after, upto)| after <= upto)
+    let after = numbers.next()?.ok()?;
+    let upto = numbers.next()?.ok()?;
+    (after <= upto).then_some((after, upto))
 }

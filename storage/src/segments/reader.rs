@@ -101,7 +101,7 @@ impl SegmentReader {
                     self.earlier_faults = self.faults();
                     self.catalog = Catalog::read(&*self.disk, &self.dir, &self.cluster_id)?;
                 }
-                read => return read.and_then(|()| page.finish()),
+                result => return result.and_then(|()| page.finish()),
             }
         }
 

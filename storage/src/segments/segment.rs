@@ -123,13 +123,11 @@ impl Segment {
             ));
         }
 
-        Ok((
-            footer,
-            directory
-                .chunks_exact(DIRECTORY_ENTRY)
-                .map(DirectoryEntry::decode)
-                .collect(),
-        ))
+        let entries = directory
+            .chunks_exact(DIRECTORY_ENTRY)
+            .map(DirectoryEntry::decode)
+            .collect();
+        Ok((footer, entries))
     }
 
     /// Handles a file whose end is damaged, by rebuilding the directory from the intact leading
@@ -143,16 +141,13 @@ impl Segment {
 
         self.info.upto = upto;
         let mut offset = HEADER as u64;
-        while let Ok((
-            BlockHeader {
+        while let Ok((block, rows)) = self.block_at(file, offset) {
+            let BlockHeader {
                 extent,
                 number,
                 compressed,
                 ..
-            },
-            rows,
-        )) = self.block_at(file, offset)
-        {
+            } = block;
             if number != self.directory.len()
                 || extent.first <= self.info.end.index
                 || extent.last > upto
@@ -190,8 +185,10 @@ impl Segment {
 
     /// The numbers of the blocks that may hold entries after `after`.
     pub(crate) fn blocks_after(&self, after: u64) -> std::ops::Range<usize> {
-        self.directory
-            .partition_point(|entry| entry.extent.last <= after)..self.directory.len()
+        let first_block = self
+            .directory
+            .partition_point(|entry| entry.extent.last <= after);
+        first_block..self.directory.len()
     }
 
     /// The index of a block's first entry.

@@ -159,16 +159,16 @@ impl Walk<'_> {
         let chain_break = self.verifier.follow(&Link::between(info.before, info.end));
 
         let file = segment.file(self.disk)?;
-        let actual_hash = self.hash(&*file, segment)?;
+        let actual_hash = self.hash_file(&*file, segment)?;
         if segment.sha256.is_some_and(|sha256| sha256 != actual_hash) {
-            self.fault(segment, "its SHA-256 does not match its footer");
+            self.report_fault(segment, "its SHA-256 does not match its footer");
         }
 
         // Only forks are reported here; holes and overlaps are found through the coverage. A
         // segment written after a gap is exempt, because the gap may since have been filled by a
         // file that ends with a different chain.
         if chain_break == Some(Break::Forks) && segment.header.gap_from == info.after {
-            self.fault(
+            self.report_fault(
                 segment,
                 "it does not continue the chain of the previous segment",
             );
@@ -178,16 +178,16 @@ impl Walk<'_> {
         }
 
         self.report.mark.skip(info.after);
-        let mut own_chain = info.before;
+        let mut segment_chain = info.before;
         for block in segment.blocks_after(0) {
             for (index, row) in segment.read_block(&*file, block)?.unwrap_or_default() {
-                self.add_row(segment, index, &row, &mut own_chain);
+                self.add_row(segment, index, &row, &mut segment_chain);
             }
         }
 
-        own_chain.pass(info.upto);
-        if own_chain != info.end && segment.faults().is_empty() {
-            self.fault(segment, "its rows do not match the chain in its footer");
+        segment_chain.pass(info.upto);
+        if segment_chain != info.end && segment.faults().is_empty() {
+            self.report_fault(segment, "its rows do not match the chain in its footer");
         }
 
         self.skip_damaged(segment, info.upto);
@@ -200,23 +200,22 @@ impl Walk<'_> {
         segment: &Segment,
         index: u64,
         row: &[u8],
-        own_chain: &mut ArchiveCursor,
+        segment_chain: &mut ArchiveCursor,
     ) {
         let rows: Vec<_> = match decode_row(index, row) {
             Ok((proposed_at_ms, changes)) => archive_rows(index, proposed_at_ms, changes).collect(),
-            Err(error) => return self.fault(segment, &error.to_string()),
+            Err(error) => return self.report_fault(segment, &error.to_string()),
         };
 
-        rows.iter().for_each(|row| own_chain.add(row));
+        rows.iter().for_each(|row| segment_chain.add(row));
         if index <= self.report.mark.index {
             return;
         }
 
-        // The base also covers gaps that were filled before it.
-        if let Some(base) = self
-            .report
-            .base
-            .filter(|base| (self.report.mark.index..index).contains(&base.index))
+        // If the base lies before this row, continue the chain from the base: its hash also covers
+        // any gaps that were filled before it.
+        if let Some(base) = self.report.base
+            && (self.report.mark.index..index).contains(&base.index)
         {
             self.report.mark = base;
         }
@@ -233,12 +232,8 @@ impl Walk<'_> {
 
     /// Unreadable blocks up to `upto` enter the chain as a gap.
     fn skip_damaged(&mut self, segment: &Segment, upto: u64) {
-        if let Some(&(_, end)) = segment
-            .coverage()
-            .gaps(self.report.mark.index, upto)
-            .as_slice()
-            .last()
-        {
+        let unreadable = segment.coverage().gaps(self.report.mark.index, upto);
+        if let Some(&(_, end)) = unreadable.as_slice().last() {
             self.report.mark.skip(end);
         }
     }
@@ -256,7 +251,7 @@ impl Walk<'_> {
             page.read(self.disk, &[previous.clone(), segment.clone()])?;
             after = page.bound();
             if let Err(SegmentError::Conflict(index)) = page.finish() {
-                self.fault(
+                self.report_fault(
                     segment,
                     &format!(
                         "its row of log index {index} differs from that in {}",
@@ -270,7 +265,11 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn hash(&mut self, file: &dyn DiskFile, segment: &Segment) -> Result<[u8; 32], SegmentError> {
+    fn hash_file(
+        &mut self,
+        file: &dyn DiskFile,
+        segment: &Segment,
+    ) -> Result<[u8; 32], SegmentError> {
         let mut hash = Context::new(&SHA256);
         let end = segment.info.bytes.saturating_sub(FOOTER as u64);
         for offset in (0..end).step_by(HASHED_BYTES) {
@@ -293,16 +292,15 @@ impl Walk<'_> {
         Ok(hash.finish().as_ref().try_into().unwrap_or_default())
     }
 
-    fn fault(&mut self, segment: &Segment, reason: &str) {
+    fn report_fault(&mut self, segment: &Segment, reason: &str) {
         let info = &segment.info;
-        if self
+        let faults_of_file = self
             .verifier
             .findings
             .iter()
             .filter(|known| known.name == info.name)
-            .count()
-            < FAULTS_PER_FILE
-        {
+            .count();
+        if faults_of_file < FAULTS_PER_FILE {
             let fault = SegmentFault {
                 name: info.name.clone(),
                 after: info.after,

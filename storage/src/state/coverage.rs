@@ -11,13 +11,13 @@ impl StateStore {
     /// The log index after which no row is missing in this store; `None` until
     /// [`StateStore::begin_outbox_coverage`].
     pub fn outbox_since(&self) -> Result<Option<u64>, StateError> {
-        self.with_db(since)
+        self.with_db(read_since)
     }
 
     /// The entries whose rows are all in this store. Once coverage has begun, the newest range is
     /// open-ended (it ends at `u64::MAX`).
     pub fn outbox_coverage(&self) -> Result<Ranges, StateError> {
-        self.with_db(coverage)
+        self.with_db(read_coverage)
     }
 
     /// Records that every entry after `applied` gets its rows, unless the coverage is already
@@ -40,7 +40,7 @@ impl StateStore {
 
         let mut coverage = self.outbox_coverage()?;
         coverage.remove(applied, u64::MAX);
-        coverage.remove(0, dropped_islands(&coverage));
+        coverage.remove(0, end_of_excess_islands(&coverage));
         // Add this range even if the coverage was unknown, because the snapshot determines where
         // this node continues.
         coverage.add(upto.max(applied), u64::MAX);
@@ -63,7 +63,7 @@ pub(super) fn write(db: &sled::Db, coverage: &Ranges) -> Result<(), StateError> 
 
 /// The last index of the oldest islands that must be dropped to stay within [`ISLANDS_MAX`]; 0 if
 /// there are none.
-fn dropped_islands(coverage: &Ranges) -> u64 {
+fn end_of_excess_islands(coverage: &Ranges) -> u64 {
     let ranges = coverage.as_slice();
     let excess = ranges.len().saturating_sub(ISLANDS_MAX);
     excess
@@ -74,7 +74,7 @@ fn dropped_islands(coverage: &Ranges) -> u64 {
 
 /// The coverage of several merged stores: all islands, and only the latest open-ended range, since
 /// an earlier one was valid only while its store was being written.
-pub(super) fn joined(stores: &[Ranges]) -> Ranges {
+pub(super) fn merge(stores: &[Ranges]) -> Ranges {
     let all_ranges = || stores.iter().flat_map(|store| store.as_slice());
     let since = all_ranges()
         .filter(|(_, upto)| *upto == u64::MAX)
@@ -93,7 +93,7 @@ pub(super) fn joined(stores: &[Ranges]) -> Ranges {
 }
 
 /// Reads the stored coverage.
-pub(super) fn coverage(db: &sled::Db) -> Result<Ranges, StateError> {
+pub(super) fn read_coverage(db: &sled::Db) -> Result<Ranges, StateError> {
     let mut ranges = Ranges::default();
     let islands = db.get(keys::ISLANDS).map_err(failed("reading"))?;
     for island in islands.as_deref().unwrap_or_default().chunks_exact(16) {
@@ -102,7 +102,7 @@ pub(super) fn coverage(db: &sled::Db) -> Result<Ranges, StateError> {
         ranges.add(word(after), word(upto));
     }
 
-    if let Some(since) = since(db)? {
+    if let Some(since) = read_since(db)? {
         ranges.add(since, u64::MAX);
     }
 
@@ -110,7 +110,7 @@ pub(super) fn coverage(db: &sled::Db) -> Result<Ranges, StateError> {
 }
 
 /// Reads the start of the open-ended range.
-pub(super) fn since(db: &sled::Db) -> Result<Option<u64>, StateError> {
+pub(super) fn read_since(db: &sled::Db) -> Result<Option<u64>, StateError> {
     let stored = db.get(keys::SINCE).map_err(failed("reading"))?;
     Ok(stored
         .and_then(|stored| stored.as_ref().try_into().ok())

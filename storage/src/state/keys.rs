@@ -35,7 +35,10 @@ pub(super) fn row(index: u64) -> [u8; 9] {
 /// Log index of an outbox row's key.
 pub(super) fn row_index(key: &[u8]) -> Option<u64> {
     let (kind, index) = key.split_first()?;
-    (*kind == OUTBOX).then(|| index.try_into().map(u64::from_be_bytes).ok())?
+    if *kind != OUTBOX {
+        return None;
+    }
+    index.try_into().map(u64::from_be_bytes).ok()
 }
 
 /// Value of an outbox row.

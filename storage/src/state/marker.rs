@@ -31,9 +31,11 @@ pub(super) fn read(dir: &Path) -> io::Result<Option<[u8; 32]>> {
         return Ok(None);
     };
 
-    let digest = content
-        .strip_prefix(&MAGIC)
-        .filter(|_| u32::from_le_bytes(*crc) == crc32fast::hash(content));
+    if u32::from_le_bytes(*crc) != crc32fast::hash(content) {
+        return Ok(None);
+    }
+
+    let digest = content.strip_prefix(&MAGIC);
     Ok(digest.and_then(|digest| digest.try_into().ok()))
 }
 

@@ -33,14 +33,14 @@ pub(super) fn open(dir: &Path) -> Result<(StateStore, Opened), StateError> {
     marker::remove(dir).map_err(failed("removing the clean-stop marker"))?;
 
     match (db_exists, clean_digest) {
-        (false, None)
-            if numbers(dir, RESCUE)
-                .map_err(failed("listing the directory"))?
-                .is_empty() =>
-        {
-            Ok((fresh(dir)?, Opened::Clean(Loaded::default())))
+        (false, None) => {
+            let to_rescue = store_numbers(dir, RESCUE).map_err(failed("listing the directory"))?;
+            if to_rescue.is_empty() {
+                Ok((create_empty_store(dir)?, Opened::Clean(Loaded::default())))
+            } else {
+                reset_store(dir, "an earlier rebuild was interrupted".into(), true)
+            }
         }
-        (false, None) => reset_store(dir, "an earlier rebuild was interrupted".into(), true),
         (false, Some(_)) => reset_store(
             dir,
             "the database is gone although the last stop was clean".into(),
@@ -67,7 +67,7 @@ fn load(dir: &Path) -> Result<(StateStore, Loaded), StateError> {
     catch_sled_panic(|| {
         let db = open_sled(&sled_dir(dir))?;
         let loaded = read_all(&db)?;
-        Ok((store(dir, db)?, loaded))
+        Ok((store_from_db(dir, db)?, loaded))
     })
 }
 
@@ -144,7 +144,7 @@ pub(super) fn digest(db: &sled::Db) -> Result<[u8; 32], StateError> {
         .unwrap_or_default())
 }
 
-fn store(dir: &Path, db: sled::Db) -> Result<StateStore, StateError> {
+fn store_from_db(dir: &Path, db: sled::Db) -> Result<StateStore, StateError> {
     let (rows, bytes) = outbox::measure(&db)?;
     let outbox_rows = AtomicU64::new(rows);
     let outbox_bytes = AtomicU64::new(bytes);
@@ -162,8 +162,8 @@ fn store(dir: &Path, db: sled::Db) -> Result<StateStore, StateError> {
 }
 
 /// Creates an empty store.
-fn fresh(dir: &Path) -> Result<StateStore, StateError> {
-    catch_sled_panic(|| store(dir, create_db(dir)?))
+fn create_empty_store(dir: &Path) -> Result<StateStore, StateError> {
+    catch_sled_panic(|| store_from_db(dir, create_db(dir)?))
 }
 
 pub(super) fn create_db(dir: &Path) -> Result<sled::Db, StateError> {
@@ -188,15 +188,15 @@ pub(super) fn reset_store(
     set_aside(dir, if salvage { RESCUE } else { ASIDE })
         .map_err(failed("setting the database aside"))?;
 
-    let store = fresh(dir)?;
+    let store = create_empty_store(dir)?;
     let mut outbox_rows = 0;
     let mut is_complete = true;
     let mut coverages = Vec::new();
-    let to_rescue = numbers(dir, RESCUE).map_err(failed("listing the directory"))?;
+    let to_rescue = store_numbers(dir, RESCUE).map_err(failed("listing the directory"))?;
     for number in &to_rescue {
-        match catch_sled_panic(|| {
-            outbox::copy(&open_sled(&numbered(dir, RESCUE, *number))?, &store)
-        }) {
+        let old_path = numbered_path(dir, RESCUE, *number);
+        let copy_result = catch_sled_panic(|| outbox::copy(&open_sled(&old_path)?, &store));
+        match copy_result {
             Ok(copied) => {
                 outbox_rows += copied.rows;
                 is_complete &= copied.all_indexes_known;
@@ -213,7 +213,7 @@ pub(super) fn reset_store(
     }
 
     if is_complete {
-        store.with_db(|db| coverage::write(db, &coverage::joined(&coverages)))?;
+        store.with_db(|db| coverage::write(db, &coverage::merge(&coverages)))?;
     }
 
     store.flush_durable()?;
@@ -234,12 +234,12 @@ pub(super) fn reset_store(
 
 pub(super) fn set_aside(dir: &Path, name: &str) -> io::Result<()> {
     if RealDisk.exists(&sled_dir(dir))? {
-        let last = numbers(dir, ASIDE)?
+        let last = store_numbers(dir, ASIDE)?
             .into_iter()
-            .chain(numbers(dir, RESCUE)?)
+            .chain(store_numbers(dir, RESCUE)?)
             .max();
         let number = last.map_or(1, |last| last.saturating_add(1));
-        RealDisk.rename(&sled_dir(dir), &numbered(dir, name, number))?;
+        RealDisk.rename(&sled_dir(dir), &numbered_path(dir, name, number))?;
         RealDisk.sync_dir(dir)?;
     }
 
@@ -249,24 +249,24 @@ pub(super) fn set_aside(dir: &Path, name: &str) -> io::Result<()> {
 /// Renames rescued stores to `aside-`, since they are now useful only for diagnosis, and removes
 /// all but the newest `keep` of the stores that were set aside.
 pub(super) fn retire_rescued(dir: &Path, keep: usize) -> io::Result<()> {
-    for number in numbers(dir, RESCUE)? {
+    for number in store_numbers(dir, RESCUE)? {
         RealDisk.rename(
-            &numbered(dir, RESCUE, number),
-            &numbered(dir, ASIDE, number),
+            &numbered_path(dir, RESCUE, number),
+            &numbered_path(dir, ASIDE, number),
         )?;
     }
     // Sync the renames first, so that after a crash a half-removed store does not reappear under
     // its `rescue-` name.
     RealDisk.sync_dir(dir)?;
 
-    let asides = numbers(dir, ASIDE)?;
+    let asides = store_numbers(dir, ASIDE)?;
     for number in asides.iter().take(asides.len().saturating_sub(keep)) {
-        std::fs::remove_dir_all(numbered(dir, ASIDE, *number))?;
+        std::fs::remove_dir_all(numbered_path(dir, ASIDE, *number))?;
     }
     RealDisk.sync_dir(dir)
 }
 
-fn numbers(dir: &Path, name: &str) -> io::Result<Vec<u64>> {
+fn store_numbers(dir: &Path, name: &str) -> io::Result<Vec<u64>> {
     let mut numbers: Vec<u64> = RealDisk
         .list(dir)?
         .iter()
@@ -276,7 +276,7 @@ fn numbers(dir: &Path, name: &str) -> io::Result<Vec<u64>> {
     Ok(numbers)
 }
 
-fn numbered(dir: &Path, name: &str, number: u64) -> PathBuf {
+fn numbered_path(dir: &Path, name: &str, number: u64) -> PathBuf {
     dir.join(format!("{name}{number}"))
 }
 

@@ -119,8 +119,9 @@ impl StateStore {
                 batch.remove(key);
             }
 
+            // The first batch also shrinks the coverage by the whole range.
             if from == after {
-                let mut coverage = coverage::coverage(&db)?;
+                let mut coverage = coverage::read_coverage(&db)?;
                 let previous = coverage.clone();
                 coverage.remove(after, upto);
                 if coverage == previous && rows == 0 {
@@ -209,7 +210,7 @@ pub(super) struct Copied {
 pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateError> {
     let mut rows = 0;
     let mut all_indexes_known = true;
-    let mut coverage = coverage::coverage(old)?;
+    let mut coverage = coverage::read_coverage(old)?;
 
     for item in old.scan_prefix([keys::OUTBOX]) {
         let (key, value) = item.map_err(failed("reading the outbox"))?;

@@ -59,30 +59,30 @@ SELECT quote_ident(current_user), string_agg(statement, '; ' ORDER BY position) 
 
 /// Seconds for which a request to import the validator may still reach the cluster. A node works on
 /// such a request for at most ten minutes.
-const ARRIVES: &str = "greatest(0, coalesce(extract(epoch FROM asked_at + interval '10 minutes' - clock_timestamp()), 0))::float8";
+const IMPORT_PENDING_SECONDS: &str = "greatest(0, coalesce(extract(epoch FROM asked_at + interval '10 minutes' - clock_timestamp()), 0))::float8";
 
 /// Seconds since the validator was taken from its signer; null once the cluster has it.
-const OFF_FOR: &str = "extract(epoch FROM clock_timestamp() - off_since)::float8";
+const WITHOUT_SIGNER_SECONDS: &str = "extract(epoch FROM clock_timestamp() - off_since)::float8";
 
 const SWITCH_OFF: &str = "
 WITH off AS (UPDATE validators SET enabled = false WHERE id = ANY($1) AND enabled RETURNING id)
 INSERT INTO consigner_moves (validator_id, cluster, off_since) SELECT id, $2, clock_timestamp() FROM off
 ON CONFLICT (validator_id) DO UPDATE SET cluster = excluded.cluster, off_since = excluded.off_since";
 
-const ASK: &str = "
+const RECORD_IMPORT_REQUEST: &str = "
 UPDATE consigner_moves m SET asked_at = clock_timestamp() FROM validators v
 WHERE v.id = m.validator_id AND NOT v.enabled AND m.off_since IS NOT NULL AND v.public_key = ANY($1)
     AND m.cluster = $2
 RETURNING v.public_key";
 
-const LEAVE: &str = "
+const RECORD_MOVE_BACK: &str = "
 INSERT INTO consigner_moves (validator_id, cluster, off_since)
 SELECT id, $2, clock_timestamp() FROM validators WHERE id = ANY($1)
 ON CONFLICT (validator_id) DO UPDATE SET cluster = excluded.cluster, off_since = excluded.off_since";
 
 /// Web3Signer refuses anything below a low watermark, but at the watermark only if a signed row
 /// exists there.
-const RAISE: &str = "
+const RAISE_WATERMARKS: &str = "
 WITH signed AS (
     SELECT v.id, given.slot::numeric AS slot, given.block, given.source::numeric AS source,
         given.target::numeric AS target, given.vote
@@ -148,8 +148,10 @@ pub async fn known(
     db: &Web3SignerDb,
     way: Way,
 ) -> Result<BTreeMap<PublicKey, Move>, Web3SignerError> {
-    step(db, async |transaction: &Transaction<'_>| {
-        if read::value(transaction, "the session's mode", "SELECT current_setting('transaction_read_only')::bool").await? {
+    in_transaction(db, async |transaction: &Transaction<'_>| {
+        let read_only_sql = "SELECT current_setting('transaction_read_only')::bool";
+        let is_read_only: bool = read::value(transaction, "the session's mode", read_only_sql).await?;
+        if is_read_only {
             return Err(Web3SignerError::permanent(
                 "a move writes to the database, but this session is read-only: use another role, or switch \
                  default_transaction_read_only off",
@@ -172,7 +174,7 @@ pub async fn known(
         }
 
         let sql = format!(
-            "SELECT public_key, {OFF_FOR}, {ARRIVES}, cluster
+            "SELECT public_key, {WITHOUT_SIGNER_SECONDS}, {IMPORT_PENDING_SECONDS}, cluster
              FROM consigner_moves JOIN validators ON id = validator_id"
         );
         let rows = transaction.query(sql.as_str(), &[]).await.map_err(reading("the moves"))?;
@@ -189,16 +191,16 @@ pub async fn switch_off(
     cluster: &str,
     keys: &[PublicKey],
 ) -> Result<SwitchedOff, Web3SignerError> {
-    step(db, async |transaction: &Transaction<'_>| {
+    in_transaction(db, async |transaction: &Transaction<'_>| {
         ensure_table(transaction).await?;
-        let ids = lock(transaction, keys).await?;
+        let ids = lock_validators(transaction, keys).await?;
         transaction
             .execute(SWITCH_OFF, &[&ids, &cluster])
             .await
             .map_err(failed("disabling validators"))?;
 
         let sql = format!(
-            "SELECT validator_id, {ARRIVES} > 0 FROM consigner_moves
+            "SELECT validator_id, {IMPORT_PENDING_SECONDS} > 0 FROM consigner_moves
              WHERE validator_id = ANY($1) AND cluster = $2 AND off_since IS NOT NULL"
         );
         let rows = transaction
@@ -242,9 +244,9 @@ pub async fn ask(
     cluster: &str,
     keys: &[PublicKey],
 ) -> Result<Vec<PublicKey>, Web3SignerError> {
-    step(db, async |transaction: &Transaction<'_>| {
+    in_transaction(db, async |transaction: &Transaction<'_>| {
         let rows = transaction
-            .query(ASK, &[&key_bytes(keys), &cluster])
+            .query(RECORD_IMPORT_REQUEST, &[&key_bytes(keys), &cluster])
             .await
             .map_err(failed("recording the import request"))?;
         rows.iter().map(public_key).collect()
@@ -260,10 +262,10 @@ pub async fn finish(
     keys: &[PublicKey],
     import_arrives: bool,
 ) -> Result<Finished, Web3SignerError> {
-    step(db, async |transaction: &Transaction<'_>| {
-        let ids = ids(transaction, keys).await?;
+    in_transaction(db, async |transaction: &Transaction<'_>| {
+        let ids = validator_ids(transaction, keys).await?;
         let sql = format!(
-            "SELECT public_key, {OFF_FOR} FROM consigner_moves JOIN validators ON id = validator_id
+            "SELECT public_key, {WITHOUT_SIGNER_SECONDS} FROM consigner_moves JOIN validators ON id = validator_id
              WHERE id = ANY($1) AND off_since IS NOT NULL"
         );
         let rows = transaction
@@ -305,18 +307,18 @@ pub async fn leave(
     keys: &[PublicKey],
     signed: &Interchange,
 ) -> Result<(), Web3SignerError> {
-    step(db, async |transaction: &Transaction<'_>| {
+    in_transaction(db, async |transaction: &Transaction<'_>| {
         ensure_table(transaction).await?;
         let register =
             "INSERT INTO validators (public_key, enabled) SELECT given, false FROM unnest($1::bytea[]) AS given
              ON CONFLICT DO NOTHING";
         transaction.execute(register, &[&key_bytes(keys)]).await.map_err(failed("registering validators"))?;
 
-        let ids = ids(transaction, keys).await?;
-        transaction.execute(LEAVE, &[&ids, &cluster]).await.map_err(failed("recording the moves"))?;
+        let ids = validator_ids(transaction, keys).await?;
+        transaction.execute(RECORD_MOVE_BACK, &[&ids, &cluster]).await.map_err(failed("recording the moves"))?;
 
-        same_chain(transaction, signed.genesis_validators_root()).await?;
-        raise(transaction, &signed.reduce()).await
+        check_or_record_chain(transaction, signed.genesis_validators_root()).await?;
+        raise_watermarks(transaction, &signed.reduce()).await
     })
     .await
 }
@@ -328,14 +330,14 @@ pub async fn switch_on(
     keys: &[PublicKey],
     signed: &Interchange,
 ) -> Result<BTreeMap<PublicKey, Duration>, Web3SignerError> {
-    step(db, async |transaction: &Transaction<'_>| {
-        let ids = lock(transaction, keys).await?;
-        same_chain(transaction, signed.genesis_validators_root()).await?;
-        raise(transaction, &signed.reduce()).await?;
+    in_transaction(db, async |transaction: &Transaction<'_>| {
+        let ids = lock_validators(transaction, keys).await?;
+        check_or_record_chain(transaction, signed.genesis_validators_root()).await?;
+        raise_watermarks(transaction, &signed.reduce()).await?;
 
         let end_moves_sql = format!(
             "DELETE FROM consigner_moves USING validators WHERE id = validator_id AND id = ANY($1)
-             RETURNING public_key, {OFF_FOR}, {ARRIVES} > 0"
+             RETURNING public_key, {WITHOUT_SIGNER_SECONDS}, {IMPORT_PENDING_SECONDS} > 0"
         );
         let rows = transaction
             .query(end_moves_sql.as_str(), &[&ids])
@@ -359,16 +361,16 @@ pub async fn switch_on(
 /// Lets Web3Signer sign only above `signed`, without switching any validator on or off.
 pub async fn merge(db: &Web3SignerDb, signed: &Interchange) -> Result<(), Web3SignerError> {
     let keys: Vec<PublicKey> = signed.validators().keys().copied().collect();
-    step(db, async |transaction: &Transaction<'_>| {
-        lock(transaction, &keys).await?;
-        same_chain(transaction, signed.genesis_validators_root()).await?;
-        raise(transaction, &signed.reduce()).await
+    in_transaction(db, async |transaction: &Transaction<'_>| {
+        lock_validators(transaction, &keys).await?;
+        check_or_record_chain(transaction, signed.genesis_validators_root()).await?;
+        raise_watermarks(transaction, &signed.reduce()).await
     })
     .await
 }
 
 /// Does everything in one transaction, on a connection of its own.
-async fn step<T>(
+async fn in_transaction<T>(
     db: &Web3SignerDb,
     work: impl AsyncFnOnce(&Transaction<'_>) -> Result<T, Web3SignerError>,
 ) -> Result<T, Web3SignerError> {
@@ -422,26 +424,24 @@ async fn ensure_table(transaction: &Transaction<'_>) -> Result<(), Web3SignerErr
         .map_err(failed("creating the table of moves"))
 }
 
-async fn ids(
+async fn validator_ids(
     transaction: &Transaction<'_>,
     keys: &[PublicKey],
 ) -> Result<Vec<i32>, Web3SignerError> {
     let sql = "SELECT id FROM validators WHERE public_key = ANY($1) ORDER BY id";
-    column(
-        &transaction
-            .query(sql, &[&key_bytes(keys)])
-            .await
-            .map_err(reading("the validators"))?,
-        0,
-    )
+    let rows = transaction
+        .query(sql, &[&key_bytes(keys)])
+        .await
+        .map_err(reading("the validators"))?;
+    column(&rows, 0)
 }
 
 /// Locks validators as Web3Signer does: in the order of their ids, blocks before attestations.
-async fn lock(
+async fn lock_validators(
     transaction: &Transaction<'_>,
     keys: &[PublicKey],
 ) -> Result<Vec<i32>, Web3SignerError> {
-    let ids = ids(transaction, keys).await?;
+    let ids = validator_ids(transaction, keys).await?;
 
     let locks = "SELECT pg_advisory_xact_lock(0, id), pg_advisory_xact_lock(1, id) FROM unnest($1::int4[]) AS id";
     transaction
@@ -453,7 +453,10 @@ async fn lock(
 
 /// Fails if the database belongs to another chain. If the database has no chain recorded yet,
 /// records this one.
-async fn same_chain(transaction: &Transaction<'_>, root: &Root) -> Result<(), Web3SignerError> {
+async fn check_or_record_chain(
+    transaction: &Transaction<'_>,
+    root: &Root,
+) -> Result<(), Web3SignerError> {
     let insert =
         "INSERT INTO metadata (id, genesis_validators_root) VALUES (1, $1) ON CONFLICT DO NOTHING";
     transaction
@@ -470,7 +473,7 @@ async fn same_chain(transaction: &Transaction<'_>, root: &Root) -> Result<(), We
 }
 
 /// Lets Web3Signer sign only above these histories.
-async fn raise(
+async fn raise_watermarks(
     transaction: &Transaction<'_>,
     histories: &[HistoryImport],
 ) -> Result<(), Web3SignerError> {
@@ -495,9 +498,9 @@ async fn raise(
         vote_roots.push(at_max_target.map(|(_, root)| root.0.to_vec()));
     }
 
-    let raised = transaction
+    let result = transaction
         .execute(
-            RAISE,
+            RAISE_WATERMARKS,
             &[
                 &key_bytes(&keys),
                 &slots,
@@ -508,7 +511,7 @@ async fn raise(
             ],
         )
         .await;
-    raised
+    result
         .map_err(failed("raising the low watermarks"))
         .map(drop)
 }
@@ -539,7 +542,7 @@ fn public_key(row: &Row) -> Result<PublicKey, Web3SignerError> {
     })
 }
 
-/// Reads rows of a public key and [`OFF_FOR`].
+/// Reads rows of a public key and [`WITHOUT_SIGNER_SECONDS`].
 fn downtimes(rows: &[Row]) -> Result<BTreeMap<PublicKey, Duration>, Web3SignerError> {
     rows.iter()
         .map(|row| Ok((public_key(row)?, seconds(row, 1)?)))

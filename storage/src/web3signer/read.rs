@@ -100,7 +100,7 @@ pub(super) async fn validators(
         .map_err(reading("the validators"))?;
     let mut rows = std::pin::pin!(rows);
     while let Some(row) = rows.try_next().await.map_err(reading("the validators"))? {
-        match validator(&row) {
+        match parse_validator(&row) {
             Ok(validator) => validators.push(validator),
             Err(reason) => unreadable.push(reason),
         }
@@ -110,25 +110,25 @@ pub(super) async fn validators(
 }
 
 pub(super) async fn check_server(transaction: &Transaction<'_>) -> Result<(), Web3SignerError> {
-    if value(
+    let is_standby: bool = value(
         transaction,
         "the server's role",
         "SELECT pg_is_in_recovery()",
     )
-    .await?
-    {
+    .await?;
+    if is_standby {
         let message = "this server is a standby: it may lack the most recent signatures; connect to the \
              primary instead";
         return Err(Web3SignerError::transient(message));
     }
 
-    if value(
+    let lacks_version_table: bool = value(
         transaction,
         "the tables",
         "SELECT to_regclass('database_version') IS NULL",
     )
-    .await?
-    {
+    .await?;
+    if lacks_version_table {
         return Err(Web3SignerError::permanent(NOT_WEB3SIGNER));
     }
 
@@ -193,7 +193,7 @@ pub(super) async fn value<T: FromSqlOwned>(
 }
 
 /// Parses one row of [`VALIDATORS`].
-fn validator(row: &Row) -> Result<SignerValidator, String> {
+fn parse_validator(row: &Row) -> Result<SignerValidator, String> {
     let id: i32 = column(row, 0)?;
     let key: Vec<u8> = column(row, 1)?;
     let public_key = <[u8; 48]>::try_from(key).map(PublicKey).map_err(|key| {
@@ -204,7 +204,7 @@ fn validator(row: &Row) -> Result<SignerValidator, String> {
     })?;
 
     let with_key = |reason: String| format!("validator {public_key}: {reason}");
-    let history = history(public_key, row).map_err(with_key)?;
+    let history = parse_history(public_key, row).map_err(with_key)?;
     let enabled = column(row, 2).map_err(with_key)?;
     let blocks = column(row, 3).map_err(with_key)?;
     let attestations = column(row, 6).map_err(with_key)?;
@@ -219,14 +219,16 @@ fn validator(row: &Row) -> Result<SignerValidator, String> {
 
 /// The maxima over both the signed rows and the low watermarks. The watermarks count because
 /// Web3Signer prunes the rows below them and refuses to sign there.
-fn history(public_key: PublicKey, row: &Row) -> Result<Option<HistoryImport>, String> {
+fn parse_history(public_key: PublicKey, row: &Row) -> Result<Option<HistoryImport>, String> {
     let newest_slot = number(row, 4)?;
     let block = newest_slot.max(number(row, 11)?).map(|slot| {
-        let of_newest = (newest_slot == Some(slot)).then(|| root(row, 5)).flatten();
-        ImportedBlock {
-            slot,
-            signing_root: of_newest,
-        }
+        // The stored root belongs to the newest block, not to a low watermark above it.
+        let signing_root = if newest_slot == Some(slot) {
+            root(row, 5)
+        } else {
+            None
+        };
+        ImportedBlock { slot, signing_root }
     });
 
     let newest_target = number(row, 8)?;
@@ -236,9 +238,11 @@ fn history(public_key: PublicKey, row: &Row) -> Result<Option<HistoryImport>, St
     let attestation = source
         .zip(target)
         .map(|(max_source_epoch, max_target_epoch)| {
-            let at_max_target = (newest_target == Some(max_target_epoch))
-                .then(|| newest_source.zip(root(row, 10)))
-                .flatten();
+            let at_max_target = if newest_target == Some(max_target_epoch) {
+                newest_source.zip(root(row, 10))
+            } else {
+                None
+            };
             ImportedAttestation {
                 max_source_epoch,
                 max_target_epoch,
@@ -246,13 +250,12 @@ fn history(public_key: PublicKey, row: &Row) -> Result<Option<HistoryImport>, St
             }
         });
 
-    Ok(
-        (block.is_some() || attestation.is_some()).then_some(HistoryImport {
-            public_key,
-            block,
-            attestation,
-        }),
-    )
+    let has_history = block.is_some() || attestation.is_some();
+    Ok(has_history.then_some(HistoryImport {
+        public_key,
+        block,
+        attestation,
+    }))
 }
 
 fn column<'a, T: tokio_postgres::types::FromSql<'a>>(

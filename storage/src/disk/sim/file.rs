@@ -40,8 +40,8 @@ impl DiskFile for SimFile {
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut world = self.world()?;
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
-        world.step(Some(Fault::Write))?;
-        let short_write_error = world.trip(Fault::ShortWrite).err();
+        world.count_operation(Some(Fault::Write))?;
+        let short_write_error = world.fail_if_due(Fault::ShortWrite).err();
 
         let room = world
             .capacity
@@ -72,7 +72,7 @@ impl DiskFile for SimFile {
 
     fn sync_data(&self) -> io::Result<()> {
         let mut world = self.world()?;
-        let result = world.step(Some(Fault::Sync));
+        let result = world.count_operation(Some(Fault::Sync));
         let off = world.is_off();
         let inode = world.inode(self.inode)?;
         if off {
@@ -98,7 +98,7 @@ impl DiskFile for SimFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut world = self.world()?;
-        world.step(None)?;
+        world.count_operation(None)?;
         let len = usize::try_from(len).map_err(io::Error::other)?;
 
         let inode = world.inode(self.inode)?;

@@ -133,14 +133,14 @@ impl Disk for SimDisk {
             (OpenMode::Replace | OpenMode::ReplaceWith(_), Err(error))
                 if error.kind() == ErrorKind::NotFound =>
             {
-                world.step(None)?;
+                world.count_operation(None)?;
                 world.inodes.push(Inode::default());
                 let inode = world.inodes.len() - 1;
                 world.change_name(NameOp::Set(path.to_path_buf(), Node::File(inode)));
                 inode
             }
             (OpenMode::Replace | OpenMode::ReplaceWith(_), Ok(inode)) => {
-                world.step(None)?;
+                world.count_operation(None)?;
                 let file = world.inode(inode)?;
                 file.current.clear();
                 file.pending.push(Pending::SetLen(0));
@@ -158,7 +158,7 @@ impl Disk for SimDisk {
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         let mut world = self.world();
-        world.step(None)?;
+        world.count_operation(None)?;
         if world.names.contains_key(path) {
             return Err(ErrorKind::AlreadyExists.into());
         }
@@ -185,7 +185,7 @@ impl Disk for SimDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut world = self.world();
-        world.step(Some(Fault::Rename))?;
+        world.count_operation(Some(Fault::Rename))?;
         world.file(from)?;
         world.change_name(NameOp::Rename(from.to_path_buf(), to.to_path_buf()));
         Ok(())
@@ -193,7 +193,7 @@ impl Disk for SimDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let mut world = self.world();
-        world.step(Some(Fault::Remove))?;
+        world.count_operation(Some(Fault::Remove))?;
         world.file(path)?;
         world.change_name(NameOp::Remove(path.to_path_buf()));
         Ok(())
@@ -201,7 +201,7 @@ impl Disk for SimDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut world = self.world();
-        world.step(Some(Fault::SyncDir))?;
+        world.count_operation(Some(Fault::SyncDir))?;
 
         let pending = std::mem::take(&mut world.pending_names);
         for op in pending {

@@ -87,12 +87,12 @@ impl World {
     }
 
     /// Counts an operation; fails when the machine is off or a fault is due.
-    pub(super) fn step(&mut self, fault: Option<Fault>) -> io::Result<()> {
+    pub(super) fn count_operation(&mut self, fault: Option<Fault>) -> io::Result<()> {
         self.operations += 1;
         if self.is_off() {
             return Err(io::Error::other("simulated: the machine is off"));
         }
-        fault.map_or(Ok(()), |fault| self.trip(fault))
+        fault.map_or(Ok(()), |fault| self.fail_if_due(fault))
     }
 
     /// Whether the machine is off: nothing changes any more, and no page is dropped either.
@@ -101,7 +101,7 @@ impl World {
     }
 
     /// Fails when a fault of this kind is due.
-    pub(super) fn trip(&mut self, fault: Fault) -> io::Result<()> {
+    pub(super) fn fail_if_due(&mut self, fault: Fault) -> io::Result<()> {
         match self.faults.get_mut(&fault) {
             Some(0) => {
                 self.faults.remove(&fault);
@@ -145,7 +145,7 @@ impl World {
                 .map(|inode| std::mem::take(&mut inode.pending))
                 .unwrap_or_default();
             for op in pending {
-                self.tear(number, op);
+                self.apply_partially(number, op);
             }
             if let Some(inode) = self.inodes.get_mut(number) {
                 inode.current = inode.durable.clone();
@@ -154,7 +154,7 @@ impl World {
     }
 
     /// Applies a random part of one unsynced operation to the disk.
-    fn tear(&mut self, number: usize, op: Pending) {
+    fn apply_partially(&mut self, number: usize, op: Pending) {
         let mode = self.random(4);
         let (offset, bytes) = match op {
             Pending::SetLen(len) => {
