@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 /// Prefix of every chain, followed by the 16 bytes of the cluster id.
-const BEGIN: &[u8] = b"consigner archive 1";
+const CHAIN_PREFIX: &[u8] = b"consigner archive 1";
 
 /// First byte of a row's hash input.
 const ROW: u8 = 0;
@@ -57,7 +57,7 @@ impl ArchiveCursor {
         Self {
             index: 0,
             rows: 0,
-            chain: Root(Sha256::digest([BEGIN, cluster_id.as_bytes()].concat()).into()),
+            chain: Root(Sha256::digest([CHAIN_PREFIX, cluster_id.as_bytes()].concat()).into()),
         }
     }
 
@@ -85,17 +85,17 @@ impl ArchiveCursor {
     }
 
     /// Records a permanent gap in the chain for entries whose rows are lost, up to and including
-    /// `upto`. Does nothing if the cursor is already there.
-    pub fn skip(&mut self, upto: u64) {
-        if upto <= self.index {
+    /// `last_lost_index`. Does nothing if the cursor is already there.
+    pub fn skip(&mut self, last_lost_index: u64) {
+        if last_lost_index <= self.index {
             return;
         }
 
         let from = self.index.to_be_bytes();
-        let to = upto.to_be_bytes();
+        let to = last_lost_index.to_be_bytes();
         let parts: [&[u8]; 4] = [&[GAP], self.chain.as_bytes(), &from, &to];
         self.chain = Root(Sha256::digest(parts.concat()).into());
-        self.index = upto;
+        self.index = last_lost_index;
     }
 }
 

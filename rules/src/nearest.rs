@@ -10,7 +10,7 @@ const CANDIDATES_MAX: usize = 1_024;
 #[must_use]
 pub fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let word: String = word.to_lowercase().chars().take(WORD_CHARS_MAX).collect();
-    let limit = (word.chars().count() / 3).max(2);
+    let distance_max = (word.chars().count() / 3).max(2);
 
     known
         .take(CANDIDATES_MAX)
@@ -21,7 +21,7 @@ pub fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&
             )
         })
         .min()
-        .filter(|(distance, _)| *distance <= limit)
+        .filter(|(distance, _)| *distance <= distance_max)
         .map(|(_, candidate)| candidate)
 }
 

@@ -195,11 +195,12 @@ impl Network {
     /// The fork that is active at an epoch.
     #[must_use]
     pub fn fork_at_epoch(&self, epoch: Epoch) -> Fork {
-        let active = |fork: &&Fork| self.is_scheduled(**fork) && self.fork_epoch(**fork) <= epoch;
+        let has_begun =
+            |fork: &&Fork| self.is_scheduled(**fork) && self.fork_epoch(**fork) <= epoch;
         Fork::ALL
             .iter()
             .rev()
-            .find(active)
+            .find(has_begun)
             .copied()
             .unwrap_or(Fork::Phase0)
     }

@@ -100,14 +100,14 @@ impl Node {
 
         let mut root = None;
         loop {
-            let (event, at) = reader.next()?;
+            let (event, at) = reader.next_event()?;
             match event {
                 Event::StreamEnd => break,
                 Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {}
                 _ if root.is_some() => {
                     return Err(at.error("a second document starts here; only one is allowed"));
                 }
-                event => root = Some(reader.node(event, at, 0)?),
+                event => root = Some(reader.read_node(event, at, 0)?),
             }
         }
 
@@ -124,7 +124,7 @@ struct Reader<'t> {
 }
 
 impl<'t> Reader<'t> {
-    fn next(&mut self) -> Result<(Event<'t>, At), YamlError> {
+    fn next_event(&mut self) -> Result<(Event<'t>, At), YamlError> {
         loop {
             match self.parser.next_event() {
                 None => return Ok((Event::StreamEnd, At::TOP)),
@@ -135,15 +135,15 @@ impl<'t> Reader<'t> {
         }
     }
 
-    fn node(&mut self, event: Event<'t>, at: At, depth: usize) -> Result<Node, YamlError> {
+    fn read_node(&mut self, event: Event<'t>, at: At, depth: usize) -> Result<Node, YamlError> {
         if depth > self.depth_max {
             return Err(at.error("nested too deeply"));
         }
 
         let value = match event {
-            Event::Scalar(text, style, 0, None) => scalar(&text, style),
-            Event::SequenceStart(_, 0, None) => self.list(depth)?,
-            Event::MappingStart(_, 0, None) => self.mapping(depth)?,
+            Event::Scalar(text, style, 0, None) => scalar_value(&text, style),
+            Event::SequenceStart(_, 0, None) => self.read_list(depth)?,
+            Event::MappingStart(_, 0, None) => self.read_mapping(depth)?,
             Event::Alias(..) => {
                 return Err(at.error("aliases are not accepted; write the value out"));
             }
@@ -155,41 +155,44 @@ impl<'t> Reader<'t> {
         Ok(Node { at, value })
     }
 
-    fn list(&mut self, depth: usize) -> Result<Value, YamlError> {
+    fn read_list(&mut self, depth: usize) -> Result<Value, YamlError> {
         let mut items = Vec::new();
         loop {
-            let (event, at) = self.next()?;
+            let (event, at) = self.next_event()?;
             if matches!(event, Event::SequenceEnd) {
                 return Ok(Value::List(items));
             }
-            items.push(self.node(event, at, depth + 1)?);
+            items.push(self.read_node(event, at, depth + 1)?);
         }
     }
 
-    fn mapping(&mut self, depth: usize) -> Result<Value, YamlError> {
+    fn read_mapping(&mut self, depth: usize) -> Result<Value, YamlError> {
         let mut entries = Vec::new();
-        let mut lines = BTreeMap::new();
+        let mut first_lines = BTreeMap::new();
         loop {
-            let (event, at) = self.next()?;
+            let (event, at) = self.next_event()?;
             let name = match event {
                 Event::MappingEnd => return Ok(Value::Map(entries)),
                 Event::Scalar(text, _, 0, None) => text.into_owned(),
                 _ => return Err(at.error("a field name must be a plain word")),
             };
-            if let Some(first) = lines.insert(name.clone(), at.line) {
-                return Err(at.error(format!("{} is already set in line {first}", quoted(&name))));
+            if let Some(first_line) = first_lines.insert(name.clone(), at.line) {
+                return Err(at.error(format!(
+                    "{} is already set in line {first_line}",
+                    quoted(&name)
+                )));
             }
 
-            let (event, value_at) = self.next()?;
-            let node = self.node(event, value_at, depth + 1)?;
+            let (event, value_at) = self.next_event()?;
+            let node = self.read_node(event, value_at, depth + 1)?;
             entries.push(Entry { name, at, node });
         }
     }
 }
 
-fn scalar(text: &str, style: ScalarStyle) -> Value {
-    let plain = matches!(style, ScalarStyle::Plain);
-    if plain && matches!(text, "" | "~" | "null" | "Null" | "NULL") {
+fn scalar_value(text: &str, style: ScalarStyle) -> Value {
+    let is_unquoted = matches!(style, ScalarStyle::Plain);
+    if is_unquoted && matches!(text, "" | "~" | "null" | "Null" | "NULL") {
         Value::Null
     } else {
         Value::Text(text.to_owned())

@@ -81,23 +81,24 @@ impl Floors {
         }
 
         if let Change::KeyFloorsCorrected { limit, justified } = change {
-            for (_, floor) in self
+            let key_floors = self
                 .0
                 .iter_mut()
-                .filter(|(public_key, _)| public_key.is_some())
-            {
+                .filter(|(public_key, _)| public_key.is_some());
+            for (_, floor) in key_floors {
                 *floor = floor.corrected(*limit, *justified);
             }
         }
     }
 
-    /// A validator's floor in the form of a history.
+    /// The higher of the cluster's floor and the validator's own, in the form of a history.
     #[must_use]
     pub fn of(&self, public_key: PublicKey) -> Option<HistoryImport> {
         let floors = [None, Some(public_key)]
             .into_iter()
             .filter_map(|owner| Some(self.0.get(&owner)?.marks));
-        Some(floors.reduce(Floor::max)?.as_import(public_key))
+        let highest = floors.reduce(Floor::max)?;
+        Some(highest.as_import(public_key))
     }
 }
 

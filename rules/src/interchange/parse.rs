@@ -1,6 +1,6 @@
 //! Parses and validates an [`Interchange`]; reports the first error with its path.
 
-use super::raw::{self, Decimal, Given, List, Scalar};
+use super::raw::{self, Decimal, List, RawField, Scalar};
 use super::{
     FILE_BYTES_MAX, FORMAT_VERSION, Interchange, InterchangeError, SignedAttestation, SignedBlock,
 };
@@ -33,24 +33,23 @@ impl Interchange {
         // Windows editors prepend a byte-order mark.
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
         let root = Path::Root;
-        let mut file = object(text, &root)?;
-        if let (Given::Missing, Given::Value(Scalar::Text(inner))) =
+        let mut file = parse_top_level(text, &root)?;
+
+        // A key manager's delete response has no metadata, and embeds the file as a string.
+        if let (RawField::Missing, RawField::Value(Scalar::Text(embedded))) =
             (&file.metadata, &file.slashing_protection)
         {
-            check_deleted(&file.data)?;
-            file = object(inner.as_bytes(), &root.field("slashing_protection"))?;
+            check_no_failed_deletion(&file.data)?;
+            file = parse_top_level(embedded.as_bytes(), &root.field("slashing_protection"))?;
         }
 
-        let genesis_validators_root = metadata(file.metadata, &root.field("metadata"))?;
+        let genesis_validators_root = parse_metadata(file.metadata, &root.field("metadata"))?;
         let mut interchange = Self::new(genesis_validators_root);
 
-        let data = root.field("data");
-        for (index, validator) in require(file.data, &data, "an array")?
-            .0
-            .into_iter()
-            .enumerate()
-        {
-            interchange.add_validator(validator, &data.index(index))?;
+        let data_path = root.field("data");
+        let List(validators) = require(file.data, &data_path, "an array")?;
+        for (index, validator) in validators.into_iter().enumerate() {
+            interchange.add_validator(validator, &data_path.index(index))?;
         }
 
         Ok(interchange)
@@ -58,41 +57,42 @@ impl Interchange {
 
     fn add_validator(
         &mut self,
-        raw: Given<raw::Validator>,
+        raw: RawField<raw::Validator>,
         path: &Path<'_>,
     ) -> Result<(), InterchangeError> {
         let validator = require(raw, path, "an object")?;
-        let public_key = hex(
+        let public_key = parse_hex(
             validator.pubkey,
             &path.field("pubkey"),
             "a public key of 48 bytes as hexadecimal text",
         )?;
         let records = self.records_mut(public_key);
-        let unknown = validator.unknown.as_deref();
+        let unknown_field = validator.unknown_field.as_deref();
 
-        let blocks = path.field("signed_blocks");
-        for (index, raw) in list(validator.signed_blocks, &blocks, unknown)?
-            .into_iter()
-            .enumerate()
-        {
-            let path = blocks.index(index);
+        let blocks_path = path.field("signed_blocks");
+        let blocks = parse_record_list(validator.signed_blocks, &blocks_path, unknown_field)?;
+        for (index, raw) in blocks.into_iter().enumerate() {
+            let path = blocks_path.index(index);
             let block = require(raw, &path, "an object")?;
-            let slot = number(block.slot, &path.field("slot"))?;
+            let slot = parse_number(block.slot, &path.field("slot"))?;
             let signing_root =
-                signing_root(block.signing_root, &path, &mut records.unusable_roots)?;
+                parse_signing_root(block.signing_root, &path, &mut records.unusable_roots)?;
             records.blocks.push(SignedBlock { slot, signing_root });
         }
 
-        let attestations = path.field("signed_attestations");
-        for (index, raw) in list(validator.signed_attestations, &attestations, unknown)?
-            .into_iter()
-            .enumerate()
-        {
-            let path = attestations.index(index);
+        let attestations_path = path.field("signed_attestations");
+        let attestations = parse_record_list(
+            validator.signed_attestations,
+            &attestations_path,
+            unknown_field,
+        )?;
+        for (index, raw) in attestations.into_iter().enumerate() {
+            let path = attestations_path.index(index);
             let vote = require(raw, &path, "an object")?;
-            let source_epoch = number(vote.source_epoch, &path.field("source_epoch"))?;
-            let target_epoch = number(vote.target_epoch, &path.field("target_epoch"))?;
-            let signing_root = signing_root(vote.signing_root, &path, &mut records.unusable_roots)?;
+            let source_epoch = parse_number(vote.source_epoch, &path.field("source_epoch"))?;
+            let target_epoch = parse_number(vote.target_epoch, &path.field("target_epoch"))?;
+            let signing_root =
+                parse_signing_root(vote.signing_root, &path, &mut records.unusable_roots)?;
             records.attestations.push(SignedAttestation {
                 source_epoch,
                 target_epoch,
@@ -104,25 +104,23 @@ impl Interchange {
     }
 }
 
-fn object(text: &[u8], path: &Path<'_>) -> Result<raw::File, InterchangeError> {
-    require(
-        serde_json::from_slice(text).map_err(|error| not_json(text, &error))?,
-        path,
-        "an object",
-    )
+fn parse_top_level(text: &[u8], path: &Path<'_>) -> Result<raw::File, InterchangeError> {
+    let file: RawField<raw::File> =
+        serde_json::from_slice(text).map_err(|error| json_error(text, &error))?;
+    require(file, path, "an object")
 }
 
-fn not_json(text: &[u8], error: &serde_json::Error) -> InterchangeError {
+fn json_error(text: &[u8], error: &serde_json::Error) -> InterchangeError {
     let location = format!("line {} column {}", error.line(), error.column());
     let mut documents = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
-    let mut has_document = || documents.next().is_some_and(|document| document.is_ok());
+    let mut read_next_document = || documents.next().is_some_and(|document| document.is_ok());
 
     InterchangeError::Json(match text.trim_ascii_start().first() {
         None => "is empty".to_owned(),
         Some(b'<') => "is a web page or XML, not JSON".to_owned(),
         Some(_) if error.is_eof() => format!("is truncated: its JSON ends at {location}"),
         Some(_) if error.is_data() => format!("has the same field twice, at {location}"),
-        Some(b'{') if has_document() && has_document() => {
+        Some(b'{') if read_next_document() && read_next_document() => {
             format!("holds a second document at {location}: put each into a file of its own")
         }
         Some(_) => format!("is not valid JSON at {location}"),
@@ -130,21 +128,21 @@ fn not_json(text: &[u8], error: &serde_json::Error) -> InterchangeError {
 }
 
 /// Rejects a key manager response that reports a failed deletion.
-fn check_deleted(data: &Given<List<raw::Validator>>) -> Result<(), InterchangeError> {
-    let Given::Value(List(keys)) = data else {
+fn check_no_failed_deletion(data: &RawField<List<raw::Validator>>) -> Result<(), InterchangeError> {
+    let RawField::Value(List(keys)) = data else {
         return Ok(());
     };
 
-    let has_failed = |key: &Given<raw::Validator>| match key {
-        Given::Value(raw::Validator {
-            status: Given::Value(Scalar::Text(status)),
+    let has_failed = |key: &RawField<raw::Validator>| match key {
+        RawField::Value(raw::Validator {
+            status: RawField::Value(Scalar::Text(status)),
             ..
         }) => status.eq_ignore_ascii_case("error"),
-        Given::Value(_) | Given::Missing | Given::Null | Given::Other(_) => false,
+        RawField::Value(_) | RawField::Missing | RawField::Null | RawField::Other(_) => false,
     };
 
     match keys.iter().position(has_failed) {
-        Some(index) => Err(Path::Root.field("data").index(index).refuse(
+        Some(index) => Err(Path::Root.field("data").index(index).invalid_error(
             "the other signer could not delete this key and may still sign with it; delete the \
              key from that signer again",
         )),
@@ -153,7 +151,7 @@ fn check_deleted(data: &Given<List<raw::Validator>>) -> Result<(), InterchangeEr
 }
 
 /// Checks the version first: the fields of another version may have other names.
-fn metadata(raw: Given<raw::Metadata>, path: &Path<'_>) -> Result<Root, InterchangeError> {
+fn parse_metadata(raw: RawField<raw::Metadata>, path: &Path<'_>) -> Result<Root, InterchangeError> {
     let metadata = require(raw, path, "an object")?;
     let version = path.field("interchange_format_version");
     let found = match require(
@@ -166,14 +164,14 @@ fn metadata(raw: Given<raw::Metadata>, path: &Path<'_>) -> Result<Root, Intercha
     };
 
     if found != FORMAT_VERSION {
-        return Err(version.refuse(format!(
+        return Err(version.invalid_error(format!(
             "version \"{}\" is not supported, only \"{FORMAT_VERSION}\"; export the history again with a current release \
              of the other signer",
             shorten(&found)
         )));
     }
 
-    hex(
+    parse_hex(
         metadata.genesis_validators_root,
         &path.field("genesis_validators_root"),
         "32 bytes as hexadecimal text",
@@ -181,28 +179,28 @@ fn metadata(raw: Given<raw::Metadata>, path: &Path<'_>) -> Result<Root, Intercha
 }
 
 fn require<T>(
-    raw: Given<T>,
+    raw: RawField<T>,
     path: &Path<'_>,
     expected: &'static str,
 ) -> Result<T, InterchangeError> {
     match raw {
-        Given::Value(value) => Ok(value),
-        Given::Missing => Err(path.refuse("missing")),
-        Given::Null => Err(path.mistyped(expected, "null")),
-        Given::Other(found) => Err(path.mistyped(expected, found)),
+        RawField::Value(value) => Ok(value),
+        RawField::Missing => Err(path.invalid_error("missing")),
+        RawField::Null => Err(path.type_error(expected, "null")),
+        RawField::Other(found) => Err(path.type_error(expected, found)),
     }
 }
 
 /// A list of records. Go programs write an empty one as `null` or omit it. Omitting it is an error
 /// if there is an unknown field, so that a mistyped name is not read as "nothing was signed".
-fn list<T>(
-    raw: Given<List<T>>,
+fn parse_record_list<T>(
+    raw: RawField<List<T>>,
     path: &Path<'_>,
-    unknown: Option<&str>,
-) -> Result<Vec<Given<T>>, InterchangeError> {
-    match (raw, unknown) {
-        (Given::Null, _) | (Given::Missing, None) => Ok(Vec::new()),
-        (Given::Missing, Some(name)) => Err(path.refuse(format!(
+    unknown_field: Option<&str>,
+) -> Result<Vec<RawField<T>>, InterchangeError> {
+    match (raw, unknown_field) {
+        (RawField::Null, _) | (RawField::Missing, None) => Ok(Vec::new()),
+        (RawField::Missing, Some(name)) => Err(path.invalid_error(format!(
             "missing, and the field \"{}\" is unknown: rename it if it holds these records, or else remove it",
             shorten(name)
         ))),
@@ -210,10 +208,10 @@ fn list<T>(
     }
 }
 
-fn number(raw: Given<Decimal>, path: &Path<'_>) -> Result<u64, InterchangeError> {
+fn parse_number(raw: RawField<Decimal>, path: &Path<'_>) -> Result<u64, InterchangeError> {
     let Decimal(number) = require(raw, path, "a decimal number as text")?;
     number.map_err(|text| {
-        path.refuse(format!(
+        path.invalid_error(format!(
             "expected a decimal number from 0 to {}, got \"{}\"",
             u64::MAX,
             shorten(&text)
@@ -221,8 +219,8 @@ fn number(raw: Given<Decimal>, path: &Path<'_>) -> Result<u64, InterchangeError>
     })
 }
 
-fn hex<T>(
-    raw: Given<Scalar>,
+fn parse_hex<T>(
+    raw: RawField<Scalar>,
     path: &Path<'_>,
     expected: &'static str,
 ) -> Result<T, InterchangeError>
@@ -230,28 +228,30 @@ where
     T: FromStr<Err = HexError>,
 {
     match require(raw, path, expected)? {
-        Scalar::Text(text) => text.parse().map_err(|error: HexError| path.refuse(error)),
-        Scalar::Number(_) => Err(path.mistyped(expected, "a number")),
+        Scalar::Text(text) => text
+            .parse()
+            .map_err(|error: HexError| path.invalid_error(error)),
+        Scalar::Number(_) => Err(path.type_error(expected, "a number")),
     }
 }
 
 /// Parses the optional signing root. A root of the wrong length is counted in `unusable` and
 /// treated as unknown. That is safe: it cannot equal any of our roots, and an unknown root
 /// conflicts with every message at its slot or target.
-fn signing_root(
-    raw: Given<Scalar>,
+fn parse_signing_root(
+    raw: RawField<Scalar>,
     record: &Path<'_>,
     unusable: &mut usize,
 ) -> Result<Option<Root>, InterchangeError> {
     let path = record.field("signing_root");
-    if matches!(raw, Given::Missing | Given::Null) {
+    if matches!(raw, RawField::Missing | RawField::Null) {
         return Ok(None);
     }
 
     let expected = "hexadecimal text or null";
     let text = match require(raw, &path, expected)? {
         Scalar::Text(text) => text,
-        Scalar::Number(_) => return Err(path.mistyped(expected, "a number")),
+        Scalar::Number(_) => return Err(path.type_error(expected, "a number")),
     };
 
     match decode_fixed(&text) {
@@ -260,7 +260,7 @@ fn signing_root(
             *unusable += 1;
             Ok(None)
         }
-        Err(HexError::Length { .. } | HexError::Digit) => Err(path.refuse(HexError::Digit)),
+        Err(HexError::Length { .. } | HexError::Digit) => Err(path.invalid_error(HexError::Digit)),
     }
 }
 
@@ -294,12 +294,12 @@ impl Path<'_> {
         Path::Index(self, index)
     }
 
-    fn refuse(&self, problem: impl fmt::Display) -> InterchangeError {
+    fn invalid_error(&self, problem: impl fmt::Display) -> InterchangeError {
         InterchangeError::Invalid(format!("{self}: {problem}"))
     }
 
-    fn mistyped(&self, expected: &str, found: &str) -> InterchangeError {
-        self.refuse(format!("expected {expected}, got {found}"))
+    fn type_error(&self, expected: &str, found: &str) -> InterchangeError {
+        self.invalid_error(format!("expected {expected}, got {found}"))
     }
 }
 

@@ -10,7 +10,7 @@ use std::marker::PhantomData;
 
 /// The value found where a `T` is expected.
 #[derive(Debug, Default)]
-pub(super) enum Given<T> {
+pub(super) enum RawField<T> {
     /// The field is absent.
     #[default]
     Missing,
@@ -38,40 +38,40 @@ pub(super) struct Decimal(pub(super) Result<u64, String>);
 #[derive(Debug, Default, serde::Deserialize)]
 #[serde(default)]
 pub(super) struct File {
-    pub(super) metadata: Given<Metadata>,
-    pub(super) data: Given<List<Validator>>,
+    pub(super) metadata: RawField<Metadata>,
+    pub(super) data: RawField<List<Validator>>,
     /// The embedded file in a key manager's response to `DELETE /eth/v1/keystores`.
     #[serde(alias = "slashingProtection")]
-    pub(super) slashing_protection: Given<Scalar>,
+    pub(super) slashing_protection: RawField<Scalar>,
 }
 
 /// `metadata`.
 #[derive(Debug, Default, serde::Deserialize)]
 #[serde(default)]
 pub(super) struct Metadata {
-    pub(super) interchange_format_version: Given<Scalar>,
-    pub(super) genesis_validators_root: Given<Scalar>,
+    pub(super) interchange_format_version: RawField<Scalar>,
+    pub(super) genesis_validators_root: RawField<Scalar>,
 }
 
 /// `data[]`.
 #[derive(Debug, Default)]
 pub(super) struct Validator {
-    pub(super) pubkey: Given<Scalar>,
-    pub(super) signed_blocks: Given<List<Record>>,
-    pub(super) signed_attestations: Given<List<Record>>,
+    pub(super) pubkey: RawField<Scalar>,
+    pub(super) signed_blocks: RawField<List<Record>>,
+    pub(super) signed_attestations: RawField<List<Record>>,
     /// The key's status in a key manager's delete response.
-    pub(super) status: Given<Scalar>,
+    pub(super) status: RawField<Scalar>,
     /// The name of the first field that EIP-3076 does not have.
-    pub(super) unknown: Option<String>,
+    pub(super) unknown_field: Option<String>,
 }
 
 /// `data[].signed_blocks[]` and `data[].signed_attestations[]`.
 #[derive(Debug, Default)]
 pub(super) struct Record {
-    pub(super) slot: Given<Decimal>,
-    pub(super) source_epoch: Given<Decimal>,
-    pub(super) target_epoch: Given<Decimal>,
-    pub(super) signing_root: Given<Scalar>,
+    pub(super) slot: RawField<Decimal>,
+    pub(super) source_epoch: RawField<Decimal>,
+    pub(super) target_epoch: RawField<Decimal>,
+    pub(super) signing_root: RawField<Scalar>,
     /// Whether the object has any field at all. Unknown fields count too, because they may hold the
     /// record under other names.
     has_fields: bool,
@@ -91,12 +91,12 @@ enum RecordField {
 /// An array, truncated after its first invalid item. That item causes the file to be rejected
 /// anyway, and keeping the rest would let a small file (`[0,0,0,...]`) use a great deal of memory.
 #[derive(Debug)]
-pub(super) struct List<T>(pub(super) Vec<Given<T>>);
+pub(super) struct List<T>(pub(super) Vec<RawField<T>>);
 
-/// Which JSON types can be a `Self`; everything else becomes [`Given::Other`].
-trait Accept<'de>: Sized {
+/// Which JSON types can be a `Self`; everything else becomes [`RawField::Other`].
+trait FromJson<'de>: Sized {
     /// Whether all required fields are present.
-    fn is_whole(&self) -> bool {
+    fn has_required_fields(&self) -> bool {
         true
     }
 
@@ -105,107 +105,110 @@ trait Accept<'de>: Sized {
         false
     }
 
-    fn number(_number: u64) -> Given<Self> {
-        Given::Other("a number")
+    fn from_number(_number: u64) -> RawField<Self> {
+        RawField::Other("a number")
     }
 
-    fn text(_text: &str) -> Given<Self> {
-        Given::Other("a string")
+    fn from_text(_text: &str) -> RawField<Self> {
+        RawField::Other("a string")
     }
 
-    fn array<A: SeqAccess<'de>>(mut items: A) -> Result<Given<Self>, A::Error> {
+    fn from_array<A: SeqAccess<'de>>(mut items: A) -> Result<RawField<Self>, A::Error> {
         while items.next_element::<IgnoredAny>()?.is_some() {}
-        Ok(Given::Other("an array"))
+        Ok(RawField::Other("an array"))
     }
 
-    fn object<A: MapAccess<'de>>(mut entries: A) -> Result<Given<Self>, A::Error> {
+    fn from_object<A: MapAccess<'de>>(mut entries: A) -> Result<RawField<Self>, A::Error> {
         while entries.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
-        Ok(Given::Other("an object"))
+        Ok(RawField::Other("an object"))
     }
 }
 
-impl Accept<'_> for Scalar {
-    fn number(number: u64) -> Given<Self> {
-        Given::Value(Self::Number(number))
+impl FromJson<'_> for Scalar {
+    fn from_number(number: u64) -> RawField<Self> {
+        RawField::Value(Self::Number(number))
     }
 
-    fn text(text: &str) -> Given<Self> {
-        Given::Value(Self::Text(text.to_owned()))
+    fn from_text(text: &str) -> RawField<Self> {
+        RawField::Value(Self::Text(text.to_owned()))
     }
 }
 
-impl Accept<'_> for Decimal {
-    fn number(number: u64) -> Given<Self> {
-        Given::Value(Self(Ok(number)))
+impl FromJson<'_> for Decimal {
+    fn from_number(number: u64) -> RawField<Self> {
+        RawField::Value(Self(Ok(number)))
     }
 
-    fn text(text: &str) -> Given<Self> {
+    fn from_text(text: &str) -> RawField<Self> {
         // `u64::from_str` alone would accept a sign.
         let all_digits = text.bytes().all(|byte| byte.is_ascii_digit());
         let number = all_digits.then(|| text.parse().ok()).flatten();
-        Given::Value(Self(number.ok_or_else(|| text.to_owned())))
+        RawField::Value(Self(number.ok_or_else(|| text.to_owned())))
     }
 }
 
-impl<'de, T: Accept<'de>> Accept<'de> for List<T> {
-    fn array<A: SeqAccess<'de>>(mut items: A) -> Result<Given<Self>, A::Error> {
+impl<'de, T: FromJson<'de>> FromJson<'de> for List<T> {
+    fn from_array<A: SeqAccess<'de>>(mut items: A) -> Result<RawField<Self>, A::Error> {
         let mut list = Vec::new();
-        while let Some(item) = items.next_element::<Given<T>>()? {
-            let is_whole = matches!(&item, Given::Value(value) if value.is_whole());
-            let is_placeholder =
-                list.is_empty() && matches!(&item, Given::Value(value) if value.is_placeholder());
+        while let Some(item) = items.next_element::<RawField<T>>()? {
+            let has_required_fields =
+                matches!(&item, RawField::Value(value) if value.has_required_fields());
+            // `[{}]` stands for an empty list, but only if nothing follows the `{}`.
+            let is_placeholder = list.is_empty()
+                && matches!(&item, RawField::Value(value) if value.is_placeholder());
             if is_placeholder && items.next_element::<IgnoredAny>()?.is_none() {
                 break;
             }
 
             list.push(item);
-            if !is_whole {
+            if !has_required_fields {
+                // This item causes the file to be rejected, so discard the rest.
                 while items.next_element::<IgnoredAny>()?.is_some() {}
             }
         }
 
-        Ok(Given::Value(Self(list)))
+        Ok(RawField::Value(Self(list)))
     }
 }
 
 // Hand-written, because serde buffers the full content of unknown fields when it collects them.
-impl<'de> Accept<'de> for Validator {
-    fn is_whole(&self) -> bool {
-        matches!(self.pubkey, Given::Value(_)) || matches!(self.status, Given::Value(_))
+impl<'de> FromJson<'de> for Validator {
+    fn has_required_fields(&self) -> bool {
+        matches!(self.pubkey, RawField::Value(_)) || matches!(self.status, RawField::Value(_))
     }
 
-    fn object<A: MapAccess<'de>>(mut entries: A) -> Result<Given<Self>, A::Error> {
+    fn from_object<A: MapAccess<'de>>(mut entries: A) -> Result<RawField<Self>, A::Error> {
         let mut validator = Self::default();
         while let Some(name) = entries.next_key::<String>()? {
             match name.as_str() {
-                "pubkey" => validator.pubkey.set("pubkey", entries.next_value()?)?,
+                "pubkey" => validator.pubkey.set_once("pubkey", entries.next_value()?)?,
                 "signed_blocks" => validator
                     .signed_blocks
-                    .set("signed_blocks", entries.next_value()?)?,
+                    .set_once("signed_blocks", entries.next_value()?)?,
                 "signed_attestations" => validator
                     .signed_attestations
-                    .set("signed_attestations", entries.next_value()?)?,
+                    .set_once("signed_attestations", entries.next_value()?)?,
                 _ => {
                     if name == "status" {
                         validator.status = entries.next_value()?;
                     } else {
                         entries.next_value::<IgnoredAny>()?;
                     }
-                    validator.unknown.get_or_insert(name);
+                    validator.unknown_field.get_or_insert(name);
                 }
             }
         }
 
-        Ok(Given::Value(validator))
+        Ok(RawField::Value(validator))
     }
 }
 
-impl<'de> Accept<'de> for Record {
-    fn is_whole(&self) -> bool {
-        matches!(self.slot, Given::Value(_))
+impl<'de> FromJson<'de> for Record {
+    fn has_required_fields(&self) -> bool {
+        matches!(self.slot, RawField::Value(_))
             || matches!(
                 (&self.source_epoch, &self.target_epoch),
-                (Given::Value(_), Given::Value(_))
+                (RawField::Value(_), RawField::Value(_))
             )
     }
 
@@ -214,31 +217,31 @@ impl<'de> Accept<'de> for Record {
         !self.has_fields
     }
 
-    fn object<A: MapAccess<'de>>(mut entries: A) -> Result<Given<Self>, A::Error> {
+    fn from_object<A: MapAccess<'de>>(mut entries: A) -> Result<RawField<Self>, A::Error> {
         let mut record = Self::default();
         while let Some(field) = entries.next_key()? {
             record.has_fields = true;
             match field {
-                RecordField::Slot => record.slot.set("slot", entries.next_value()?)?,
+                RecordField::Slot => record.slot.set_once("slot", entries.next_value()?)?,
                 RecordField::SourceEpoch => record
                     .source_epoch
-                    .set("source_epoch", entries.next_value()?)?,
+                    .set_once("source_epoch", entries.next_value()?)?,
                 RecordField::TargetEpoch => record
                     .target_epoch
-                    .set("target_epoch", entries.next_value()?)?,
+                    .set_once("target_epoch", entries.next_value()?)?,
                 RecordField::SigningRoot => record
                     .signing_root
-                    .set("signing_root", entries.next_value()?)?,
+                    .set_once("signing_root", entries.next_value()?)?,
                 RecordField::Unknown => entries.next_value::<IgnoredAny>().map(drop)?,
             }
         }
 
-        Ok(Given::Value(record))
+        Ok(RawField::Value(record))
     }
 }
 
-impl<T> Given<T> {
-    fn set<E: de::Error>(&mut self, field: &'static str, value: Self) -> Result<(), E> {
+impl<T> RawField<T> {
+    fn set_once<E: de::Error>(&mut self, field: &'static str, value: Self) -> Result<(), E> {
         let is_first = matches!(std::mem::replace(self, value), Self::Missing);
         if is_first {
             Ok(())
@@ -248,64 +251,64 @@ impl<T> Given<T> {
     }
 }
 
-impl<'de> Accept<'de> for File {
-    fn object<A: MapAccess<'de>>(entries: A) -> Result<Given<Self>, A::Error> {
-        Self::deserialize(MapAccessDeserializer::new(entries)).map(Given::Value)
+impl<'de> FromJson<'de> for File {
+    fn from_object<A: MapAccess<'de>>(entries: A) -> Result<RawField<Self>, A::Error> {
+        Self::deserialize(MapAccessDeserializer::new(entries)).map(RawField::Value)
     }
 }
 
-impl<'de> Accept<'de> for Metadata {
-    fn object<A: MapAccess<'de>>(entries: A) -> Result<Given<Self>, A::Error> {
-        Self::deserialize(MapAccessDeserializer::new(entries)).map(Given::Value)
+impl<'de> FromJson<'de> for Metadata {
+    fn from_object<A: MapAccess<'de>>(entries: A) -> Result<RawField<Self>, A::Error> {
+        Self::deserialize(MapAccessDeserializer::new(entries)).map(RawField::Value)
     }
 }
 
-impl<'de, T: Accept<'de>> Deserialize<'de> for Given<T> {
+impl<'de, T: FromJson<'de>> Deserialize<'de> for RawField<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(GivenVisitor(PhantomData))
+        deserializer.deserialize_any(RawFieldVisitor(PhantomData))
     }
 }
 
-struct GivenVisitor<T>(PhantomData<T>);
+struct RawFieldVisitor<T>(PhantomData<T>);
 
-impl<'de, T: Accept<'de>> Visitor<'de> for GivenVisitor<T> {
-    type Value = Given<T>;
+impl<'de, T: FromJson<'de>> Visitor<'de> for RawFieldVisitor<T> {
+    type Value = RawField<T>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("any JSON value")
     }
 
     fn visit_unit<E: de::Error>(self) -> Result<Self::Value, E> {
-        Ok(Given::Null)
+        Ok(RawField::Null)
     }
 
     fn visit_bool<E: de::Error>(self, _: bool) -> Result<Self::Value, E> {
-        Ok(Given::Other("a boolean"))
+        Ok(RawField::Other("a boolean"))
     }
 
     fn visit_u64<E: de::Error>(self, number: u64) -> Result<Self::Value, E> {
-        Ok(T::number(number))
+        Ok(T::from_number(number))
     }
 
     fn visit_i64<E: de::Error>(self, _: i64) -> Result<Self::Value, E> {
-        Ok(Given::Other("a negative number"))
+        Ok(RawField::Other("a negative number"))
     }
 
     fn visit_f64<E: de::Error>(self, _: f64) -> Result<Self::Value, E> {
-        Ok(Given::Other(
+        Ok(RawField::Other(
             "a number with a fraction, an exponent or more than 64 bits",
         ))
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Self::Value, E> {
-        Ok(T::text(text))
+        Ok(T::from_text(text))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Self::Value, A::Error> {
-        T::array(items)
+        T::from_array(items)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, entries: A) -> Result<Self::Value, A::Error> {
-        T::object(entries)
+        T::from_object(entries)
     }
 }

@@ -17,14 +17,14 @@ pub(super) fn reduce(public_key: PublicKey, records: &Records) -> Option<History
 
 fn newest_block(blocks: &[SignedBlock]) -> Option<ImportedBlock> {
     let slot = blocks.iter().map(|block| block.slot).max()?;
-    let at_newest = blocks
+    let roots_at_newest_slot = blocks
         .iter()
         .filter(|block| block.slot == slot)
         .map(|block| block.signing_root);
 
     Some(ImportedBlock {
         slot,
-        signing_root: common_value(at_newest).flatten(),
+        signing_root: common_value(roots_at_newest_slot).flatten(),
     })
 }
 
@@ -34,7 +34,7 @@ fn newest_block(blocks: &[SignedBlock]) -> Option<ImportedBlock> {
 fn attestation_maxima(attestations: &[SignedAttestation]) -> Option<ImportedAttestation> {
     let max_source_epoch = attestations.iter().map(|vote| vote.source_epoch).max()?;
     let max_target_epoch = attestations.iter().map(|vote| vote.target_epoch).max()?;
-    let at_newest = attestations
+    let votes_at_max_target = attestations
         .iter()
         .filter(|vote| vote.target_epoch == max_target_epoch)
         .map(|vote| {
@@ -45,7 +45,7 @@ fn attestation_maxima(attestations: &[SignedAttestation]) -> Option<ImportedAtte
     Some(ImportedAttestation {
         max_source_epoch,
         max_target_epoch,
-        at_max_target: common_value(at_newest).flatten(),
+        at_max_target: common_value(votes_at_max_target).flatten(),
     })
 }
 

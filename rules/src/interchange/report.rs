@@ -85,14 +85,14 @@ impl fmt::Display for Warning {
 pub(super) fn report(public_key: PublicKey, records: &Records) -> ValidatorReport {
     let mut warnings = double_blocks(&records.blocks);
     warnings.extend(double_votes(&records.attestations));
-    warnings.extend(surrounds(&records.attestations));
+    warnings.extend(surround_votes(&records.attestations));
 
-    let reversed = records
+    let source_after_target = records
         .attestations
         .iter()
         .filter(|vote| vote.source_epoch > vote.target_epoch);
     warnings.extend(
-        reversed
+        source_after_target
             .take(WARNINGS_PER_KIND_MAX)
             .map(|vote| Warning::SourceAfterTarget(*vote)),
     );
@@ -111,8 +111,9 @@ pub(super) fn report(public_key: PublicKey, records: &Records) -> ValidatorRepor
         .attestations
         .iter()
         .map(|vote| (vote.target_epoch, vote.signing_root));
-    let two_signers =
-        warnings.iter().any(Warning::is_proven_surround) || contradict(blocks) || contradict(votes);
+    let two_signers = warnings.iter().any(Warning::is_proven_surround)
+        || has_conflicting_roots(blocks)
+        || has_conflicting_roots(votes);
 
     ValidatorReport {
         public_key,
@@ -124,11 +125,14 @@ pub(super) fn report(public_key: PublicKey, records: &Records) -> ValidatorRepor
 }
 
 /// Whether any slot or target has two different roots.
-fn contradict(records: impl Iterator<Item = (u64, Option<Root>)>) -> bool {
+fn has_conflicting_roots(records: impl Iterator<Item = (u64, Option<Root>)>) -> bool {
     let mut first_roots = BTreeMap::new();
-    let mut rooted =
+    let mut with_known_root =
         records.filter_map(|(slot_or_epoch, root)| Some((slot_or_epoch, known_root(root)?)));
-    rooted.any(|(slot_or_epoch, root)| *first_roots.entry(slot_or_epoch).or_insert(root) != root)
+    with_known_root.any(|(slot_or_epoch, root)| {
+        let first_root = *first_roots.entry(slot_or_epoch).or_insert(root);
+        first_root != root
+    })
 }
 
 /// The root, unless it is all zeros: some signers export zeros for a root that they do not know.
@@ -139,17 +143,20 @@ fn known_root(root: Option<Root>) -> Option<Root> {
 /// Whether `block` differs from the newest block in `history` and has the same slot. `None` if the
 /// history has no block, or if a root that the comparison needs is unknown.
 fn block_conflicts(block: &SignedBlock, history: &History) -> Option<bool> {
-    let mark = history.block?;
-    Some(block.slot == mark.max_slot && known_root(block.signing_root)? != mark.signed_root?)
+    let watermark = history.block?;
+    Some(
+        block.slot == watermark.max_slot
+            && known_root(block.signing_root)? != watermark.signed_root?,
+    )
 }
 
 /// Whether `vote` and the newest attestation in `history` are a double vote or a surround vote.
 /// `None` if that attestation or the root of `vote` is unknown.
 fn vote_conflicts(vote: &SignedAttestation, history: &History) -> Option<bool> {
-    let mark = history.attestation?;
-    let newest = mark.newest?;
+    let watermark = history.attestation?;
+    let newest = watermark.newest?;
     let root = known_root(vote.signing_root)?;
-    Some(match vote.target_epoch.cmp(&mark.max_target) {
+    Some(match vote.target_epoch.cmp(&watermark.max_target) {
         Ordering::Equal => root != newest.root,
         Ordering::Greater => vote.source_epoch < newest.source,
         Ordering::Less => vote.source_epoch > newest.source,
@@ -225,24 +232,24 @@ fn may_differ<T: PartialEq>(group: &[T], has_root: impl Fn(&T) -> bool) -> bool 
 /// Scans the votes in source order and tracks `widest`, the vote with the greatest target among
 /// those with a smaller source. A vote is surrounded if and only if `widest` has a greater target.
 /// This takes O(n log n), which matters because files are long.
-fn surrounds(attestations: &[SignedAttestation]) -> Vec<Warning> {
+fn surround_votes(attestations: &[SignedAttestation]) -> Vec<Warning> {
     let mut sorted = attestations.to_vec();
     sorted.sort_unstable_by_key(|vote| vote.source_epoch);
 
-    let mut found = Vec::new();
+    let mut warnings = Vec::new();
     let mut widest: Option<SignedAttestation> = None;
     for group in sorted.chunk_by(|one, other| one.source_epoch == other.source_epoch) {
         if let Some(outer) = widest {
             let inner = group
                 .iter()
                 .filter(|inner| inner.target_epoch < outer.target_epoch);
-            found.extend(inner.map(|inner| Warning::Surround {
+            warnings.extend(inner.map(|inner| Warning::Surround {
                 outer,
                 inner: *inner,
             }));
         }
 
-        if found.len() >= WARNINGS_PER_KIND_MAX {
+        if warnings.len() >= WARNINGS_PER_KIND_MAX {
             break;
         }
         widest = group
@@ -252,6 +259,6 @@ fn surrounds(attestations: &[SignedAttestation]) -> Vec<Warning> {
             .max_by_key(|vote| vote.target_epoch);
     }
 
-    found.truncate(WARNINGS_PER_KIND_MAX);
-    found
+    warnings.truncate(WARNINGS_PER_KIND_MAX);
+    warnings
 }

@@ -25,7 +25,7 @@ impl Interchange {
             let records = interchange.records_mut(history.public_key);
             records
                 .blocks
-                .extend(history.block.as_ref().map(newest_block));
+                .extend(history.block.as_ref().map(block_record));
             records
                 .attestations
                 .extend(history.attestation.as_ref().map(covering_attestation));
@@ -87,7 +87,7 @@ pub fn for_other_signers(mut history: HistoryImport) -> HistoryImport {
         return history;
     }
 
-    if let Some(block) = history.block.as_mut().filter(|_| !has_block_root) {
+    if !has_block_root && let Some(block) = history.block.as_mut() {
         block.slot = block.slot.saturating_add(1);
     }
 
@@ -104,7 +104,7 @@ pub fn for_other_signers(mut history: HistoryImport) -> HistoryImport {
     history
 }
 
-const fn newest_block(block: &ImportedBlock) -> SignedBlock {
+const fn block_record(block: &ImportedBlock) -> SignedBlock {
     SignedBlock {
         slot: block.slot,
         signing_root: block.signing_root,

@@ -4,7 +4,7 @@
 use super::cursor::Cursor;
 use super::error::ParseError;
 use super::json::Json;
-use super::request::{SignRequest, signing_type};
+use super::request::{SignRequest, read_signing_type};
 use super::types::SigningType;
 use crate::network::Network;
 use crate::primitives::PublicKey;
@@ -28,23 +28,22 @@ impl SignBatch {
     /// (status 400).
     pub fn parse(body: &[u8], network: &Network) -> Result<Self, ParseError> {
         let json = Json::read(body)?;
-        let body = Cursor::top(&json)?;
+        let body = Cursor::root(&json)?;
+        let identified_keys = read_identifiers(&body.field("identifiers")?)?;
         let (identifiers, keys): (Vec<String>, Vec<PublicKey>) =
-            identifiers(&body.field("identifiers")?)?
-                .into_iter()
-                .unzip();
+            identified_keys.into_iter().unzip();
 
         let message = body.field("signing_request")?;
         check_batchable(&message.field("type")?)?;
 
         // The signing root does not depend on the key, so parse the message once with a placeholder
         // key.
-        let common = SignRequest::read(PublicKey([0; PublicKey::LENGTH]), &message, network)?;
+        let template = SignRequest::read(PublicKey([0; PublicKey::LENGTH]), &message, network)?;
         let requests = keys
             .into_iter()
             .map(|public_key| SignRequest {
                 public_key,
-                ..common.clone()
+                ..template.clone()
             })
             .collect();
 
@@ -55,7 +54,7 @@ impl SignBatch {
     }
 }
 
-fn identifiers(list: &Cursor<'_, '_>) -> Result<Vec<(String, PublicKey)>, ParseError> {
+fn read_identifiers(list: &Cursor<'_, '_>) -> Result<Vec<(String, PublicKey)>, ParseError> {
     let elements = list.elements()?;
     let count = elements.len();
     if count == 0 {
@@ -69,20 +68,20 @@ fn identifiers(list: &Cursor<'_, '_>) -> Result<Vec<(String, PublicKey)>, ParseE
     }
 
     let mut first_positions = BTreeMap::new();
-    let read = |(position, element): (usize, Cursor<'_, '_>)| {
+    let read_identifier = |(position, element): (usize, Cursor<'_, '_>)| {
         let key = PublicKey(element.bytes()?);
         match first_positions.insert(key, position) {
             None => Ok((element.text()?.to_owned(), key)),
-            Some(first) => Err(element.error(format!(
-                "{key} repeats identifiers[{first}]; list each key only once"
+            Some(first_position) => Err(element.error(format!(
+                "{key} repeats identifiers[{first_position}]; list each key only once"
             ))),
         }
     };
-    elements.enumerate().map(read).collect()
+    elements.enumerate().map(read_identifier).collect()
 }
 
 fn check_batchable(type_field: &Cursor<'_, '_>) -> Result<(), ParseError> {
-    let requested = signing_type(type_field)?;
+    let requested = read_signing_type(type_field)?;
     if requested.is_batchable() {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 //! The path is a linked list on the stack and is formatted only on error.
 
 use super::error::ParseError;
-use super::json::{Json, clip};
+use super::json::{Json, truncate_for_error};
 use super::merkle::{CHUNK_BYTES, Chunk};
 use std::fmt::Write;
 
@@ -25,17 +25,17 @@ enum Step {
 
 impl<'j> Cursor<'j, '_> {
     /// The whole body.
-    pub(super) fn top(json: &'j Json<'j>) -> Result<Self, ParseError> {
-        let top = Cursor {
+    pub(super) fn root(json: &'j Json<'j>) -> Result<Self, ParseError> {
+        let root = Cursor {
             json,
             parent: None,
             step: Step::Field("body"),
         };
 
         if matches!(json, Json::Object(_)) {
-            Ok(top)
+            Ok(root)
         } else {
-            Err(top.shape("an object"))
+            Err(root.type_error("an object"))
         }
     }
 }
@@ -46,7 +46,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
     where
         'p: 's,
     {
-        match self.optional(name)? {
+        match self.optional_field(name)? {
             Some(cursor) => Ok(cursor),
             None => Err(Cursor {
                 json: self.json,
@@ -58,7 +58,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
     }
 
     /// A field that may be absent or `null`.
-    pub(super) fn optional<'s>(
+    pub(super) fn optional_field<'s>(
         &'s self,
         name: &'static str,
     ) -> Result<Option<Cursor<'j, 's>>, ParseError>
@@ -66,7 +66,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
         'p: 's,
     {
         if !matches!(self.json, Json::Object(_)) {
-            return Err(self.shape("an object"));
+            return Err(self.type_error("an object"));
         }
 
         Ok(self.json.get(name).map(|json| Cursor {
@@ -84,7 +84,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
         'p: 's,
     {
         let Json::Array(items) = self.json else {
-            return Err(self.shape("an array"));
+            return Err(self.type_error("an array"));
         };
 
         Ok(items.iter().enumerate().map(move |(index, json)| Cursor {
@@ -99,7 +99,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
         if let Json::Text(text) = self.json {
             Ok(text)
         } else {
-            Err(self.shape("a string"))
+            Err(self.type_error("a string"))
         }
     }
 
@@ -108,7 +108,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
         if let Json::Bool(value) = self.json {
             Ok(*value)
         } else {
-            Err(self.shape("true or false"))
+            Err(self.type_error("true or false"))
         }
     }
 
@@ -125,7 +125,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
             Ok(value) if all_digits => Ok(value),
             Ok(_) | Err(_) => Err(self.error(format!(
                 "expected a decimal number below 2^64 (as a string), found \"{}\"",
-                clip(text)
+                truncate_for_error(text)
             ))),
         }
     }
@@ -140,7 +140,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
         parse_uint256(text).ok_or_else(|| {
             self.error(format!(
                 "expected a decimal number below 2^256 (as a string), found \"{}\"",
-                clip(text)
+                truncate_for_error(text)
             ))
         })
     }
@@ -170,12 +170,12 @@ impl<'j, 'p> Cursor<'j, 'p> {
         }
 
         let mut bytes = [0_u8; N];
-        self.decode(digits, &mut bytes)?;
+        self.decode_hex(digits, &mut bytes)?;
         Ok(bytes)
     }
 
     /// Decodes this field's digits into a buffer of half their length.
-    pub(super) fn decode(&self, digits: &[u8], bytes: &mut [u8]) -> Result<(), ParseError> {
+    pub(super) fn decode_hex(&self, digits: &[u8], bytes: &mut [u8]) -> Result<(), ParseError> {
         hex::decode_to_slice(digits, bytes).map_err(|_| self.error(NOT_HEXADECIMAL))
     }
 
@@ -190,7 +190,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
     }
 
     /// An error for a text that is none of the `known` names.
-    pub(super) fn unknown(
+    pub(super) fn unknown_name_error(
         &self,
         what: &str,
         found: &str,
@@ -198,13 +198,13 @@ impl<'j, 'p> Cursor<'j, 'p> {
     ) -> ParseError {
         self.error(format!(
             "unknown {what} \"{}\"; expected one of {}",
-            clip(found),
+            truncate_for_error(found),
             Vec::from_iter(known).join(", ")
         ))
     }
 
     /// An error for an unexpected JSON type at this path.
-    pub(super) fn shape(&self, expected: &'static str) -> ParseError {
+    pub(super) fn type_error(&self, expected: &'static str) -> ParseError {
         let found = match self.json {
             Json::Null => "null",
             Json::Bool(_) => "a boolean",

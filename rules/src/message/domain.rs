@@ -56,7 +56,7 @@ impl ForkInfo {
 /// Rejects a fork version that the network does not have. A request for another chain passes this
 /// check, so that it is rejected later for its genesis validators root, which is the more useful
 /// error.
-pub(super) fn check_known(
+pub(super) fn check_fork_is_known(
     version: Version,
     requested_chain: Root,
     network: &Network,
@@ -75,18 +75,22 @@ pub(super) fn check_known(
 }
 
 /// Consensus specification `compute_domain`.
-pub(super) fn domain(kind: DomainType, version: Version, genesis_validators_root: &Root) -> Chunk {
+pub(super) fn compute_domain(
+    domain_type: DomainType,
+    version: Version,
+    genesis_validators_root: &Root,
+) -> Chunk {
     let mut padded_version = [0_u8; CHUNK_BYTES];
     padded_version[..4].copy_from_slice(&version.0);
     let fork_data_root = hash_pair(&padded_version, &genesis_validators_root.0);
 
     let mut domain = [0_u8; CHUNK_BYTES];
-    domain[..4].copy_from_slice(&kind.0);
+    domain[..4].copy_from_slice(&domain_type.0);
     domain[4..].copy_from_slice(&fork_data_root[..28]);
     domain
 }
 
 /// Consensus specification `compute_signing_root`.
-pub(super) fn signing_root(object_root: &Chunk, domain: &Chunk) -> Root {
+pub(super) fn compute_signing_root(object_root: &Chunk, domain: &Chunk) -> Root {
     Root(hash_pair(object_root, domain))
 }

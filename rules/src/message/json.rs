@@ -42,12 +42,16 @@ impl<'a> Json<'a> {
     pub(super) fn read(body: &'a [u8]) -> Result<Self, ParseError> {
         let remaining_values = Cell::new(VALUES_MAX);
         let mut deserializer = serde_json::Deserializer::from_slice(body);
-        let json = Tree {
-            values: &remaining_values,
-        }
-        .deserialize(&mut deserializer);
-        json.and_then(|json| deserializer.end().map(|()| json))
-            .map_err(|error| ParseError::Json(error.to_string()))
+        let builder = TreeBuilder {
+            remaining_values: &remaining_values,
+        };
+        let syntax_error = |error: serde_json::Error| ParseError::Json(error.to_string());
+
+        let json = builder
+            .deserialize(&mut deserializer)
+            .map_err(syntax_error)?;
+        deserializer.end().map_err(syntax_error)?;
+        Ok(json)
     }
 
     /// The field of an object; a field that is `null` counts as absent, as clients write either.
@@ -65,16 +69,16 @@ impl<'a> Json<'a> {
 }
 
 /// Builds the tree; the recursion is bounded by `serde_json` (128 levels).
-struct Tree<'c> {
-    values: &'c Cell<u32>,
+struct TreeBuilder<'c> {
+    remaining_values: &'c Cell<u32>,
 }
 
-impl<'de> DeserializeSeed<'de> for Tree<'_> {
+impl<'de> DeserializeSeed<'de> for TreeBuilder<'_> {
     type Value = Json<'de>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Json<'de>, D::Error> {
-        match self.values.get().checked_sub(1) {
-            Some(remaining) => self.values.set(remaining),
+        match self.remaining_values.get().checked_sub(1) {
+            Some(remaining) => self.remaining_values.set(remaining),
             None => {
                 return Err(D::Error::custom(format_args!(
                     "more than {VALUES_MAX} values in one body"
@@ -86,7 +90,7 @@ impl<'de> DeserializeSeed<'de> for Tree<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Tree<'_> {
+impl<'de> Visitor<'de> for TreeBuilder<'_> {
     type Value = Json<'de>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -123,8 +127,8 @@ impl<'de> Visitor<'de> for Tree<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Json<'de>, A::Error> {
         let mut items = Vec::new();
-        while let Some(item) = access.next_element_seed(Tree {
-            values: self.values,
+        while let Some(item) = access.next_element_seed(TreeBuilder {
+            remaining_values: self.remaining_values,
         })? {
             items.push(item);
         }
@@ -137,7 +141,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
             if fields.iter().any(|(known, _)| *known == key) {
                 return Err(A::Error::custom(format_args!(
                     "the field \"{}\" is given twice",
-                    clip(&key)
+                    truncate_for_error(&key)
                 )));
             }
             if fields.len() == FIELDS_MAX {
@@ -146,8 +150,8 @@ impl<'de> Visitor<'de> for Tree<'_> {
                 )));
             }
 
-            let value = access.next_value_seed(Tree {
-                values: self.values,
+            let value = access.next_value_seed(TreeBuilder {
+                remaining_values: self.remaining_values,
             })?;
             fields.push((key, value));
         }
@@ -161,11 +165,11 @@ impl<'de> Visitor<'de> for Tree<'_> {
 struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// Truncates untrusted text for an error message.
-pub(super) fn clip(text: &str) -> Cow<'_, str> {
+pub(super) fn truncate_for_error(text: &str) -> Cow<'_, str> {
     /// Maximum characters of untrusted text in an error message.
-    const CLIP_CHARS: usize = 40;
+    const CHARS_MAX: usize = 40;
 
-    match text.char_indices().nth(CLIP_CHARS) {
+    match text.char_indices().nth(CHARS_MAX) {
         Some((end, _)) => Cow::Owned(format!("{}...", &text[..end])),
         None => Cow::Borrowed(text),
     }

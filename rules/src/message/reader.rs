@@ -1,7 +1,7 @@
 //! The result of parsing a body as one signing type.
 
 use super::cursor::Cursor;
-use super::domain::{DomainType, ForkInfo, domain};
+use super::domain::{DomainType, ForkInfo, compute_domain};
 use super::error::ParseError;
 use super::particulars::{Moment, RequestDetails};
 use super::signable::{Signable, SignedObject};
@@ -22,24 +22,28 @@ impl Message {
     /// that slot.
     pub(super) fn at_slot(
         object: impl Into<SignedObject>,
-        kind: DomainType,
+        domain_type: DomainType,
         slot: Slot,
         body: &Cursor<'_, '_>,
         network: &Network,
     ) -> Result<Self, ParseError> {
         let fork_info = ForkInfo::read(body)?;
         let version = fork_info.version_at(network.epoch_at_slot(slot));
-        Ok(Self::on_chain(object, kind, version, &fork_info).for_slot(slot))
+        Ok(Self::with_chain_domain(object, domain_type, version, &fork_info).with_slot(slot))
     }
 
     /// A message on the chain of `fork_info`, under a given fork version.
-    pub(super) fn on_chain(
+    pub(super) fn with_chain_domain(
         object: impl Into<SignedObject>,
-        kind: DomainType,
+        domain_type: DomainType,
         version: Version,
         fork_info: &ForkInfo,
     ) -> Self {
-        let domain = Root(domain(kind, version, &fork_info.genesis_validators_root));
+        let domain = Root(compute_domain(
+            domain_type,
+            version,
+            &fork_info.genesis_validators_root,
+        ));
         Self {
             signable: Signable {
                 object: object.into(),
@@ -52,12 +56,16 @@ impl Message {
     }
 
     /// A message that is valid before genesis: its domain has a zero genesis validators root.
-    pub(super) fn without_chain(
+    pub(super) fn with_genesis_domain(
         object: impl Into<SignedObject>,
-        kind: DomainType,
+        domain_type: DomainType,
         genesis_fork_version: Version,
     ) -> Self {
-        let domain = Root(domain(kind, genesis_fork_version, &Root([0; 32])));
+        let domain = Root(compute_domain(
+            domain_type,
+            genesis_fork_version,
+            &Root([0; 32]),
+        ));
         Self {
             signable: Signable {
                 object: object.into(),
@@ -70,20 +78,20 @@ impl Message {
     }
 
     /// Sets the message's slot.
-    pub(super) const fn for_slot(mut self, slot: Slot) -> Self {
+    pub(super) const fn with_slot(mut self, slot: Slot) -> Self {
         self.particulars.moment = Some(Moment::Slot(slot));
         self
     }
 
     /// Sets the message's epoch.
-    pub(super) const fn for_epoch(mut self, epoch: Epoch, network: &Network) -> Self {
+    pub(super) const fn with_epoch(mut self, epoch: Epoch, network: &Network) -> Self {
         let first_slot = epoch.saturating_mul(network.slots_per_epoch());
         self.particulars.moment = Some(Moment::Epoch { epoch, first_slot });
         self
     }
 
     /// Sets the proposer's fee recipient.
-    pub(super) const fn paying_to(mut self, fee_recipient: Address) -> Self {
+    pub(super) const fn with_fee_recipient(mut self, fee_recipient: Address) -> Self {
         self.particulars.fee_recipient = Some(fee_recipient);
         self
     }

@@ -55,19 +55,17 @@ impl SignRequest {
         body: &[u8],
         network: &Network,
     ) -> Result<Self, ParseError> {
-        Self::read(public_key, &Cursor::top(&Json::read(body)?)?, network)
+        let json = Json::read(body)?;
+        let body = Cursor::root(&json)?;
+        Self::read(public_key, &body, network)
     }
 
     /// Parses a body of Commit-Boost's `request_signature`, which names the key itself.
     pub fn parse_commitment(body: &[u8], network: &Network) -> Result<Self, ParseError> {
         let json = Json::read(body)?;
-        let body = Cursor::top(&json)?;
-        Self::read_as(
-            SigningType::CommitBoost,
-            commit_boost::consensus_key(&body)?,
-            &body,
-            network,
-        )
+        let body = Cursor::root(&json)?;
+        let public_key = commit_boost::consensus_key(&body)?;
+        Self::read_as(SigningType::CommitBoost, public_key, &body, network)
     }
 
     pub(super) fn read(
@@ -75,12 +73,8 @@ impl SignRequest {
         body: &Cursor<'_, '_>,
         network: &Network,
     ) -> Result<Self, ParseError> {
-        Self::read_as(
-            signing_type(&body.field("type")?)?,
-            public_key,
-            body,
-            network,
-        )
+        let signing_type = read_signing_type(&body.field("type")?)?;
+        Self::read_as(signing_type, public_key, body, network)
     }
 
     fn read_as(
@@ -91,17 +85,18 @@ impl SignRequest {
     ) -> Result<Self, ParseError> {
         let (message, path) = signing_type
             .read(body, network)
-            .map_err(|error| unknown_fork(body, network).unwrap_or(error))?;
+            .map_err(|error| unknown_fork_error(body, network).unwrap_or(error))?;
         let signing_root = message.signable.signing_root();
 
-        let client_root_matches = compare_with_claim(body, signing_root);
+        let client_root_matches = check_claimed_root(body, signing_root);
         // An unknown fork may have changed any container, so our signing root could be wrong.
-        // Accept an unknown fork only if the client sent a signing root and it matches ours.
+        // Accept an unknown fork only if the client sent a signing root and it matches ours. An
+        // unknown fork is reported before a mismatch, because it is the likely cause.
         if client_root_matches != Ok(true)
-            && let Some((version, chain)) =
+            && let Some((version, requested_chain)) =
                 message.fork_version.zip(message.genesis_validators_root)
         {
-            domain::check_known(version, chain, network)?;
+            domain::check_fork_is_known(version, requested_chain, network)?;
         }
         client_root_matches?;
 
@@ -136,22 +131,23 @@ impl SignRequest {
     }
 }
 
-pub(super) fn signing_type(type_field: &Cursor<'_, '_>) -> Result<SigningType, ParseError> {
+pub(super) fn read_signing_type(type_field: &Cursor<'_, '_>) -> Result<SigningType, ParseError> {
     let name = type_field.text()?;
     if name.eq_ignore_ascii_case(BLS_TO_EXECUTION_CHANGE) {
         return Err(ParseError::BlsToExecutionChange);
     }
 
     let known = SigningType::ALL.iter().map(|known| known.name());
-    SigningType::by_name(name).ok_or_else(|| type_field.unknown("signing type", name, known))
+    SigningType::by_name(name)
+        .ok_or_else(|| type_field.unknown_name_error("signing type", name, known))
 }
 
 /// Compares the client's root, under either field name, with the computed one. Returns `false` if
 /// it sent none.
-fn compare_with_claim(body: &Cursor<'_, '_>, computed: Root) -> Result<bool, ParseError> {
+fn check_claimed_root(body: &Cursor<'_, '_>, computed: Root) -> Result<bool, ParseError> {
     let mut is_confirmed = false;
     for name in ["signingRoot", "signing_root"] {
-        if let Some(claim) = body.optional(name)? {
+        if let Some(claim) = body.optional_field(name)? {
             let claimed = Root(claim.bytes()?);
             if claimed != computed {
                 return Err(ParseError::SigningRootMismatch { claimed, computed });
@@ -164,9 +160,9 @@ fn compare_with_claim(body: &Cursor<'_, '_>, computed: Root) -> Result<bool, Par
 }
 
 /// Detects a likely cause of a parse error: the body is for a fork unknown to the network.
-fn unknown_fork(body: &Cursor<'_, '_>, network: &Network) -> Option<ParseError> {
+fn unknown_fork_error(body: &Cursor<'_, '_>, network: &Network) -> Option<ParseError> {
     let fork_info = ForkInfo::read(body).ok()?;
-    domain::check_known(
+    domain::check_fork_is_known(
         fork_info.current_version(),
         fork_info.genesis_validators_root,
         network,

@@ -46,9 +46,13 @@ pub(super) enum Schema {
 }
 
 impl Schema {
-    /// The hash tree root of the JSON value at `at`.
-    pub(super) fn root(&self, at: &Cursor<'_, '_>, network: &Network) -> Result<Chunk, ParseError> {
-        hash_tree_root(self, at, network.preset())
+    /// The hash tree root of the JSON value at `cursor`.
+    pub(super) fn root(
+        &self,
+        cursor: &Cursor<'_, '_>,
+        network: &Network,
+    ) -> Result<Chunk, ParseError> {
+        hash_tree_root(self, cursor, network.preset())
     }
 }
 
@@ -61,30 +65,30 @@ const CHUNK_BITS: u64 = 256;
 /// `uint64` values that share a chunk in a list.
 const UINT64_PER_CHUNK: u64 = 4;
 
-/// The hash tree root of the JSON value at `at`, read as `schema`.
+/// The hash tree root of the JSON value at `cursor`, read as `schema`.
 pub(super) fn hash_tree_root(
     schema: &Schema,
-    at: &Cursor<'_, '_>,
+    cursor: &Cursor<'_, '_>,
     preset: &Preset,
 ) -> Result<Chunk, ParseError> {
     match schema {
-        Schema::Bool => Ok(uint64_chunk(at.boolean()?.into())),
-        Schema::Uint64 => Ok(uint64_chunk(at.uint64()?)),
-        Schema::Uint256 => at.uint256(),
-        Schema::Bytes(length) => bytes_root(at, *length),
-        Schema::ByteList(limit) => byte_list_root(at, Some(limit(preset))),
-        Schema::ProgressiveByteList => byte_list_root(at, None),
-        Schema::Bitvector(length) => bitvector_root(at, length(preset)),
-        Schema::Bitlist(limit) => bitlist_root(at, Some(limit(preset))),
-        Schema::ProgressiveBitlist => bitlist_root(at, None),
-        Schema::List(element, limit) => list_root(element, Some(limit(preset)), at, preset),
-        Schema::ProgressiveList(element) => list_root(element, None, at, preset),
-        Schema::Vector(element, length) => vector_root(element, *length, at, preset),
+        Schema::Bool => Ok(uint64_chunk(cursor.boolean()?.into())),
+        Schema::Uint64 => Ok(uint64_chunk(cursor.uint64()?)),
+        Schema::Uint256 => cursor.uint256(),
+        Schema::Bytes(length) => bytes_root(cursor, *length),
+        Schema::ByteList(limit) => byte_list_root(cursor, Some(limit(preset))),
+        Schema::ProgressiveByteList => byte_list_root(cursor, None),
+        Schema::Bitvector(length) => bitvector_root(cursor, length(preset)),
+        Schema::Bitlist(limit) => bitlist_root(cursor, Some(limit(preset))),
+        Schema::ProgressiveBitlist => bitlist_root(cursor, None),
+        Schema::List(element, limit) => list_root(element, Some(limit(preset)), cursor, preset),
+        Schema::ProgressiveList(element) => list_root(element, None, cursor, preset),
+        Schema::Vector(element, length) => vector_root(element, *length, cursor, preset),
         Schema::Container(fields) => {
-            fields_root(fields, Tree::bounded(fields.len() as u64), at, preset)
+            fields_root(fields, Tree::bounded(fields.len() as u64), cursor, preset)
         }
         Schema::ProgressiveContainer(fields) => {
-            let root = fields_root(fields, Tree::progressive(), at, preset)?;
+            let root = fields_root(fields, Tree::progressive(), cursor, preset)?;
             Ok(hash_pair(&root, &active_fields(fields.len())))
         }
     }
@@ -93,11 +97,11 @@ pub(super) fn hash_tree_root(
 fn fields_root(
     fields: &[Field],
     mut tree: Tree,
-    at: &Cursor<'_, '_>,
+    cursor: &Cursor<'_, '_>,
     preset: &Preset,
 ) -> Result<Chunk, ParseError> {
     for Field(name, schema) in fields {
-        tree.push(hash_tree_root(schema, &at.field(name)?, preset)?);
+        tree.push(hash_tree_root(schema, &cursor.field(name)?, preset)?);
     }
     Ok(tree.root())
 }
@@ -114,21 +118,21 @@ fn active_fields(count: usize) -> Chunk {
 fn list_root(
     element: &Schema,
     limit: Option<u64>,
-    at: &Cursor<'_, '_>,
+    cursor: &Cursor<'_, '_>,
     preset: &Preset,
 ) -> Result<Chunk, ParseError> {
-    let elements = at.elements()?;
+    let elements = cursor.elements()?;
     let count = elements.len() as u64;
-    check_limit(at, "elements", limit, count)?;
+    check_limit(cursor, "elements", limit, count)?;
 
-    let packed = matches!(element, Schema::Uint64);
+    let is_packed = matches!(element, Schema::Uint64);
     let mut tree = match limit {
-        Some(limit) if packed => Tree::bounded(limit.div_ceil(UINT64_PER_CHUNK)),
+        Some(limit) if is_packed => Tree::bounded(limit.div_ceil(UINT64_PER_CHUNK)),
         Some(limit) => Tree::bounded(limit),
         None => Tree::progressive(),
     };
 
-    if packed {
+    if is_packed {
         let mut chunk = [0_u8; CHUNK_BYTES];
         for (index, element) in elements.enumerate() {
             let offset = index % UINT64_PER_CHUNK as usize * 8;
@@ -149,12 +153,12 @@ fn list_root(
 fn vector_root(
     element: &Schema,
     length: u64,
-    at: &Cursor<'_, '_>,
+    cursor: &Cursor<'_, '_>,
     preset: &Preset,
 ) -> Result<Chunk, ParseError> {
-    let elements = at.elements()?;
+    let elements = cursor.elements()?;
     if elements.len() as u64 != length {
-        return Err(at.error(format!(
+        return Err(cursor.error(format!(
             "expected {length} elements, found {}",
             elements.len()
         )));
@@ -167,60 +171,60 @@ fn vector_root(
     Ok(tree.root())
 }
 
-fn bytes_root(at: &Cursor<'_, '_>, length: u64) -> Result<Chunk, ParseError> {
-    let digits = at.hex_digits()?;
-    check_length(at, length, digits)?;
+fn bytes_root(cursor: &Cursor<'_, '_>, length: u64) -> Result<Chunk, ParseError> {
+    let digits = cursor.hex_digits()?;
+    check_length(cursor, length, digits)?;
 
     let mut tree = Tree::bounded(length.div_ceil(CHUNK_BYTES as u64));
-    push_bytes(&mut tree, at, digits)?;
+    push_bytes(&mut tree, cursor, digits)?;
     Ok(tree.root())
 }
 
-fn byte_list_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseError> {
-    let digits = at.hex_digits()?;
+fn byte_list_root(cursor: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseError> {
+    let digits = cursor.hex_digits()?;
     let length = digits.len() as u64 / 2;
-    check_limit(at, "bytes", limit, length)?;
+    check_limit(cursor, "bytes", limit, length)?;
 
     let mut tree = match limit {
         Some(limit) => Tree::bounded(limit.div_ceil(CHUNK_BYTES as u64)),
         None => Tree::progressive(),
     };
-    push_bytes(&mut tree, at, digits)?;
+    push_bytes(&mut tree, cursor, digits)?;
     Ok(mix_in_length(&tree.root(), length))
 }
 
-fn bitvector_root(at: &Cursor<'_, '_>, bits: u64) -> Result<Chunk, ParseError> {
-    let digits = at.hex_digits()?;
-    check_length(at, bits.div_ceil(8), digits)?;
+fn bitvector_root(cursor: &Cursor<'_, '_>, bits: u64) -> Result<Chunk, ParseError> {
+    let digits = cursor.hex_digits()?;
+    check_length(cursor, bits.div_ceil(8), digits)?;
 
     let bits_in_last_byte = bits % 8;
     // SSZ requires the unused high bits of the last byte to be zero.
-    if bits_in_last_byte > 0 && last_byte(at, digits)? >> bits_in_last_byte != 0 {
-        return Err(at.error(format!(
+    if bits_in_last_byte > 0 && last_byte(cursor, digits)? >> bits_in_last_byte != 0 {
+        return Err(cursor.error(format!(
             "the bit vector has {bits} bits, so the remaining bits of its last byte must be zero"
         )));
     }
 
     let mut tree = Tree::bounded(bits.div_ceil(CHUNK_BITS));
-    push_bytes(&mut tree, at, digits)?;
+    push_bytes(&mut tree, cursor, digits)?;
     Ok(tree.root())
 }
 
 /// The root of a bit list. Its serialized form ends with a delimiter bit, which marks the length
 /// and is not part of the tree.
-fn bitlist_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseError> {
-    let digits = at.hex_digits()?;
-    let last = if digits.is_empty() {
+fn bitlist_root(cursor: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseError> {
+    let digits = cursor.hex_digits()?;
+    let final_byte = if digits.is_empty() {
         0
     } else {
-        last_byte(at, digits)?
+        last_byte(cursor, digits)?
     };
-    let Some(delimiter) = last.checked_ilog2() else {
-        return Err(at.error("a bit list must end with a delimiter bit"));
+    let Some(delimiter) = final_byte.checked_ilog2() else {
+        return Err(cursor.error("a bit list must end with a delimiter bit"));
     };
 
     let length = (digits.len() as u64 / 2 - 1) * 8 + u64::from(delimiter);
-    check_limit(at, "bits", limit, length)?;
+    check_limit(cursor, "bits", limit, length)?;
 
     let mut tree = match limit {
         Some(limit) => Tree::bounded(limit.div_ceil(CHUNK_BITS)),
@@ -230,12 +234,12 @@ fn bitlist_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseE
     // Push the chunks before the delimiter's, then the last chunk without the delimiter. Skip that
     // chunk if it holds no other bits: it would change the shape of a progressive tree.
     let last_chunk_start = (digits.len() - 1) / (2 * CHUNK_BYTES) * 2 * CHUNK_BYTES;
-    push_bytes(&mut tree, at, &digits[..last_chunk_start])?;
+    push_bytes(&mut tree, cursor, &digits[..last_chunk_start])?;
 
     let mut chunk = [0_u8; CHUNK_BYTES];
-    let rest = &digits[last_chunk_start..];
-    let last_chunk_bytes = rest.len() / 2;
-    at.decode(rest, &mut chunk[..last_chunk_bytes])?;
+    let last_chunk_digits = &digits[last_chunk_start..];
+    let last_chunk_bytes = last_chunk_digits.len() / 2;
+    cursor.decode_hex(last_chunk_digits, &mut chunk[..last_chunk_bytes])?;
     chunk[last_chunk_bytes - 1] ^= 1 << delimiter;
     if last_chunk_bytes > 1 || delimiter > 0 {
         tree.push(chunk);
@@ -244,40 +248,41 @@ fn bitlist_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseE
     Ok(mix_in_length(&tree.root(), length))
 }
 
-/// Decodes chunk by chunk: a payload of megabytes needs no second buffer.
-fn push_bytes(tree: &mut Tree, at: &Cursor<'_, '_>, digits: &[u8]) -> Result<(), ParseError> {
-    for part in digits.chunks(2 * CHUNK_BYTES) {
+/// Decodes `digits` into the tree one chunk at a time, so that a payload of megabytes needs no
+/// second buffer.
+fn push_bytes(tree: &mut Tree, cursor: &Cursor<'_, '_>, digits: &[u8]) -> Result<(), ParseError> {
+    for chunk_digits in digits.chunks(2 * CHUNK_BYTES) {
         let mut chunk = [0_u8; CHUNK_BYTES];
-        at.decode(part, &mut chunk[..part.len() / 2])?;
+        cursor.decode_hex(chunk_digits, &mut chunk[..chunk_digits.len() / 2])?;
         tree.push(chunk);
     }
     Ok(())
 }
 
-fn last_byte(at: &Cursor<'_, '_>, digits: &[u8]) -> Result<u8, ParseError> {
+fn last_byte(cursor: &Cursor<'_, '_>, digits: &[u8]) -> Result<u8, ParseError> {
     let mut byte = [0_u8; 1];
-    at.decode(&digits[digits.len() - 2..], &mut byte)?;
+    cursor.decode_hex(&digits[digits.len() - 2..], &mut byte)?;
     Ok(byte[0])
 }
 
-fn check_length(at: &Cursor<'_, '_>, expected: u64, digits: &[u8]) -> Result<(), ParseError> {
+fn check_length(cursor: &Cursor<'_, '_>, expected: u64, digits: &[u8]) -> Result<(), ParseError> {
     let found = digits.len() as u64 / 2;
     if found == expected {
         Ok(())
     } else {
-        Err(at.error(format!("expected {expected} bytes, found {found}")))
+        Err(cursor.error(format!("expected {expected} bytes, found {found}")))
     }
 }
 
 fn check_limit(
-    at: &Cursor<'_, '_>,
+    cursor: &Cursor<'_, '_>,
     unit: &'static str,
     limit: Option<u64>,
     found: u64,
 ) -> Result<(), ParseError> {
     match limit {
         Some(limit) if found > limit => {
-            Err(at.error(format!("expected at most {limit} {unit}, found {found}")))
+            Err(cursor.error(format!("expected at most {limit} {unit}, found {found}")))
         }
         Some(_) | None => Ok(()),
     }

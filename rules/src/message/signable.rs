@@ -4,7 +4,7 @@
 //! Blocks, attestations and exits carry their fields, so the signing root proves their slot or
 //! epochs and the keyholder need not trust the caller.
 
-use super::domain::{DomainType, signing_root};
+use super::domain::{DomainType, compute_signing_root};
 use super::merkle::{Chunk, Tree, hash_pair, uint64_chunk};
 use crate::primitives::{Epoch, Root, Slot};
 use crate::slashing::AgreedDuty;
@@ -52,7 +52,7 @@ impl Signable {
     /// Consensus specification `compute_signing_root`.
     #[must_use]
     pub fn signing_root(&self) -> Root {
-        signing_root(&self.object.root(), &self.domain.0)
+        compute_signing_root(&self.object.root(), &self.domain.0)
     }
 
     /// Whether the object matches its domain. A block, an attestation or an exit cannot pass as
@@ -112,7 +112,7 @@ impl SignedObject {
                 parent_root,
                 state_root,
                 body_root,
-            } => container(&[
+            } => container_root(&[
                 uint64_chunk(slot),
                 uint64_chunk(proposer_index),
                 parent_root.0,
@@ -125,7 +125,7 @@ impl SignedObject {
                 beacon_block_root,
                 source,
                 target,
-            } => container(&[
+            } => container_root(&[
                 uint64_chunk(slot),
                 uint64_chunk(index),
                 beacon_block_root.0,
@@ -135,13 +135,13 @@ impl SignedObject {
             Self::Exit {
                 epoch,
                 validator_index,
-            } => container(&[uint64_chunk(epoch), uint64_chunk(validator_index)]),
+            } => container_root(&[uint64_chunk(epoch), uint64_chunk(validator_index)]),
             Self::Other(root) => root.0,
         }
     }
 }
 
-fn container(fields: &[Chunk]) -> Chunk {
+fn container_root(fields: &[Chunk]) -> Chunk {
     let mut tree = Tree::bounded(fields.len() as u64);
     fields.iter().for_each(|field| tree.push(*field));
     tree.root()

@@ -74,7 +74,7 @@ fn trees_equal_their_definition_at_every_size() {
 fn root(schema: &Schema, json: &str) -> Result<Chunk, String> {
     let body = format!("{{\"x\":{json}}}");
     let json = Json::read(body.as_bytes()).map_err(|error| error.to_string())?;
-    let top = Cursor::top(&json).unwrap();
+    let top = Cursor::root(&json).unwrap();
     let at = top.field("x").unwrap();
     hash_tree_root(schema, &at, &Preset::MAINNET).map_err(|error| error.to_string())
 }

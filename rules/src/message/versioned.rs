@@ -11,7 +11,7 @@
 //!   differ (Electra and Fulu share a shape).
 
 use super::cursor::Cursor;
-use super::domain::{ForkInfo, check_known};
+use super::domain::{ForkInfo, check_fork_is_known};
 use super::error::ParseError;
 use super::schema::Schema;
 use crate::network::{Fork, Network};
@@ -25,16 +25,16 @@ pub(super) struct Versioned<'j, 'p> {
     pub(super) version: Option<(Fork, Cursor<'j, 'p>)>,
 }
 
-/// Unwraps `{version, data}`; anything without a `version` is bare. Versions before `first` do not
-/// have the object.
-pub(super) fn unwrap<'j, 'p, 's>(
+/// Unwraps `{version, data}`. A payload without a `version` is the bare object. `first_fork` is the
+/// fork that introduced the object; earlier versions are rejected.
+pub(super) fn unwrap_versioned<'j, 'p, 's>(
     payload: &'s Cursor<'j, 'p>,
-    first: Fork,
+    first_fork: Fork,
 ) -> Result<Versioned<'j, 's>, ParseError>
 where
     'p: 's,
 {
-    let Some(version) = payload.optional("version")? else {
+    let Some(version) = payload.optional_field("version")? else {
         return Ok(Versioned {
             data: *payload,
             version: None,
@@ -42,19 +42,19 @@ where
     };
 
     let name = version.text()?;
-    let known = || Fork::ALL.iter().copied().filter(|fork| *fork >= first);
-    match known().find(|fork| fork.name().eq_ignore_ascii_case(name)) {
+    let accepted_forks = || Fork::ALL.iter().copied().filter(|fork| *fork >= first_fork);
+    match accepted_forks().find(|fork| fork.name().eq_ignore_ascii_case(name)) {
         Some(fork) => Ok(Versioned {
             data: payload.field("data")?,
             version: Some((fork, version)),
         }),
-        None => Err(version.unknown("version", name, known().map(Fork::name))),
+        None => Err(version.unknown_name_error("version", name, accepted_forks().map(Fork::name))),
     }
 }
 
-/// The schema of the object, chosen by the rule at the head of this file. `schema` gives the schema
-/// of each fork; forks with the same static share a shape.
-pub(super) fn schema_of(
+/// Selects the object's schema by the rules in the module documentation. `schema` maps each fork to
+/// its schema; two forks have the same shape if it returns the same static for both.
+pub(super) fn select_schema(
     object: &Versioned<'_, '_>,
     slot: Slot,
     body: &Cursor<'_, '_>,
@@ -64,33 +64,36 @@ pub(super) fn schema_of(
     let fork_info = ForkInfo::read(body)?;
     let version = fork_info.version_at(network.epoch_at_slot(slot));
 
-    let scheduled = network.fork_at_slot(slot);
-    let on_chain = match network.fork_of_version(version) {
+    let scheduled_fork = network.fork_at_slot(slot);
+    let chain_fork = match network.fork_of_version(version) {
         // From Deneb on, the fork that `fork_info` names overrides our schedule. The dates of
         // earlier forks no longer move, so the schedule is used for them. It is also used if the
         // scheduled fork has this same version, because a network file may give one version to
         // several forks.
-        Some(named) if named >= Fork::Deneb && network.fork_version(scheduled) != Some(version) => {
-            named
+        Some(named_fork)
+            if named_fork >= Fork::Deneb
+                && network.fork_version(scheduled_fork) != Some(version) =>
+        {
+            named_fork
         }
-        Some(_) | None => scheduled,
+        Some(_) | None => scheduled_fork,
     };
     let has_expected_schema = |fork: Fork| {
-        [on_chain, scheduled]
+        [chain_fork, scheduled_fork]
             .into_iter()
             .any(|other| std::ptr::eq(schema(fork), schema(other)))
     };
 
     match &object.version {
         None => {
-            check_known(version, fork_info.genesis_validators_root, network)?;
-            Ok(schema(on_chain))
+            check_fork_is_known(version, fork_info.genesis_validators_root, network)?;
+            Ok(schema(chain_fork))
         }
         Some((fork, version_field))
             if network.is_scheduled(*fork) && !has_expected_schema(*fork) =>
         {
             Err(version_field.error(format!(
-                "{fork} is the wrong fork for slot {slot}, which belongs to {on_chain} on this \
+                "{fork} is the wrong fork for slot {slot}, which belongs to {chain_fork} on this \
                  network"
             )))
         }

@@ -2,7 +2,7 @@
 //! [`Network`].
 
 use super::fork::{Fork, ForkEntry, Version};
-use super::numbers::{self, Readings};
+use super::numbers::{self, VersionReadings};
 use super::preset::Preset;
 use super::{FAR_FUTURE_EPOCH, Network};
 use crate::primitives::Epoch;
@@ -56,22 +56,26 @@ pub enum NetworkError {
 }
 
 pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
-    let mut keys: ConfigValues =
-        parse(text).map_err(|error| NetworkError::Yaml(Box::new(error)))?;
+    let mut config: ConfigValues =
+        parse_yaml(text).map_err(|error| NetworkError::Yaml(Box::new(error)))?;
     // No known key at the top level: this may be a beacon node's response, which wraps the keys in
     // `data`.
-    if keys.values.is_empty()
-        && let Ok(SpecResponse { data }) = parse(text)
+    if config.values.is_empty()
+        && let Ok(SpecResponse { data }) = parse_yaml(text)
     {
-        keys = data;
+        config = data;
     }
 
     let slot_duration_ms = match (
-        keys.uint64("SLOT_DURATION_MS")?,
-        keys.uint64("SECONDS_PER_SLOT")?,
+        config.uint64("SLOT_DURATION_MS")?,
+        config.uint64("SECONDS_PER_SLOT")?,
     ) {
-        (Some(0), _) => return Err(keys.invalid("SLOT_DURATION_MS", "more than zero")),
-        (None, Some(0)) => return Err(keys.invalid("SECONDS_PER_SLOT", "more than zero")),
+        (Some(0), _) => {
+            return Err(config.invalid_value_error("SLOT_DURATION_MS", "more than zero"));
+        }
+        (None, Some(0)) => {
+            return Err(config.invalid_value_error("SECONDS_PER_SLOT", "more than zero"));
+        }
         (Some(milliseconds), _) => milliseconds,
         (None, Some(seconds)) => seconds.saturating_mul(1000),
         (None, None) => {
@@ -82,25 +86,25 @@ pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
     };
 
     let network = Network {
-        name: keys
+        name: config
             .text("CONFIG_NAME")
             .filter(|name| !name.is_empty())
             .unwrap_or(name)
             .to_owned(),
-        preset: preset(&keys)?,
-        forks: schedule(&keys)?,
+        preset: read_preset(&config)?,
+        forks: read_fork_schedule(&config)?,
         slot_duration_ms,
         genesis_validators_root: None,
         genesis_time: None,
     };
 
-    check_slot_length_is_constant(&keys, &network)?;
-    check_forks_are_known(&keys, &network)?;
+    check_slot_length_is_constant(&config, &network)?;
+    check_forks_are_known(&config, &network)?;
     Ok(network)
 }
 
 fn check_slot_length_is_constant(
-    keys: &ConfigValues,
+    config: &ConfigValues,
     network: &Network,
 ) -> Result<(), NetworkError> {
     for (length_key, unit_ms) in SLOT_LENGTHS {
@@ -108,15 +112,15 @@ fn check_slot_length_is_constant(
             |length: u64| length.saturating_mul(unit_ms) != network.slot_duration_ms();
 
         // Keys such as `SLOT_DURATION_MS_<FORK>` change the slot length from that fork on.
-        for key in keys.values.keys() {
+        for key in config.values.keys() {
             let Some(fork) = key
                 .strip_prefix(length_key)
                 .and_then(|suffix| suffix.strip_prefix('_'))
             else {
                 continue;
             };
-            if let Some(epoch) = scheduled_epoch(keys, network, fork)?
-                && keys.uint64(key)?.is_some_and(differs_from_initial)
+            if let Some(epoch) = scheduled_epoch(config, network, fork)?
+                && config.uint64(key)?.is_some_and(differs_from_initial)
             {
                 return Err(NetworkError::SlotLengthChanges {
                     key: key.clone(),
@@ -126,7 +130,7 @@ fn check_slot_length_is_constant(
         }
 
         // So do the entries of `SLOT_DURATION_SCHEDULE`, each from its own epoch on.
-        for entry in &keys.slot_schedule {
+        for entry in &config.slot_schedule {
             let epoch = entry.number("EPOCH", numbers::epoch)?.unwrap_or_default();
             if !means_never(network, epoch)
                 && entry.uint64(length_key)?.is_some_and(differs_from_initial)
@@ -142,14 +146,14 @@ fn check_slot_length_is_constant(
     Ok(())
 }
 
-fn check_forks_are_known(keys: &ConfigValues, network: &Network) -> Result<(), NetworkError> {
-    for key in keys.values.keys() {
+fn check_forks_are_known(config: &ConfigValues, network: &Network) -> Result<(), NetworkError> {
+    for key in config.values.keys() {
         let Some(fork) = key.strip_suffix("_FORK_EPOCH") else {
             continue;
         };
 
         let is_known = fork == "GENESIS" || Fork::ALL.iter().any(|known| known.name() == fork);
-        if !is_known && let Some(epoch) = scheduled_epoch(keys, network, fork)? {
+        if !is_known && let Some(epoch) = scheduled_epoch(config, network, fork)? {
             return Err(NetworkError::UnknownFork {
                 fork: fork.to_owned(),
                 epoch,
@@ -163,18 +167,18 @@ fn check_forks_are_known(keys: &ConfigValues, network: &Network) -> Result<(), N
 /// The first epoch of a fork; `None` if the file omits it, leaves it empty or gives a value that
 /// means "never".
 fn scheduled_epoch(
-    keys: &ConfigValues,
+    config: &ConfigValues,
     network: &Network,
     fork: &str,
 ) -> Result<Option<Epoch>, NetworkError> {
-    if keys
+    if config
         .text(&format!("{fork}_FORK_EPOCH"))
         .is_none_or(str::is_empty)
     {
         return Ok(None);
     }
 
-    let epoch = keys.fork_epoch(fork)?;
+    let epoch = config.fork_epoch(fork)?;
     Ok((!means_never(network, epoch)).then_some(epoch))
 }
 
@@ -188,21 +192,22 @@ const fn means_never(network: &Network, epoch: Epoch) -> bool {
 
 /// Parses YAML. `.inf` is read as a string instead of being rejected, because a tool that rewrote
 /// the file may have saved a huge epoch that way.
-fn parse<T: DeserializeOwned>(text: &str) -> Result<T, serde_saphyr::Error> {
+fn parse_yaml<T: DeserializeOwned>(text: &str) -> Result<T, serde_saphyr::Error> {
     let options = serde_saphyr::options! { non_finite_float_policy: serde_saphyr::NonFiniteFloatPolicy::AsString };
     serde_saphyr::from_str_with_options(text, options)
 }
 
-fn preset(keys: &ConfigValues) -> Result<Preset, NetworkError> {
+fn read_preset(config: &ConfigValues) -> Result<Preset, NetworkError> {
     /// Keeps the product of two limits from overflowing; no network comes close.
     const LIMIT_MAX: u64 = 1 << 24;
 
-    let base = keys
+    let base = config
         .text("PRESET_BASE")
         .unwrap_or("mainnet")
         .to_ascii_lowercase();
-    let mut preset = Preset::by_name(&base)
-        .ok_or_else(|| keys.invalid("PRESET_BASE", &format!("one of {:?}", Preset::NAMES)))?;
+    let mut preset = Preset::by_name(&base).ok_or_else(|| {
+        config.invalid_value_error("PRESET_BASE", &format!("one of {:?}", Preset::NAMES))
+    })?;
 
     for (key, value) in [
         ("SLOTS_PER_EPOCH", &mut preset.slots_per_epoch),
@@ -216,9 +221,13 @@ fn preset(keys: &ConfigValues) -> Result<Preset, NetworkError> {
         ),
         ("SYNC_COMMITTEE_SIZE", &mut preset.sync_committee_size),
     ] {
-        match keys.uint64(key)? {
+        match config.uint64(key)? {
             Some(number) if (1..=LIMIT_MAX).contains(&number) => *value = number,
-            Some(_) => return Err(keys.invalid(key, &format!("a number from 1 to {LIMIT_MAX}"))),
+            Some(_) => {
+                return Err(
+                    config.invalid_value_error(key, &format!("a number from 1 to {LIMIT_MAX}"))
+                );
+            }
             None => {}
         }
     }
@@ -226,8 +235,8 @@ fn preset(keys: &ConfigValues) -> Result<Preset, NetworkError> {
     Ok(preset)
 }
 
-fn schedule(keys: &ConfigValues) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
-    let genesis_version = keys.version(Fork::Phase0)?;
+fn read_fork_schedule(config: &ConfigValues) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
+    let genesis_version = config.version(Fork::Phase0)?;
     if genesis_version.is_none() {
         return Err(NetworkError::Invalid(
             "GENESIS_FORK_VERSION: missing".to_owned(),
@@ -242,8 +251,8 @@ fn schedule(keys: &ConfigValues) -> Result<[ForkEntry; Fork::COUNT], NetworkErro
 
     let mut previous = Fork::Phase0;
     for fork in Fork::ALL.iter().copied().skip(1) {
-        let version = keys.version(fork)?;
-        let epoch = keys.fork_epoch(fork.name())?;
+        let version = config.version(fork)?;
+        let epoch = config.fork_epoch(fork.name())?;
         if epoch != FAR_FUTURE_EPOCH && version.is_none() {
             return Err(NetworkError::Invalid(format!(
                 "{fork}_FORK_EPOCH is {epoch}, but {fork}_FORK_VERSION is missing"
@@ -288,7 +297,7 @@ struct ConfigValues {
 
 impl ConfigValues {
     fn is_known(key: &str) -> bool {
-        const SINGLE: &[&str] = &[
+        const EXACT_KEYS: &[&str] = &[
             "PRESET_BASE",
             "CONFIG_NAME",
             "EPOCH",
@@ -298,7 +307,7 @@ impl ConfigValues {
             "SYNC_COMMITTEE_SIZE",
         ];
 
-        SINGLE.contains(&key)
+        EXACT_KEYS.contains(&key)
             || SLOT_LENGTHS.iter().any(|(name, _)| key.starts_with(name))
             || key.ends_with("_FORK_VERSION")
             || key.ends_with("_FORK_EPOCH")
@@ -324,7 +333,10 @@ impl ConfigValues {
         parse: fn(&str) -> Option<u64>,
     ) -> Result<Option<u64>, NetworkError> {
         self.text(key)
-            .map(|text| parse(text).ok_or_else(|| self.invalid(key, "a decimal number below 2^64")))
+            .map(|text| {
+                parse(text)
+                    .ok_or_else(|| self.invalid_value_error(key, "a decimal number below 2^64"))
+            })
             .transpose()
     }
 
@@ -338,19 +350,19 @@ impl ConfigValues {
             .iter()
             .filter_map(|fork| self.text(&version_key(*fork)))
             .collect();
-        let readings = Readings::of(text);
-        match (readings.settle(&all_versions), readings.decimal) {
+        let readings = VersionReadings::from_text(text);
+        match (readings.disambiguate(&all_versions), readings.decimal) {
             (Some(version), _) => Ok(Some(version)),
             (None, Some(decimal)) => Err(NetworkError::Invalid(format!(
                 "{key}: {text} is ambiguous: it could be {decimal} written as a decimal number, \
                  or 0x{text} without its prefix; write each fork version with 0x, as the \
                  network's own config.yaml does"
             ))),
-            (None, None) => Err(self.invalid(&key, "4 bytes such as 0x01000000")),
+            (None, None) => Err(self.invalid_value_error(&key, "4 bytes such as 0x01000000")),
         }
     }
 
-    fn invalid(&self, key: &str, expected: &str) -> NetworkError {
+    fn invalid_value_error(&self, key: &str, expected: &str) -> NetworkError {
         const SHOWN_CHARS: usize = 100;
 
         let found: String = self
@@ -375,19 +387,19 @@ impl<'de> Deserialize<'de> for ConfigValues {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<ConfigValues, A::Error> {
-                let mut keys = ConfigValues::default();
+                let mut config = ConfigValues::default();
                 while let Some(key) = access.next_key::<String>()? {
                     let key = key.to_ascii_uppercase();
                     if ConfigValues::is_known(&key) {
                         let value = access.next_value::<Option<String>>()?.unwrap_or_default();
-                        if keys.values.insert(key.clone(), value).is_some() {
+                        if config.values.insert(key.clone(), value).is_some() {
                             return Err(A::Error::custom(format!(
                                 "{} is given twice",
                                 key.escape_debug()
                             )));
                         }
                     } else if key == SLOT_SCHEDULE {
-                        keys.slot_schedule.extend(
+                        config.slot_schedule.extend(
                             access
                                 .next_value::<Option<Vec<ConfigValues>>>()?
                                 .unwrap_or_default(),
@@ -396,7 +408,7 @@ impl<'de> Deserialize<'de> for ConfigValues {
                         access.next_value::<IgnoredAny>()?;
                     }
                 }
-                Ok(keys)
+                Ok(config)
             }
         }
 

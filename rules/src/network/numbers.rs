@@ -6,13 +6,13 @@ use crate::primitives::{Epoch, decode_fixed};
 /// The possible readings of a fork version. YAML treats `0x01017000` as a number and may rewrite it
 /// as `16871424`.
 #[derive(Clone, Copy)]
-pub(super) struct Readings {
+pub(super) struct VersionReadings {
     pub(super) hexadecimal: Option<Version>,
     pub(super) decimal: Option<Version>,
 }
 
-impl Readings {
-    pub(super) fn of(text: &str) -> Self {
+impl VersionReadings {
+    pub(super) fn from_text(text: &str) -> Self {
         // Accept only the canonical decimal form: a tool that rewrote the number would not add a
         // sign or leading zeros.
         let number = text
@@ -28,18 +28,18 @@ impl Readings {
     /// Picks the intended reading. A text of eight digits is valid both as decimal and as
     /// hexadecimal, so the choice is inferred from `all_versions` in the file, which begins with
     /// the genesis version. Returns `None` if the text is invalid or stays ambiguous.
-    pub(super) fn settle(self, all_versions: &[&str]) -> Option<Version> {
+    pub(super) fn disambiguate(self, all_versions: &[&str]) -> Option<Version> {
         if self.hexadecimal.is_none() || self.decimal.is_none() {
             return self.hexadecimal.or(self.decimal);
         }
 
-        let has_decimal = all_versions
+        let has_decimal_only_version = all_versions
             .iter()
-            .any(|text| Self::of(text).hexadecimal.is_none());
-        match (
-            has_decimal || differ_in_first_byte(all_versions),
-            lacks_prefixes(all_versions),
-        ) {
+            .any(|text| Self::from_text(text).hexadecimal.is_none());
+        let looks_decimal = has_decimal_only_version || differ_in_first_byte(all_versions);
+        let looks_hexadecimal = lacks_prefixes(all_versions);
+
+        match (looks_decimal, looks_hexadecimal) {
             (true, false) => self.decimal,
             (false, true) => self.hexadecimal,
             (true, true) | (false, false) => None,
@@ -51,7 +51,7 @@ impl Readings {
 /// byte. Most networks number their forks that way.
 fn differ_in_first_byte(all_versions: &[&str]) -> bool {
     let last_three_bytes = |text: &&str| {
-        Readings::of(text)
+        VersionReadings::from_text(text)
             .decimal
             .map(|Version([_, rest @ ..])| rest)
     };
@@ -73,12 +73,13 @@ fn lacks_prefixes(all_versions: &[&str]) -> bool {
         return false;
     };
 
-    let is_unprefixed_hex = |text: &&str| text.len() == 8 && Readings::of(text).decimal.is_none();
-    let mut public = Network::NAMES
+    let is_unprefixed_hex =
+        |text: &&str| text.len() == 8 && VersionReadings::from_text(text).decimal.is_none();
+    let mut builtin_networks = Network::NAMES
         .iter()
         .filter_map(|name| Network::by_name(name));
-    let is_public =
-        public.any(|network| network.genesis_fork_version().to_string() == format!("0x{genesis}"));
+    let is_builtin_genesis_version = builtin_networks
+        .any(|network| network.genesis_fork_version().to_string() == format!("0x{genesis}"));
 
     // Most networks number their forks in the first byte. In hexadecimal that changes only the
     // first two digits, whereas in decimal it changes every digit.
@@ -88,7 +89,7 @@ fn lacks_prefixes(all_versions: &[&str]) -> bool {
             .all(|text| text != genesis && text.get(2..) == genesis.get(2..));
 
     all_versions.iter().any(is_unprefixed_hex)
-        || (genesis.len() == 8 && (is_public || share_suffix))
+        || (genesis.len() == 8 && (is_builtin_genesis_version || share_suffix))
 }
 
 /// Parses an integer, also if it was rewritten as a float.

@@ -54,23 +54,21 @@ impl NetworkSpec {
             ("SYNC_COMMITTEE_SIZE", preset.sync_committee_size),
         ];
 
+        let genesis_time = network
+            .genesis_time()
+            .filter(|_| has_clock)
+            .map(|time| (GENESIS_TIME, time));
+        let genesis_root = network
+            .genesis_validators_root()
+            .map(|root| (ROOT, root.to_string()));
         let values = numbers
             .into_iter()
-            .chain(
-                network
-                    .genesis_time()
-                    .filter(|_| has_clock)
-                    .map(|time| (GENESIS_TIME, time)),
-            )
+            .chain(genesis_time)
             .map(|(key, number)| (key, number.to_string()))
-            .chain(
-                network
-                    .genesis_validators_root()
-                    .map(|root| (ROOT, root.to_string())),
-            )
+            .chain(genesis_root)
             .chain([(GENESIS_VERSION, network.genesis_fork_version().to_string())]);
 
-        let scheduled = |fork: &Fork| {
+        let entry_if_scheduled = |fork: &Fork| {
             let version = network
                 .fork_version(*fork)
                 .filter(|_| network.is_scheduled(*fork))?;
@@ -83,7 +81,11 @@ impl NetworkSpec {
         Self {
             name: network.name().to_owned(),
             values: values.map(|(key, value)| (key.to_owned(), value)).collect(),
-            forks: Fork::ALL.iter().skip(1).filter_map(scheduled).collect(),
+            forks: Fork::ALL
+                .iter()
+                .skip(1)
+                .filter_map(entry_if_scheduled)
+                .collect(),
         }
     }
 
@@ -92,30 +94,32 @@ impl NetworkSpec {
     pub fn check_identity(&self, identity: &ClusterIdentity) -> Result<(), OtherNetwork> {
         let root = identity.genesis_validators_root;
         let mut values = BTreeMap::from([(ROOT.to_owned(), root.to_string())]);
-        // A network file may carry a public network's name with values of its own.
+        // Compare with the built-in network of the cluster's name only if our name differs, because
+        // a network file may reuse a public network's name with values of its own.
         if !self.name.eq_ignore_ascii_case(&identity.network)
-            && let Some(public) = Network::by_name(&identity.network)
+            && let Some(builtin) = Network::by_name(&identity.network)
         {
             values.insert(
                 GENESIS_VERSION.to_owned(),
-                public.genesis_fork_version().to_string(),
+                builtin.genesis_fork_version().to_string(),
             );
         }
 
-        self.check(
-            &Self {
-                name: identity.network.clone(),
-                values,
-                forks: BTreeMap::new(),
-            },
-            0,
-        )
+        let expected = Self {
+            name: identity.network.clone(),
+            values,
+            forks: BTreeMap::new(),
+        };
+        // The time is irrelevant, because `expected` lists no forks.
+        self.check(&expected, 0)
     }
 
     /// Checks that this is compatible with `expected` at `now_ms` (milliseconds since the Unix
-    /// epoch), and reports the first conflict. Extra keys are allowed, and so are other dates for
-    /// forks that are still to come or later than Deneb, because schedules are corrected one node
-    /// at a time. Deneb's is the last date that a signature depends on.
+    /// epoch), and reports the first conflict. Extra keys are allowed.
+    ///
+    /// Fork schedules are corrected one node at a time, so the dates of two kinds of fork may
+    /// differ: forks that have not begun, and forks after Deneb. No signature depends on the date
+    /// of a fork after Deneb.
     pub fn check(&self, expected: &Self, now_ms: u64) -> Result<(), OtherNetwork> {
         let has_fixed_date = |name: &str| {
             Fork::ALL
@@ -126,7 +130,7 @@ impl NetworkSpec {
     }
 
     /// Like [`Self::check`], but every fork that has begun must have the same date, as earlier
-    /// versions require.
+    /// releases of Consigner require.
     #[must_use]
     pub fn shares_past_with(&self, expected: &Self, now_ms: u64) -> bool {
         self.compare(expected, now_ms, |_| true).is_ok()
@@ -158,25 +162,29 @@ impl NetworkSpec {
             }
         }
 
-        let now = self.epoch_at(now_ms).or_else(|| expected.epoch_at(now_ms));
+        let current_epoch = self.epoch_at(now_ms).or_else(|| expected.epoch_at(now_ms));
         for (fork, expected_entry) in &expected.forks {
+            let (expected_version, expected_epoch) = expected_entry;
             let found = self.forks.get(fork);
-            let earliest_epoch =
-                found.map_or(expected_entry.1, |found| found.1.min(expected_entry.1));
+            let earliest_epoch = match found {
+                Some((_, found_epoch)) => Epoch::min(*found_epoch, *expected_epoch),
+                None => *expected_epoch,
+            };
             // Without a clock, a fork counts as started if both sides schedule it, or if it is
             // active at genesis.
-            let has_begun = now.map_or(found.is_some() || earliest_epoch == 0, |now| {
-                earliest_epoch <= now
-            });
-            let has_other_version = found.is_some_and(|found| found.0 != expected_entry.0);
+            let has_begun = match current_epoch {
+                Some(current_epoch) => earliest_epoch <= current_epoch,
+                None => found.is_some() || earliest_epoch == 0,
+            };
+            let has_other_version = found.is_some_and(|(version, _)| version != expected_version);
 
             if has_begun
                 && (has_other_version || (found != Some(expected_entry) && needs_same_date(fork)))
             {
                 return Err(mismatch(
                     &format!("fork {fork}"),
-                    schedule(found),
-                    schedule(Some(expected_entry)),
+                    describe_fork(found),
+                    describe_fork(Some(expected_entry)),
                 ));
             }
         }
@@ -188,14 +196,14 @@ impl NetworkSpec {
     #[must_use]
     pub fn differences(&self, other: &Self) -> Vec<String> {
         let forks: BTreeSet<&String> = self.forks.keys().chain(other.forks.keys()).collect();
-        let forks = forks.into_iter().filter_map(|fork| {
+        let fork_differences = forks.into_iter().filter_map(|fork| {
             let here = self.forks.get(fork);
             let there = other.forks.get(fork);
             (here != there).then(|| {
                 format!(
                     "fork {fork} is {} there and {} here",
-                    schedule(there),
-                    schedule(here)
+                    describe_fork(there),
+                    describe_fork(here)
                 )
             })
         });
@@ -206,11 +214,9 @@ impl NetworkSpec {
                 .map_or("not set", String::as_str)
         });
 
-        forks
-            .chain(
-                (here != there).then(|| format!("{GENESIS_TIME} is {there} there and {here} here")),
-            )
-            .collect()
+        let genesis_difference =
+            (here != there).then(|| format!("{GENESIS_TIME} is {there} there and {here} here"));
+        fork_differences.chain(genesis_difference).collect()
     }
 
     fn epoch_at(&self, now_ms: u64) -> Option<Epoch> {
@@ -224,7 +230,7 @@ impl NetworkSpec {
     }
 }
 
-fn schedule(fork: Option<&(String, Epoch)>) -> String {
+fn describe_fork(fork: Option<&(String, Epoch)>) -> String {
     fork.map_or_else(
         || "unscheduled".to_owned(),
         |(version, epoch)| format!("{version} from epoch {epoch}"),

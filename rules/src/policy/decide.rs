@@ -74,7 +74,7 @@ pub enum Denial {
 #[derive(Debug, Clone)]
 pub struct Rights<'p> {
     policy: &'p Policy,
-    entitled: Vec<GrantedRole<'p>>,
+    granted_roles: Vec<GrantedRole<'p>>,
     client: Cow<'p, str>,
     rate: Option<Rate>,
 }
@@ -124,7 +124,7 @@ impl Policy {
         let clients = self
             .clients
             .iter()
-            .filter(|client| client.is_proved_by(caller));
+            .filter(|client| client.matches_caller(caller));
         let clients = clients.map(|client| {
             (
                 Cow::Borrowed(client.name.as_str()),
@@ -141,14 +141,14 @@ impl Policy {
         });
 
         let mut first_match = None;
-        let mut entitled = Vec::new();
+        let mut granted_roles = Vec::new();
         for (client, rate, roles) in clients.chain(token) {
             first_match.get_or_insert_with(|| (client.clone(), rate));
             // A token may name a role that was removed from the policy; that role grants nothing.
             let roles = roles
                 .iter()
                 .filter_map(|name| self.roles.get_key_value(name));
-            entitled.extend(roles.map(|(name, role)| GrantedRole {
+            granted_roles.extend(roles.map(|(name, role)| GrantedRole {
                 client: client.clone(),
                 rate,
                 name,
@@ -159,7 +159,7 @@ impl Policy {
         match first_match {
             Some((client, rate)) => Ok(Rights {
                 policy: self,
-                entitled,
+                granted_roles,
                 client,
                 rate,
             }),
@@ -189,7 +189,7 @@ impl Rights<'_> {
         operation: Operation,
         key: Option<&PublicKey>,
     ) -> Result<Permission, Denial> {
-        self.with_key(operation, key)?
+        self.roles_granting(operation, key)?
             .next()
             .map(GrantedRole::permission)
             .ok_or_else(|| match key {
@@ -205,8 +205,8 @@ impl Rights<'_> {
     /// Whether [`Self::decide`] would allow this key; for checking many keys.
     #[must_use]
     pub fn reaches(&self, operation: Operation, key: &PublicKey) -> bool {
-        self.with_key(operation, Some(key))
-            .is_ok_and(|mut granting| granting.next().is_some())
+        self.roles_granting(operation, Some(key))
+            .is_ok_and(|mut granting_roles| granting_roles.next().is_some())
     }
 
     /// See [`Policy::admit`].
@@ -219,8 +219,8 @@ impl Rights<'_> {
             request.particulars.fee_recipient,
         ) {
             (true, Some(fee_recipient)) => self
-                .with_key(operation, Some(&request.public_key))?
-                .find(|entitled| entitled.role.pays_to(&fee_recipient))
+                .roles_granting(operation, Some(&request.public_key))?
+                .find(|granted| granted.role.allows_fee_recipient(&fee_recipient))
                 .map(GrantedRole::permission)
                 .ok_or(Denial::FeeRecipient {
                     client: permission.client,
@@ -229,48 +229,56 @@ impl Rights<'_> {
             (true, None) | (false, _) => permission,
         };
 
-        self.check_bound(request, now)?;
+        self.check_future_slots(request, now)?;
         Ok(permission)
     }
 
-    fn check_bound(&self, request: &SignRequest, now: Option<Slot>) -> Result<(), Denial> {
-        let (Some(bound), Some(moment)) = (self.policy.future_slots, request.particulars.moment)
+    fn check_future_slots(
+        &self,
+        request: &SignRequest,
+        current_slot: Option<Slot>,
+    ) -> Result<(), Denial> {
+        let (Some(slots_ahead_max), Some(moment)) =
+            (self.policy.future_slots, request.particulars.moment)
         else {
             return Ok(());
         };
 
-        let now = now.ok_or(Denial::NoClock)?;
+        let current_slot = current_slot.ok_or(Denial::NoClock)?;
         let requested_slot = moment.slot();
         // Allow one extra slot: a client sends its request at the start of a slot, when a clock
         // that is slightly behind still shows the previous one.
-        let latest_allowed = now.saturating_add(bound).saturating_add(1);
+        let latest_allowed = current_slot
+            .saturating_add(slots_ahead_max)
+            .saturating_add(1);
         if requested_slot > latest_allowed {
             Err(Denial::TooFarAhead {
                 asked: requested_slot,
-                bound,
-                now,
+                bound: slots_ahead_max,
+                now: current_slot,
             })
         } else {
             Ok(())
         }
     }
 
-    /// The roles that grant an operation for this key.
-    fn with_key<'s>(
+    /// The roles that grant an operation for this key. Fails if no role grants the operation at
+    /// all.
+    fn roles_granting<'s>(
         &'s self,
         operation: Operation,
         key: Option<&'s PublicKey>,
     ) -> Result<impl Iterator<Item = &'s GrantedRole<'s>>, Denial> {
-        let mut granting = self
-            .entitled
+        let mut granting_roles = self
+            .granted_roles
             .iter()
-            .filter(move |entitled| entitled.role.grants(operation))
+            .filter(move |granted| granted.role.grants(operation))
             .peekable();
-        if granting.peek().is_none() {
+        if granting_roles.peek().is_none() {
             return Err(self.not_granted(operation));
         }
 
-        Ok(granting.filter(move |entitled| entitled.role.reaches(self.policy, key)))
+        Ok(granting_roles.filter(move |granted| granted.role.covers_key(self.policy, key)))
     }
 
     fn not_granted(&self, operation: Operation) -> Denial {
@@ -301,19 +309,19 @@ impl Role {
     }
 
     /// Whether the role covers this key, or any key if none is given.
-    fn reaches(&self, policy: &Policy, key: Option<&PublicKey>) -> bool {
+    fn covers_key(&self, policy: &Policy, key: Option<&PublicKey>) -> bool {
         match (&self.keys, key) {
             (None | Some(KeyScope::All), _) => true,
             (Some(KeyScope::Keys(keys)), Some(key)) => keys.contains(key),
             (Some(KeyScope::Keys(keys)), None) => !keys.is_empty(),
             (Some(KeyScope::Tags(tags)), key) => {
-                let mut tagged = tags.iter().filter_map(|tag| policy.tags.get(tag));
-                tagged.any(|keys| key.map_or(!keys.is_empty(), |key| keys.contains(key)))
+                let mut key_sets = tags.iter().filter_map(|tag| policy.tags.get(tag));
+                key_sets.any(|keys| key.map_or(!keys.is_empty(), |key| keys.contains(key)))
             }
         }
     }
 
-    fn pays_to(&self, fee_recipient: &Address) -> bool {
+    fn allows_fee_recipient(&self, fee_recipient: &Address) -> bool {
         self.fee_recipients
             .as_ref()
             .is_none_or(|allowed| allowed.contains(fee_recipient))
@@ -323,31 +331,30 @@ impl Role {
 impl PolicyClient {
     /// Whether the caller has every credential that the entry requires. An entry that requires none
     /// matches nobody.
-    fn is_proved_by(&self, caller: &Caller<'_>) -> bool {
-        let certificate = self.certificate.as_ref();
-        let certificate = certificate.map(|required| {
+    fn matches_caller(&self, caller: &Caller<'_>) -> bool {
+        let certificate_matches = self.certificate.as_ref().map(|required| {
             caller
                 .certificate
                 .as_ref()
-                .is_some_and(|presented| required.is(presented))
+                .is_some_and(|presented| required.is_satisfied_by(presented))
         });
-        let jwt = self.jwt.as_ref().map(|required| {
+        let jwt_matches = self.jwt.as_ref().map(|required| {
             caller
                 .claims
-                .is_some_and(|presented| required.is(presented))
+                .is_some_and(|presented| required.is_satisfied_by(presented))
         });
 
         // `None` means that the credential is not required, `Some(false)` that it is required but
         // does not match.
         matches!(
-            (certificate, jwt),
+            (certificate_matches, jwt_matches),
             (Some(true), None | Some(true)) | (None, Some(true))
         )
     }
 }
 
 impl CertificateMatch {
-    fn is(&self, presented: &CertificateNames<'_>) -> bool {
+    fn is_satisfied_by(&self, presented: &CertificateNames<'_>) -> bool {
         let Self {
             common_name,
             dns,
@@ -373,7 +380,7 @@ impl CertificateMatch {
 }
 
 impl JwtMatch {
-    fn is(&self, presented: &Claims) -> bool {
+    fn is_satisfied_by(&self, presented: &Claims) -> bool {
         let has_claim = |(name, wanted): (&String, &std::collections::BTreeSet<String>)| {
             presented
                 .values

@@ -20,7 +20,7 @@ pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
     }
     let old = old.unwrap_or(&empty);
 
-    lines.value(
+    lines.push_value_change(
         "hosts",
         old.hosts.as_ref().map(|list| list.join(", ")),
         new.hosts.as_ref().map(|list| list.join(", ")),
@@ -32,34 +32,34 @@ pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
         .zip(new.addresses.by_listener())
     {
         let text = |list: &Option<Vec<String>>| list.as_ref().map(|list| list.join(", "));
-        lines.value(&format!("addresses.{listener}"), text(old), text(new));
+        lines.push_value_change(&format!("addresses.{listener}"), text(old), text(new));
     }
-    lines.value("future-slots", old.future_slots, new.future_slots);
+    lines.push_value_change("future-slots", old.future_slots, new.future_slots);
 
-    lines.map(
+    lines.push_map_changes(
         "tag",
         &old.tags,
         &new.tags,
         |keys| format!("{} keys", keys.len()),
-        |old, new| set_changes("", old, new),
+        |old, new| describe_set_changes("", old, new),
     );
-    lines.map("role", &old.roles, &new.roles, describe_role, role_changes);
-    lines.map(
+    lines.push_map_changes("role", &old.roles, &new.roles, describe_role, role_changes);
+    lines.push_map_changes(
         "client",
-        &by_name(old),
-        &by_name(new),
+        &clients_by_name(old),
+        &clients_by_name(new),
         |client| describe_client(client),
         |old, new| client_changes(old, new),
     );
 
-    if order(old, new) != order(new, old) {
+    if shared_client_order(old, new) != shared_client_order(new, old) {
         lines.push("~ the order of clients (the first match identifies the caller)".to_owned());
     }
 
     lines.0
 }
 
-fn by_name(policy: &Policy) -> BTreeMap<String, &PolicyClient> {
+fn clients_by_name(policy: &Policy) -> BTreeMap<String, &PolicyClient> {
     policy
         .clients
         .iter()
@@ -68,8 +68,8 @@ fn by_name(policy: &Policy) -> BTreeMap<String, &PolicyClient> {
 }
 
 /// The names of the clients of `policy` that `other` also has, in the order of `policy`.
-fn order<'p>(policy: &'p Policy, other: &Policy) -> Vec<&'p str> {
-    let others: BTreeSet<&str> = other
+fn shared_client_order<'p>(policy: &'p Policy, other: &Policy) -> Vec<&'p str> {
+    let other_names: BTreeSet<&str> = other
         .clients
         .iter()
         .map(|client| client.name.as_str())
@@ -78,7 +78,7 @@ fn order<'p>(policy: &'p Policy, other: &Policy) -> Vec<&'p str> {
         .clients
         .iter()
         .map(|client| client.name.as_str())
-        .filter(|name| others.contains(name))
+        .filter(|name| other_names.contains(name))
         .collect()
 }
 
@@ -89,7 +89,12 @@ impl Lines {
         self.0.push(line);
     }
 
-    fn value<T: Display + PartialEq>(&mut self, name: &str, old: Option<T>, new: Option<T>) {
+    fn push_value_change<T: Display + PartialEq>(
+        &mut self,
+        name: &str,
+        old: Option<T>,
+        new: Option<T>,
+    ) {
         match (old, new) {
             (None, Some(new)) => self.push(format!("+ {name}: {new}")),
             (Some(old), None) => self.push(format!("- {name}: {old}")),
@@ -98,7 +103,7 @@ impl Lines {
         }
     }
 
-    fn map<T: PartialEq>(
+    fn push_map_changes<T: PartialEq>(
         &mut self,
         kind: &str,
         old: &BTreeMap<String, T>,
@@ -129,43 +134,54 @@ impl Lines {
 
 /// One line for the added items (`+ a, b`) and one for the removed items (`- c`). Long lists are
 /// truncated.
-fn set_changes<T: Ord + Display>(name: &str, old: &BTreeSet<T>, new: &BTreeSet<T>) -> Vec<String> {
+fn describe_set_changes<T: Ord + Display>(
+    name: &str,
+    old: &BTreeSet<T>,
+    new: &BTreeSet<T>,
+) -> Vec<String> {
     let prefix = if name.is_empty() {
         String::new()
     } else {
         format!("{name} ")
     };
-    let part = |sign: char, left: &BTreeSet<T>, right: &BTreeSet<T>| {
+    let difference_line = |sign: char, left: &BTreeSet<T>, right: &BTreeSet<T>| {
         let items: Vec<&T> = left.difference(right).collect();
-        (!items.is_empty()).then(|| format!("{prefix}{sign} {}", listed(items.into_iter())))
+        (!items.is_empty())
+            .then(|| format!("{prefix}{sign} {}", abbreviated_list(items.into_iter())))
     };
 
-    [part('+', new, old), part('-', old, new)]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        difference_line('+', new, old),
+        difference_line('-', old, new),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 /// The first few items and a count of the rest.
-fn listed<T: Display>(items: impl ExactSizeIterator<Item = T>) -> String {
-    let more = items.len().saturating_sub(NAMED_MAX);
+fn abbreviated_list<T: Display>(items: impl ExactSizeIterator<Item = T>) -> String {
+    let omitted_count = items.len().saturating_sub(NAMED_MAX);
     let shown: Vec<String> = items.take(NAMED_MAX).map(|item| item.to_string()).collect();
     let shown = shown.join(", ");
 
-    if more > 0 {
-        format!("{shown} and {more} more")
+    if omitted_count > 0 {
+        format!("{shown} and {omitted_count} more")
     } else {
         shown
     }
 }
 
 fn describe_role(role: &Role) -> String {
-    let mut text = listed(role.operations.iter().map(|grant| grant.name()));
+    let mut text = abbreviated_list(role.operations.iter().map(|grant| grant.name()));
     if let Some(keys) = &role.keys {
         text.push_str(&format!("; keys {}", describe_scope(keys)));
     }
     if let Some(recipients) = &role.fee_recipients {
-        text.push_str(&format!("; fee recipients {}", listed(recipients.iter())));
+        text.push_str(&format!(
+            "; fee recipients {}",
+            abbreviated_list(recipients.iter())
+        ));
     }
     text
 }
@@ -174,7 +190,7 @@ fn describe_scope(scope: &KeyScope) -> String {
     match scope {
         KeyScope::All => "all".to_owned(),
         KeyScope::Keys(keys) => format!("{} by name", keys.len()),
-        KeyScope::Tags(tags) => format!("of tags {}", listed(tags.iter())),
+        KeyScope::Tags(tags) => format!("of tags {}", abbreviated_list(tags.iter())),
     }
 }
 
@@ -188,14 +204,15 @@ fn operation_names(role: &Role) -> BTreeSet<&'static str> {
 }
 
 fn role_changes(old: &Role, new: &Role) -> Vec<String> {
-    let mut changes = set_changes("operations", &operation_names(old), &operation_names(new));
+    let mut changes =
+        describe_set_changes("operations", &operation_names(old), &operation_names(new));
 
     match (&old.keys, &new.keys) {
         (Some(KeyScope::Keys(old)), Some(KeyScope::Keys(new))) => {
-            changes.extend(set_changes("keys", old, new))
+            changes.extend(describe_set_changes("keys", old, new))
         }
         (Some(KeyScope::Tags(old)), Some(KeyScope::Tags(new))) => {
-            changes.extend(set_changes("tags", old, new))
+            changes.extend(describe_set_changes("tags", old, new))
         }
         (old, new) if old != new => {
             let old = describe_optional_scope(old.as_ref());
@@ -206,8 +223,11 @@ fn role_changes(old: &Role, new: &Role) -> Vec<String> {
     }
 
     match (&old.fee_recipients, &new.fee_recipients) {
-        (Some(old), Some(new)) => changes.extend(set_changes("fee recipients", old, new)),
-        (None, Some(new)) => changes.push(format!("fee recipients any -> {}", listed(new.iter()))),
+        (Some(old), Some(new)) => changes.extend(describe_set_changes("fee recipients", old, new)),
+        (None, Some(new)) => changes.push(format!(
+            "fee recipients any -> {}",
+            abbreviated_list(new.iter())
+        )),
         (Some(_), None) => changes.push("fee recipients any".to_owned()),
         (None, None) => {}
     }
@@ -219,7 +239,7 @@ fn describe_client(client: &PolicyClient) -> String {
     let mut parts = Vec::new();
     parts.extend(client.certificate.as_ref().map(describe_certificate));
     parts.extend(client.jwt.as_ref().map(describe_jwt));
-    parts.push(format!("roles {}", listed(client.roles.iter())));
+    parts.push(format!("roles {}", abbreviated_list(client.roles.iter())));
     parts.extend(client.rate.map(describe_rate));
     parts.join("; ")
 }
@@ -258,7 +278,7 @@ fn describe_jwt(criteria: &JwtMatch) -> String {
         criteria
             .claims
             .iter()
-            .map(|(name, values)| format!("{name} {}", listed(values.iter()))),
+            .map(|(name, values)| format!("{name} {}", abbreviated_list(values.iter()))),
     );
     format!("JWT of {}", parts.join(" and "))
 }
@@ -298,6 +318,6 @@ fn client_changes(old: &PolicyClient, new: &PolicyClient) -> Vec<String> {
         new.rate.map(describe_rate),
         "no rate limit of its own",
     ));
-    changes.extend(set_changes("roles", &old.roles, &new.roles));
+    changes.extend(describe_set_changes("roles", &old.roles, &new.roles));
     changes
 }

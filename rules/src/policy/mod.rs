@@ -32,4 +32,4 @@ pub use model::{
     Role,
 };
 pub use operation::{AdminVerb, Grant, KeyManagerVerb, Operation};
-pub use token::{BadToken, TOKENS_MAX, TokenRecord, check_name};
+pub use token::{BadToken, TOKENS_MAX, TokenRecord, is_valid_name};

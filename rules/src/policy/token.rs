@@ -50,8 +50,10 @@ impl TokenRecord {
     /// Validates the record.
     pub fn check(&self) -> Result<(), BadToken> {
         let names = std::iter::once(&self.name).chain(&self.roles);
-        if let Some(bad) = names.into_iter().find(|name| !check_name(name)) {
-            return Err(BadToken::Name(bad.chars().take(NAME_BYTES_MAX).collect()));
+        if let Some(invalid_name) = names.into_iter().find(|name| !is_valid_name(name)) {
+            return Err(BadToken::Name(
+                invalid_name.chars().take(NAME_BYTES_MAX).collect(),
+            ));
         }
 
         if (1..=ROLES_PER_CALLER_MAX).contains(&self.roles.len()) {
@@ -65,7 +67,7 @@ impl TokenRecord {
 /// Whether this is a valid name for a role, tag, client or token. Valid names need no quotes in
 /// YAML, logs or shells.
 #[must_use]
-pub fn check_name(name: &str) -> bool {
+pub fn is_valid_name(name: &str) -> bool {
     let is_allowed =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-' | b'@' | b'/');
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)

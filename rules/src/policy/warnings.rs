@@ -25,11 +25,12 @@ impl Policy {
             warnings.extend(self.role_warnings(name, role));
         }
 
-        let used_tags: BTreeSet<&String> = self.roles.values().filter_map(tags).flatten().collect();
+        let used_tags: BTreeSet<&String> =
+            self.roles.values().filter_map(key_tags).flatten().collect();
         let unused = self.tags.keys().filter(|tag| !used_tags.contains(tag));
         warnings.extend(unused.map(|tag| format!("tag {tag} is not used by any role")));
 
-        if !self.can_be_changed() {
+        if !self.has_policy_writer() {
             warnings.push(format!(
                 "no client has {}: only a token can change this policy again",
                 Operation::Admin(AdminVerb::PolicyWrite)
@@ -47,8 +48,8 @@ impl Policy {
                 .any(|grant| grant.includes(operation))
         };
 
-        let registers = grants(Operation::Sign(SigningType::ValidatorRegistration));
-        if registers && role.fee_recipients.is_none() {
+        let may_register = grants(Operation::Sign(SigningType::ValidatorRegistration));
+        if may_register && role.fee_recipients.is_none() {
             warnings.push(format!(
                 "role {name} may register any fee recipient; set fee-recipients to restrict them"
             ));
@@ -69,7 +70,7 @@ impl Policy {
             ));
         }
 
-        let empty_tags = tags(role)
+        let empty_tags = key_tags(role)
             .into_iter()
             .flatten()
             .filter(|tag| self.tags.get(*tag).is_none_or(BTreeSet::is_empty));
@@ -81,7 +82,7 @@ impl Policy {
     }
 
     /// Whether some client has a role that may change the policy.
-    fn can_be_changed(&self) -> bool {
+    fn has_policy_writer(&self) -> bool {
         self.clients
             .iter()
             .flat_map(|client| &client.roles)
@@ -91,7 +92,7 @@ impl Policy {
     }
 }
 
-fn tags(role: &Role) -> Option<&BTreeSet<String>> {
+fn key_tags(role: &Role) -> Option<&BTreeSet<String>> {
     match &role.keys {
         Some(KeyScope::Tags(tags)) => Some(tags),
         Some(KeyScope::All | KeyScope::Keys(_)) | None => None,

@@ -4,7 +4,7 @@
 //! stale. Verdicts never read the policy itself. An expired token stays stored until it is revoked;
 //! expiry is checked on admission.
 
-use super::apply::Step;
+use super::apply::BatchApplier;
 use super::records;
 use super::{Cluster, State, StoredPolicy};
 use crate::codec;
@@ -43,7 +43,7 @@ impl State {
     }
 }
 
-impl Step<'_> {
+impl BatchApplier<'_> {
     /// Raises the policy version, which makes every request admitted so far stale.
     pub(super) fn raise_policy_version(&mut self) -> u64 {
         let cluster = self.state.cluster.clone();
@@ -84,10 +84,10 @@ impl Step<'_> {
             policy: Arc::new(policy.clone()),
         };
 
-        let before = self.state.policy.as_ref().map(records::policy_record);
+        let old_record = self.state.policy.as_ref().map(records::policy_record);
         self.state
             .digest
-            .replace(before, records::policy_record(&stored));
+            .replace(old_record, records::policy_record(&stored));
         self.state.policy = Some(stored);
 
         Outcome::PolicyRenewed(since)
@@ -185,10 +185,10 @@ impl Step<'_> {
             Some(_) | None => {}
         }
 
-        let before = existing.map(records::audit_anchor_record);
+        let old_record = existing.map(records::audit_anchor_record);
         self.state
             .digest
-            .replace(before, records::audit_anchor_record(anchor));
+            .replace(old_record, records::audit_anchor_record(anchor));
         self.state
             .audit_anchors
             .insert(anchor.public_key, anchor.clone());

@@ -16,7 +16,7 @@ impl State {
     /// Applies one committed batch. Each command sees the effects of those before it.
     pub fn apply(&mut self, batch: &CommandBatch) -> Applied {
         let timeline_before = self.timeline.clone();
-        let mut step = Step {
+        let mut applier = BatchApplier {
             state: self,
             now_ms: batch.proposed_at_ms,
             changes: Vec::new(),
@@ -24,20 +24,20 @@ impl State {
             admission_changed: false,
         };
 
-        step.advance_time(batch.commands.first());
+        applier.advance_time(batch.commands.first());
         let outcomes = batch
             .commands
             .iter()
-            .map(|command| step.command(command))
+            .map(|command| applier.apply_command(command))
             .collect();
-        step.record_timeline(&timeline_before);
+        applier.record_timeline(&timeline_before);
 
-        let Step {
+        let BatchApplier {
             changes,
             touched,
             admission_changed,
             ..
-        } = step;
+        } = applier;
         Applied {
             outcomes,
             changes,
@@ -48,7 +48,7 @@ impl State {
 }
 
 /// A batch being applied: the state and the results so far.
-pub(super) struct Step<'a> {
+pub(super) struct BatchApplier<'a> {
     pub(super) state: &'a mut State,
     pub(super) now_ms: u64,
     pub(super) changes: Vec<Change>,
@@ -56,8 +56,8 @@ pub(super) struct Step<'a> {
     pub(super) admission_changed: bool,
 }
 
-impl Step<'_> {
-    fn command(&mut self, command: &Command) -> Outcome {
+impl BatchApplier<'_> {
+    fn apply_command(&mut self, command: &Command) -> Outcome {
         if let Command::Initialise(identity) = command {
             return self.initialise(identity);
         }
@@ -74,7 +74,7 @@ impl Step<'_> {
 
         match command {
             Command::Initialise(identity) => self.initialise(identity),
-            Command::Sign(intent) => Outcome::Judged(self.sign(intent)),
+            Command::Sign(intent) => Outcome::Judged(self.decide_intent(intent)),
             Command::AddDataKey(data_key) => self.add_data_key(data_key),
             Command::ImportKey {
                 sealed,
@@ -149,7 +149,7 @@ impl Step<'_> {
     }
 
     /// Judges an intent and records it if it is safe, in one atomic step.
-    fn sign(&mut self, intent: &SignIntent) -> Verdict {
+    fn decide_intent(&mut self, intent: &SignIntent) -> Verdict {
         let ruling = self.judge(intent);
         self.changes.extend(change_for_ruling(
             intent,
@@ -225,12 +225,12 @@ impl Step<'_> {
                         .is_none_or(|mark| mark.max_target.max(mark.max_source) < limit.epoch)
             };
 
-            if let Some((key, _)) = self
+            let at_or_above_limit = self
                 .state
                 .validators
                 .iter()
-                .find(|(_, validator)| !is_below_limit(&validator.history))
-            {
+                .find(|(_, validator)| !is_below_limit(&validator.history));
+            if let Some((key, _)) = at_or_above_limit {
                 return Outcome::Rejected(Rejection::HighWatermarkBelowHistory(*key));
             }
         }
@@ -246,11 +246,11 @@ impl Step<'_> {
 
     pub(super) fn replace_cluster(&mut self, cluster: Cluster) {
         // A default cluster has no record, so there is nothing to remove from the digest.
-        let before = (self.state.cluster != Cluster::default())
+        let old_record = (self.state.cluster != Cluster::default())
             .then(|| records::cluster_record(&self.state.cluster));
         self.state
             .digest
-            .replace(before, records::cluster_record(&cluster));
+            .replace(old_record, records::cluster_record(&cluster));
         self.state.cluster = cluster;
     }
 
@@ -261,12 +261,12 @@ impl Step<'_> {
         }
 
         // An empty history has no record, so there is nothing to remove from the digest.
-        let before = (validator.history != History::default())
+        let old_record = (validator.history != History::default())
             .then(|| records::history_record(public_key, &validator.history));
         validator.history = history;
         self.state
             .digest
-            .replace(before, records::history_record(public_key, &history));
+            .replace(old_record, records::history_record(public_key, &history));
     }
 }
 

@@ -6,7 +6,7 @@
 //! again, without end.
 
 use super::State;
-use super::apply::Step;
+use super::apply::BatchApplier;
 use super::records;
 use crate::archive::ArchiveCursor;
 use crate::command::{Outcome, Rejection};
@@ -19,28 +19,34 @@ impl State {
     }
 }
 
-impl Step<'_> {
-    /// Advances the cursor if it is still at `after`. Of two concurrent exporters, the later is
-    /// rejected.
-    pub(super) fn advance_archive(&mut self, after: u64, mark: &ArchiveCursor) -> Outcome {
+impl BatchApplier<'_> {
+    /// Advances the cursor if it is still at `expected_index`. Of two concurrent exporters, the
+    /// later is rejected.
+    pub(super) fn advance_archive(
+        &mut self,
+        expected_index: u64,
+        new_cursor: &ArchiveCursor,
+    ) -> Outcome {
         let current = self.state.archive_cursor;
         // A retry of the same proposal after a lost response.
-        if current.as_ref() == Some(mark) {
+        if current.as_ref() == Some(new_cursor) {
             return Outcome::ArchiveAdvanced;
         }
 
-        let index = current.map_or(0, |current| current.index);
+        let current_index = current.map_or(0, |current| current.index);
         // The row count is not checked, because it may fall: an archive that was lost and started
         // again counts from zero.
-        if after != index || mark.index <= after {
-            return Outcome::Rejected(Rejection::ArchiveMoved { index });
+        if expected_index != current_index || new_cursor.index <= expected_index {
+            return Outcome::Rejected(Rejection::ArchiveMoved {
+                index: current_index,
+            });
         }
 
         self.state.digest.replace(
-            current.as_ref().map(records::archive_mark_record),
-            records::archive_mark_record(mark),
+            current.as_ref().map(records::archive_cursor_record),
+            records::archive_cursor_record(new_cursor),
         );
-        self.state.archive_cursor = Some(*mark);
+        self.state.archive_cursor = Some(*new_cursor);
 
         Outcome::ArchiveAdvanced
     }

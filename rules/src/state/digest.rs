@@ -41,11 +41,8 @@ impl Digest {
         preimage.extend_from_slice(&record.key);
         preimage.extend_from_slice(&record.value);
 
-        for (lane, chunk) in self
-            .0
-            .iter_mut()
-            .zip(Sha256::digest(&preimage).chunks_exact(8))
-        {
+        let hash = Sha256::digest(&preimage);
+        for (lane, chunk) in self.0.iter_mut().zip(hash.chunks_exact(8)) {
             let mut word = [0_u8; 8];
             word.copy_from_slice(chunk);
             *lane = operation(*lane, u64::from_le_bytes(word));

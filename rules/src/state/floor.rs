@@ -2,7 +2,7 @@
 //! whatever was signed but is missing from the restored data. Rules versions 2 to 4 merged that
 //! floor into the histories.
 
-use super::apply::Step;
+use super::apply::BatchApplier;
 use super::records;
 use super::{Cluster, RestoreFloor, State, Validator};
 use crate::command::{Change, ClusterIdentity, DataKey, Floor, Outcome, Rejection, SealedKey};
@@ -95,11 +95,11 @@ impl State {
         state
             .validators
             .retain(|_, validator| *validator != Validator::default());
-        state.with_derived()
+        state.with_derived_fields()
     }
 }
 
-impl Step<'_> {
+impl BatchApplier<'_> {
     /// Ends the wait after a restore by raising all histories to `floor`. A history that is already
     /// above the floor is left unchanged; it blocks only its own validator.
     pub(super) fn resume(&mut self, floor: &Floor) -> Outcome {
@@ -114,17 +114,17 @@ impl Step<'_> {
             }
         }
 
-        let before = self.state.floor.as_ref().map(records::floor_record);
+        let old_record = self.state.floor.as_ref().map(records::floor_record);
         let raised_floor = RestoreFloor::Raised(*floor);
         self.state
             .digest
-            .replace(before, records::floor_record(&raised_floor));
+            .replace(old_record, records::floor_record(&raised_floor));
         self.state.floor = Some(raised_floor);
 
         let validators: Vec<PublicKey> = self.state.validators.keys().copied().collect();
         let raised = validators
             .iter()
-            .filter(|public_key| self.raise_to_floor(public_key))
+            .filter(|public_key| self.raise_to_restore_floor(public_key))
             .count() as u64;
         self.changes.push(Change::Resumed(*floor));
 
@@ -133,7 +133,7 @@ impl Step<'_> {
 
     /// Raises one history to the restore floor, if there is one, and returns whether the history
     /// rose. Emits no change of its own, because [`Change::Resumed`] already records the floor.
-    pub(super) fn raise_to_floor(&mut self, public_key: &PublicKey) -> bool {
+    pub(super) fn raise_to_restore_floor(&mut self, public_key: &PublicKey) -> bool {
         let Some(floor) = self.state.floor() else {
             return false;
         };

@@ -3,7 +3,7 @@
 //! History is only merged, never removed, so a deleted and reimported key keeps its watermarks.
 
 use super::State;
-use super::apply::Step;
+use super::apply::BatchApplier;
 use super::records;
 use crate::command::{
     Change, DataKey, Floor, HistoryImport, KeyDeletion, Outcome, Rejection, ResealedKey, SealedKey,
@@ -43,13 +43,13 @@ impl State {
         counts
     }
 
-    fn count_key(&mut self, sealed: &SealedKey, change: i64) {
+    fn adjust_key_count(&mut self, sealed: &SealedKey, delta: i64) {
         let count = self.key_counts.entry(sealed.data_key).or_default();
-        *count = count.saturating_add_signed(change);
+        *count = count.saturating_add_signed(delta);
     }
 }
 
-impl Step<'_> {
+impl BatchApplier<'_> {
     pub(super) fn add_data_key(&mut self, data_key: &DataKey) -> Outcome {
         match self.state.data_keys.get(&data_key.id) {
             Some(existing) if existing == data_key => Outcome::DataKeyHeld,
@@ -120,7 +120,7 @@ impl Step<'_> {
 
         let duplicate = self.state.holds(&public_key);
         if !duplicate {
-            self.raise_to_floor(&public_key);
+            self.raise_to_restore_floor(&public_key);
             if let Some(floor) = floor {
                 self.set_key_floor(public_key, floor);
             }
@@ -128,7 +128,7 @@ impl Step<'_> {
             self.state.digest.replace(None, records::key_record(sealed));
             self.state.validators.entry(public_key).or_default().key =
                 Some(Arc::new(sealed.clone()));
-            self.state.count_key(sealed, 1);
+            self.state.adjust_key_count(sealed, 1);
             self.touched.keys.insert(public_key);
             self.changes.push(Change::KeyAdded(public_key));
         }
@@ -151,12 +151,8 @@ impl Step<'_> {
 
         let deletions = validator.deletions;
         let has_floor = self.state.timeline.floor_with(validator.floor).is_some();
-        // The flag is true if there is neither a history nor a floor, and so nothing to export for
-        // this key.
-        let status = match (
-            &validator.key,
-            validator.history == History::default() && !has_floor,
-        ) {
+        let has_nothing_to_export = validator.history == History::default() && !has_floor;
+        let status = match (&validator.key, has_nothing_to_export) {
             (Some(_), _) if deletions > deletions_seen => {
                 return Outcome::Rejected(Rejection::DeletedMeanwhile { deletions });
             }
@@ -168,12 +164,13 @@ impl Step<'_> {
         if let Some(sealed) = validator.key.take() {
             validator.deletions = deletions.saturating_add(1);
 
-            let before = (deletions > 0).then(|| records::deletions_record(&public_key, deletions));
-            let after = records::deletions_record(&public_key, validator.deletions);
-            self.state.digest.replace(before, after);
+            let old_record =
+                (deletions > 0).then(|| records::deletions_record(&public_key, deletions));
+            let new_record = records::deletions_record(&public_key, validator.deletions);
+            self.state.digest.replace(old_record, new_record);
             self.state.digest.remove(&records::key_record(&sealed));
 
-            self.state.count_key(&sealed, -1);
+            self.state.adjust_key_count(&sealed, -1);
             self.touched.keys.insert(public_key);
             self.changes.push(Change::KeyRemoved(public_key));
         }
@@ -184,7 +181,7 @@ impl Step<'_> {
     pub(super) fn reseal(&mut self, resealed: &[ResealedKey]) -> Outcome {
         let mut counts_by_data_key: BTreeMap<[u8; 16], u64> = BTreeMap::new();
         for ResealedKey { from, sealed } in resealed {
-            if self.replace_sealing(from, sealed) {
+            if self.replace_sealed_key(from, sealed) {
                 *counts_by_data_key.entry(sealed.data_key).or_default() += 1;
             }
         }
@@ -202,8 +199,9 @@ impl Step<'_> {
         }
     }
 
-    /// Returns whether the key was replaced.
-    fn replace_sealing(&mut self, from: &[u8; 16], sealed: &SealedKey) -> bool {
+    /// Replaces a stored key with `sealed`, if it is still sealed under `expected_data_key` and the
+    /// cluster holds the new data key. Returns whether the key was replaced.
+    fn replace_sealed_key(&mut self, expected_data_key: &[u8; 16], sealed: &SealedKey) -> bool {
         if !self.state.data_keys.contains_key(&sealed.data_key) {
             return false;
         }
@@ -213,17 +211,17 @@ impl Step<'_> {
         let Some(existing) = validator
             .key
             .as_mut()
-            .filter(|existing| existing.data_key == *from)
+            .filter(|existing| existing.data_key == *expected_data_key)
         else {
             return false;
         };
 
-        let before = std::mem::replace(existing, Arc::new(sealed.clone()));
-        self.state.count_key(&before, -1);
-        self.state.count_key(sealed, 1);
+        let old_key = std::mem::replace(existing, Arc::new(sealed.clone()));
+        self.state.adjust_key_count(&old_key, -1);
+        self.state.adjust_key_count(sealed, 1);
         self.touched.keys.insert(sealed.public_key);
         self.state.digest.replace(
-            Some(records::key_record(&before)),
+            Some(records::key_record(&old_key)),
             records::key_record(sealed),
         );
 

@@ -228,14 +228,14 @@ impl State {
     pub fn histories(&self) -> impl Iterator<Item = HistoryImport> {
         self.validators
             .iter()
-            .map(|(public_key, validator)| export(public_key, &validator.history))
+            .map(|(public_key, validator)| history_as_import(public_key, &validator.history))
     }
 
     /// Every history raised to its floor: what another signer must import to be safe.
     pub fn covered_histories(&self) -> impl Iterator<Item = HistoryImport> {
         self.validators
             .iter()
-            .map(|(public_key, validator)| export(public_key, &self.covered(validator)))
+            .map(|(public_key, validator)| history_as_import(public_key, &self.covered(validator)))
     }
 
     /// As [`State::covered_histories`], of the chosen validators only, whether or not their keys
@@ -247,22 +247,22 @@ impl State {
         chosen.iter().filter_map(|public_key| {
             self.validators
                 .get(public_key)
-                .map(|validator| export(public_key, &self.covered(validator)))
+                .map(|validator| history_as_import(public_key, &self.covered(validator)))
         })
     }
 }
 
-fn export(public_key: &PublicKey, history: &History) -> HistoryImport {
+fn history_as_import(public_key: &PublicKey, history: &History) -> HistoryImport {
     HistoryImport {
         public_key: *public_key,
-        block: history.block.map(|mark| ImportedBlock {
-            slot: mark.max_slot,
-            signing_root: mark.signed_root,
+        block: history.block.map(|watermark| ImportedBlock {
+            slot: watermark.max_slot,
+            signing_root: watermark.signed_root,
         }),
-        attestation: history.attestation.map(|mark| ImportedAttestation {
-            max_source_epoch: mark.max_source,
-            max_target_epoch: mark.max_target,
-            at_max_target: mark.newest.map(|newest| (newest.source, newest.root)),
+        attestation: history.attestation.map(|watermark| ImportedAttestation {
+            max_source_epoch: watermark.max_source,
+            max_target_epoch: watermark.max_target,
+            at_max_target: watermark.newest.map(|newest| (newest.source, newest.root)),
         }),
     }
 }

@@ -4,7 +4,7 @@
 //! Raft keeps the membership itself. Token expiry is checked on admission, not here.
 
 use super::State;
-use super::apply::Step;
+use super::apply::BatchApplier;
 use super::records;
 use crate::command::{
     Change, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition, Outcome, Rejection,
@@ -58,7 +58,7 @@ impl State {
     }
 }
 
-impl Step<'_> {
+impl BatchApplier<'_> {
     pub(super) fn add_join_token(&mut self, token: &JoinToken) -> Outcome {
         match self.state.join_tokens.get(&token.id) {
             Some(existing) if existing == token => return Outcome::JoinTokenHeld,
@@ -134,7 +134,7 @@ impl Step<'_> {
             return Outcome::Rejected(Rejection::TooManyNodes);
         }
 
-        self.forget_join_tokens_of(node);
+        self.remove_join_tokens_of(node);
         self.replace_node(node, admitted);
         self.changes.push(Change::NodeAdmitted {
             node,
@@ -146,15 +146,15 @@ impl Step<'_> {
     }
 
     pub(super) fn retire_node(&mut self, node: u64) -> Outcome {
-        let before = self.state.nodes.get(&node).copied();
-        if before.is_some_and(|record| record.retired) {
+        let existing = self.state.nodes.get(&node).copied();
+        if existing.is_some_and(|record| record.retired) {
             return Outcome::NodeRetired;
         }
-        if before.is_none() && self.state.nodes.len() >= NODES_MAX {
+        if existing.is_none() && self.state.nodes.len() >= NODES_MAX {
             return Outcome::Rejected(Rejection::TooManyNodes);
         }
 
-        self.forget_join_tokens_of(node);
+        self.remove_join_tokens_of(node);
         if let Some(position) = self.state.positions.remove(&node) {
             self.state
                 .digest
@@ -165,7 +165,7 @@ impl Step<'_> {
             node,
             NodeRecord {
                 retired: true,
-                ..before.unwrap_or_default()
+                ..existing.unwrap_or_default()
             },
         );
         self.state.timeline.member_left();
@@ -190,10 +190,10 @@ impl Step<'_> {
                 continue;
             }
 
-            let before = current.map(|current| records::position_record(*node, &current));
+            let old_record = current.map(|current| records::position_record(*node, &current));
             self.state
                 .digest
-                .replace(before, records::position_record(*node, position));
+                .replace(old_record, records::position_record(*node, position));
             self.state.positions.insert(*node, *position);
         }
 
@@ -212,7 +212,7 @@ impl Step<'_> {
     }
 
     /// Drops the join tokens for a node id that is used up.
-    fn forget_join_tokens_of(&mut self, node: u64) {
+    fn remove_join_tokens_of(&mut self, node: u64) {
         let ids: Vec<[u8; 8]> = self
             .state
             .join_tokens
@@ -221,14 +221,12 @@ impl Step<'_> {
             .map(|token| token.id)
             .collect();
 
-        for token in ids
-            .iter()
-            .filter_map(|id| self.state.join_tokens.remove(id))
-            .collect::<Vec<_>>()
-        {
-            self.state
-                .digest
-                .remove(&records::join_token_record(&token));
+        for id in &ids {
+            if let Some(token) = self.state.join_tokens.remove(id) {
+                self.state
+                    .digest
+                    .remove(&records::join_token_record(&token));
+            }
         }
     }
 }

@@ -44,7 +44,7 @@ const INSTANCE: u8 = b'i';
 const JOIN_TOKEN: u8 = b'j';
 const KEY: u8 = b'k';
 const KEY_FLOOR: u8 = b'l';
-const ARCHIVE_MARK: u8 = b'm';
+const ARCHIVE_CURSOR: u8 = b'm';
 const NODE: u8 = b'n';
 const POLICY: u8 = b'p';
 const POSITION: u8 = b'q';
@@ -90,28 +90,28 @@ pub(super) fn cluster_record(cluster: &Cluster) -> Record {
 
 pub(super) fn data_key_record(data_key: &DataKey) -> Record {
     Record {
-        key: named(DATA_KEY, &data_key.id),
+        key: record_key(DATA_KEY, &data_key.id),
         value: codec::encode(data_key),
     }
 }
 
 pub(super) fn history_record(public_key: &PublicKey, history: &History) -> Record {
     Record {
-        key: named(HISTORY, public_key.as_bytes()),
+        key: record_key(HISTORY, public_key.as_bytes()),
         value: codec::encode(history),
     }
 }
 
 pub(super) fn key_record(key: &SealedKey) -> Record {
     Record {
-        key: named(KEY, key.public_key.as_bytes()),
+        key: record_key(KEY, key.public_key.as_bytes()),
         value: codec::encode(key),
     }
 }
 
 pub(super) fn deletions_record(public_key: &PublicKey, deletions: u64) -> Record {
     Record {
-        key: named(DELETIONS, public_key.as_bytes()),
+        key: record_key(DELETIONS, public_key.as_bytes()),
         value: codec::encode(&deletions),
     }
 }
@@ -125,14 +125,14 @@ pub(super) fn policy_record(policy: &StoredPolicy) -> Record {
 
 pub(super) fn token_record(token: &TokenRecord) -> Record {
     Record {
-        key: named(TOKEN, &token.id),
+        key: record_key(TOKEN, &token.id),
         value: codec::encode(token),
     }
 }
 
 pub(super) fn audit_anchor_record(anchor: &AuditAnchor) -> Record {
     Record {
-        key: named(AUDIT_ANCHOR, &anchor.public_key),
+        key: record_key(AUDIT_ANCHOR, &anchor.public_key),
         value: codec::encode(anchor),
     }
 }
@@ -153,36 +153,36 @@ pub(super) fn timeline_record(timeline: &Timeline) -> Option<Record> {
 
 pub(super) fn key_floor_record(public_key: &PublicKey, floor: &ActiveFloor) -> Record {
     Record {
-        key: named(KEY_FLOOR, public_key.as_bytes()),
+        key: record_key(KEY_FLOOR, public_key.as_bytes()),
         value: codec::encode(floor),
     }
 }
 
 pub(super) fn join_token_record(token: &JoinToken) -> Record {
     Record {
-        key: named(JOIN_TOKEN, &token.id),
+        key: record_key(JOIN_TOKEN, &token.id),
         value: codec::encode(token),
     }
 }
 
 pub(super) fn node_record(node: u64, record: &NodeRecord) -> Record {
     Record {
-        key: named(NODE, &node.to_be_bytes()),
+        key: record_key(NODE, &node.to_be_bytes()),
         value: codec::encode(record),
     }
 }
 
 pub(super) fn position_record(node: u64, position: &NodePosition) -> Record {
     Record {
-        key: named(POSITION, &node.to_be_bytes()),
+        key: record_key(POSITION, &node.to_be_bytes()),
         value: codec::encode(position),
     }
 }
 
-pub(super) fn archive_mark_record(mark: &ArchiveCursor) -> Record {
+pub(super) fn archive_cursor_record(cursor: &ArchiveCursor) -> Record {
     Record {
-        key: vec![ARCHIVE_MARK],
-        value: codec::encode(mark),
+        key: vec![ARCHIVE_CURSOR],
+        value: codec::encode(cursor),
     }
 }
 
@@ -193,10 +193,10 @@ pub(super) fn instance_record(instance: &InstanceId) -> Record {
     }
 }
 
-fn named(kind: u8, name: &[u8]) -> Vec<u8> {
-    let mut key = Vec::with_capacity(1 + name.len());
+fn record_key(kind: u8, id: &[u8]) -> Vec<u8> {
+    let mut key = Vec::with_capacity(1 + id.len());
     key.push(kind);
-    key.extend_from_slice(name);
+    key.extend_from_slice(id);
     key
 }
 
@@ -249,7 +249,7 @@ impl State {
             .positions
             .iter()
             .map(|(node, position)| position_record(*node, position));
-        let mark = self.archive_cursor.as_ref().map(archive_mark_record);
+        let archive_cursor = self.archive_cursor.as_ref().map(archive_cursor_record);
         let instance = self.instance.as_ref().map(instance_record);
 
         floor
@@ -257,7 +257,7 @@ impl State {
             .chain(join_tokens)
             .chain(nodes)
             .chain(positions)
-            .chain(mark)
+            .chain(archive_cursor)
             .chain(instance)
     }
 
@@ -276,8 +276,9 @@ impl State {
             let value = value.as_ref();
             // After an error, still load the cluster record. Newer rules add unknown record kinds,
             // and the rules version then gives the more useful error.
-            if first_error.is_none() || key == [CLUSTER] {
-                first_error = state.load(key, value).err().or(first_error);
+            let should_load = first_error.is_none() || key == [CLUSTER];
+            if should_load && let Err(error) = state.load_record(key, value) {
+                first_error = Some(error);
             }
         }
 
@@ -289,12 +290,12 @@ impl State {
 
         match first_error {
             Some(corrupt) => Err(corrupt),
-            None => Ok(state.with_derived()),
+            None => Ok(state.with_derived_fields()),
         }
     }
 
     /// Recomputes what is derived from the records.
-    pub(super) fn with_derived(self) -> Self {
+    pub(super) fn with_derived_fields(self) -> Self {
         let mut digest = Digest::default();
         for record in self.records() {
             digest.add(&record);
@@ -307,67 +308,63 @@ impl State {
         }
     }
 
-    fn load(&mut self, key: &[u8], value: &[u8]) -> Result<(), CorruptRecord> {
-        let (kind, name) = key.split_first().ok_or(CorruptRecord::UnknownKey(0))?;
-        match (*kind, name.len()) {
-            (CLUSTER, 0) => self.cluster = read(*kind, value)?,
+    fn load_record(&mut self, key: &[u8], value: &[u8]) -> Result<(), CorruptRecord> {
+        let (kind, id) = key.split_first().ok_or(CorruptRecord::UnknownKey(0))?;
+        match (*kind, id.len()) {
+            (CLUSTER, 0) => self.cluster = decode_value(*kind, value)?,
             (DATA_KEY, 16) => {
-                let data_key: DataKey = read(*kind, value)?;
-                expect_name(*kind, name, &data_key.id)?;
+                let data_key: DataKey = decode_value(*kind, value)?;
+                check_id_matches(*kind, id, &data_key.id)?;
                 self.data_keys.insert(data_key.id, data_key);
             }
             (HISTORY, PublicKey::LENGTH) => {
-                let public_key = PublicKey(
-                    name.try_into()
-                        .map_err(|_| CorruptRecord::UnknownKey(key.len()))?,
-                );
-                self.validators.entry(public_key).or_default().history = read(*kind, value)?;
+                let public_key = decode_public_key(id)?;
+                self.validators.entry(public_key).or_default().history =
+                    decode_value(*kind, value)?;
             }
             (KEY, PublicKey::LENGTH) => {
-                let sealed: SealedKey = read(*kind, value)?;
-                expect_name(*kind, name, sealed.public_key.as_bytes())?;
+                let sealed: SealedKey = decode_value(*kind, value)?;
+                check_id_matches(*kind, id, sealed.public_key.as_bytes())?;
                 let public_key = sealed.public_key;
                 self.validators.entry(public_key).or_default().key = Some(Arc::new(sealed));
             }
             (DELETIONS, PublicKey::LENGTH) => {
-                let public_key = PublicKey(
-                    name.try_into()
-                        .map_err(|_| CorruptRecord::UnknownKey(key.len()))?,
-                );
-                self.validators.entry(public_key).or_default().deletions = read(*kind, value)?;
+                let public_key = decode_public_key(id)?;
+                self.validators.entry(public_key).or_default().deletions =
+                    decode_value(*kind, value)?;
             }
             (KEY_FLOOR, PublicKey::LENGTH) => {
-                let public_key = PublicKey(
-                    name.try_into()
-                        .map_err(|_| CorruptRecord::UnknownKey(key.len()))?,
-                );
-                self.validators.entry(public_key).or_default().floor = Some(read(*kind, value)?);
+                let public_key = decode_public_key(id)?;
+                self.validators.entry(public_key).or_default().floor =
+                    Some(decode_value(*kind, value)?);
             }
-            (TIMELINE, 0) => self.timeline = read(*kind, value)?,
-            (POLICY, 0) => self.policy = Some(read(*kind, value)?),
+            (TIMELINE, 0) => self.timeline = decode_value(*kind, value)?,
+            (POLICY, 0) => self.policy = Some(decode_value(*kind, value)?),
             (TOKEN, 8) => {
-                let token: TokenRecord = read(*kind, value)?;
-                expect_name(*kind, name, &token.id)?;
+                let token: TokenRecord = decode_value(*kind, value)?;
+                check_id_matches(*kind, id, &token.id)?;
                 self.tokens.insert(token.id, Arc::new(token));
             }
             (AUDIT_ANCHOR, 32) => {
-                let anchor: AuditAnchor = read(*kind, value)?;
-                expect_name(*kind, name, &anchor.public_key)?;
+                let anchor: AuditAnchor = decode_value(*kind, value)?;
+                check_id_matches(*kind, id, &anchor.public_key)?;
                 self.audit_anchors.insert(anchor.public_key, anchor);
             }
-            (FLOOR, 0) => self.floor = Some(read(*kind, value)?),
-            (ARCHIVE_MARK, 0) => self.archive_cursor = Some(read(*kind, value)?),
-            (INSTANCE, 0) => self.instance = Some(read(*kind, value)?),
+            (FLOOR, 0) => self.floor = Some(decode_value(*kind, value)?),
+            (ARCHIVE_CURSOR, 0) => self.archive_cursor = Some(decode_value(*kind, value)?),
+            (INSTANCE, 0) => self.instance = Some(decode_value(*kind, value)?),
             (JOIN_TOKEN, 8) => {
-                let token: JoinToken = read(*kind, value)?;
-                expect_name(*kind, name, &token.id)?;
+                let token: JoinToken = decode_value(*kind, value)?;
+                check_id_matches(*kind, id, &token.id)?;
                 self.join_tokens.insert(token.id, token);
             }
             (NODE, 8) => {
-                self.nodes.insert(node_id(name)?, read(*kind, value)?);
+                self.nodes
+                    .insert(decode_node_id(id)?, decode_value(*kind, value)?);
             }
             (POSITION, 8) => {
-                self.positions.insert(node_id(name)?, read(*kind, value)?);
+                self.positions
+                    .insert(decode_node_id(id)?, decode_value(*kind, value)?);
             }
             _ => return Err(CorruptRecord::UnknownKey(key.len())),
         }
@@ -376,20 +373,29 @@ impl State {
     }
 }
 
-fn node_id(name: &[u8]) -> Result<u64, CorruptRecord> {
-    name.try_into()
-        .map(u64::from_be_bytes)
-        .map_err(|_| CorruptRecord::UnknownKey(1 + name.len()))
+fn decode_public_key(id: &[u8]) -> Result<PublicKey, CorruptRecord> {
+    id.try_into()
+        .map(PublicKey)
+        .map_err(|_| CorruptRecord::UnknownKey(1 + id.len()))
 }
 
-fn read<T: serde::de::DeserializeOwned>(kind: u8, value: &[u8]) -> Result<T, CorruptRecord> {
+fn decode_node_id(id: &[u8]) -> Result<u64, CorruptRecord> {
+    id.try_into()
+        .map(u64::from_be_bytes)
+        .map_err(|_| CorruptRecord::UnknownKey(1 + id.len()))
+}
+
+fn decode_value<T: serde::de::DeserializeOwned>(
+    kind: u8,
+    value: &[u8],
+) -> Result<T, CorruptRecord> {
     codec::decode(value).map_err(|source| CorruptRecord::Value {
         kind: char::from(kind),
         source,
     })
 }
 
-fn expect_name(kind: u8, expected: &[u8], found: &[u8]) -> Result<(), CorruptRecord> {
+fn check_id_matches(kind: u8, expected: &[u8], found: &[u8]) -> Result<(), CorruptRecord> {
     if expected == found {
         Ok(())
     } else {

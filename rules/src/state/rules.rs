@@ -1,7 +1,7 @@
 //! The rules version: part of the state, and raised only by a command. The leader checks that every
 //! member supports a version before proposing it.
 
-use super::apply::Step;
+use super::apply::BatchApplier;
 use super::{Cluster, State, records};
 use crate::command::{Change, Command, CommandBatch, Outcome, RULES_WITH_TIMELINE, Rejection};
 use crate::primitives::InstanceId;
@@ -87,7 +87,7 @@ impl State {
     }
 }
 
-impl Step<'_> {
+impl BatchApplier<'_> {
     /// Also succeeds if the version is already current, since the proposal may be a retry.
     pub(super) fn raise_rules(&mut self, version: u32) -> Outcome {
         let current = self.state.rules_version();
@@ -103,7 +103,8 @@ impl Step<'_> {
             self.changes.push(Change::RulesRaised(version));
         }
 
-        // This command crosses into the first rules version that has a timeline.
+        // Start the timeline if this command reaches or passes the first rules version that has
+        // one.
         if (current + 1..=version).contains(&RULES_WITH_TIMELINE) {
             // A cluster that is still at the initial version must be new: an earlier release would
             // have raised the rules to its own version right after forming the cluster.

@@ -1,6 +1,6 @@
 //! Connects the [`Timeline`] and the floors of single keys to the rest of the state.
 
-use super::apply::Step;
+use super::apply::BatchApplier;
 use super::{State, Validator, records};
 use crate::command::{Change, Command, Floor, Outcome, RULES_WITH_TIMELINE, Rejection};
 use crate::primitives::{Epoch, PublicKey};
@@ -43,16 +43,18 @@ impl State {
     /// only be another signer's floor.
     #[must_use]
     pub fn highest_vote(&self, epoch: Epoch) -> Option<(Epoch, Epoch)> {
-        let marks = || {
+        let eligible_watermarks = || {
             self.validators
                 .values()
                 .filter_map(|validator| validator.history.attestation)
-                .filter(|mark| mark.max_target <= epoch)
+                .filter(|watermark| watermark.max_target <= epoch)
         };
 
-        let signed_here = marks().filter_map(|mark| Some((mark.newest?.source, mark.max_target)));
-        let watermarks = marks().map(|mark| (mark.max_source, mark.max_target));
-        highest_epochs(signed_here).or_else(|| highest_epochs(watermarks))
+        let signed_here = eligible_watermarks()
+            .filter_map(|watermark| Some((watermark.newest?.source, watermark.max_target)));
+        let all_maxima =
+            eligible_watermarks().map(|watermark| (watermark.max_source, watermark.max_target));
+        highest_epochs(signed_here).or_else(|| highest_epochs(all_maxima))
     }
 }
 
@@ -63,9 +65,9 @@ fn highest_epochs(votes: impl Iterator<Item = (Epoch, Epoch)>) -> Option<(Epoch,
     })
 }
 
-impl Step<'_> {
-    /// Advances the timeline to the time of this entry. A `NoteTime` command takes effect only as
-    /// the entry's `first_command`.
+impl BatchApplier<'_> {
+    /// Advances the timeline to the time of this entry. A `NoteTime` command takes effect only if
+    /// it is the entry's first command.
     pub(super) fn advance_time(&mut self, first_command: Option<&Command>) {
         if !self.state.has_timeline() || self.now_ms == 0 {
             return;
@@ -84,7 +86,8 @@ impl Step<'_> {
         self.state.timeline = timeline;
     }
 
-    /// Updates the digest and reports a new floor, once for the whole entry.
+    /// Updates the digest if the timeline has a record, and emits a change if the cluster's floor
+    /// differs from `before`. Called once per entry, after all of its commands.
     pub(super) fn record_timeline(&mut self, before: &Timeline) {
         let after = &self.state.timeline;
         if let Some(record) = records::timeline_record(after) {
@@ -161,9 +164,9 @@ impl Step<'_> {
 
             let corrected = floor.corrected(limit, correction.justified);
             if corrected != *floor {
-                let before = records::key_floor_record(public_key, floor);
+                let old_record = records::key_floor_record(public_key, floor);
                 state.digest.replace(
-                    Some(before),
+                    Some(old_record),
                     records::key_floor_record(public_key, &corrected),
                 );
                 *floor = corrected;

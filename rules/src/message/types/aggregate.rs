@@ -7,14 +7,14 @@ use crate::message::domain::DomainType;
 use crate::message::error::ParseError;
 use crate::message::reader::Message;
 use crate::message::schema::{Field, Limit, Schema};
-use crate::message::versioned::{schema_of, unwrap};
+use crate::message::versioned::{select_schema, unwrap_versioned};
 use crate::network::{Fork, Network};
 
 const DOMAIN_AGGREGATE_AND_PROOF: DomainType = DomainType([0x06, 0, 0, 0]);
 
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let payload = body.field("aggregate_and_proof")?;
-    let object = unwrap(&payload, Fork::Phase0)?;
+    let object = unwrap_versioned(&payload, Fork::Phase0)?;
     let slot = object
         .data
         .field("aggregate")?
@@ -22,14 +22,14 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
         .field("slot")?
         .uint64()?;
 
-    let schema = schema_of(&object, slot, body, network, schema)?;
+    let schema = select_schema(&object, slot, body, network, schema_for_fork)?;
     let object_root = schema.root(&object.data, network)?;
     Message::at_slot(object_root, DOMAIN_AGGREGATE_AND_PROOF, slot, body, network)
 }
 
 /// Electra joined the committees of a slot (EIP-7549); Gloas made the attestation progressive
 /// (EIP-7688).
-fn schema(fork: Fork) -> &'static Schema {
+fn schema_for_fork(fork: Fork) -> &'static Schema {
     match fork {
         Fork::Phase0 | Fork::Altair | Fork::Bellatrix | Fork::Capella | Fork::Deneb => &PHASE0,
         Fork::Electra | Fork::Fulu => &ELECTRA,

@@ -35,14 +35,14 @@ pub(super) fn read(
 
     // Nothing checks that slot, source and target are consistent, so admission must see the latest
     // epoch that any of them names.
-    let latest = target_epoch
+    let latest_epoch = target_epoch
         .max(source_epoch)
         .max(network.epoch_at_slot(slot));
 
     let fork_info = ForkInfo::read(body)?;
     let version = fork_info.version_at(target_epoch);
-    let message = Message::on_chain(object, DOMAIN_BEACON_ATTESTER, version, &fork_info)
-        .for_epoch(latest, network);
+    let message = Message::with_chain_domain(object, DOMAIN_BEACON_ATTESTER, version, &fork_info)
+        .with_epoch(latest_epoch, network);
 
     Ok((
         message,

@@ -21,7 +21,7 @@ pub(super) fn read(
     body: &Cursor<'_, '_>,
     network: &Network,
 ) -> Result<(Message, AgreedDuty), ParseError> {
-    message(body, &body.field("block")?, Some(&PHASE0_BODY), network)
+    read_block(body, &body.field("block")?, Some(&PHASE0_BODY), network)
 }
 
 /// Reads `BLOCK_V2`, which carries its version.
@@ -30,7 +30,7 @@ pub(super) fn read_v2(
     network: &Network,
 ) -> Result<(Message, AgreedDuty), ParseError> {
     let payload = body.field("beacon_block")?;
-    let body_schema = match version(&payload.field("version")?)? {
+    let body_schema = match read_fork(&payload.field("version")?)? {
         Fork::Phase0 => Some(&PHASE0_BODY),
         Fork::Altair => Some(&ALTAIR_BODY),
         Fork::Bellatrix
@@ -42,35 +42,35 @@ pub(super) fn read_v2(
         | Fork::Heze => None,
     };
 
-    let header = payload.optional("block_header")?;
+    let header = payload.optional_field("block_header")?;
     if body_schema.is_none() {
-        return message(body, &payload.field("block_header")?, None, network);
+        return read_block(body, &payload.field("block_header")?, None, network);
     }
 
-    match (header, payload.optional("block")?) {
+    match (header, payload.optional_field("block")?) {
         // Ambiguous: the sender may have checked either of the two.
         (Some(header), Some(_)) => {
             Err(header.error("given together with \"block\"; give one of them"))
         }
-        (Some(header), None) => message(body, &header, None, network),
-        (None, _) => message(body, &payload.field("block")?, body_schema, network),
+        (Some(header), None) => read_block(body, &header, None, network),
+        (None, _) => read_block(body, &payload.field("block")?, body_schema, network),
     }
 }
 
 /// Parses a fork name. It must be in upper case, as in Web3Signer (Java's `valueOf`).
-fn version(version_field: &Cursor<'_, '_>) -> Result<Fork, ParseError> {
+fn read_fork(version_field: &Cursor<'_, '_>) -> Result<Fork, ParseError> {
     let name = version_field.text()?;
-    let known = || Fork::ALL.iter().copied();
-    known()
-        .find(|fork| fork.name() == name)
-        .ok_or_else(|| version_field.unknown("version", name, known().map(Fork::name)))
+    let all_forks = || Fork::ALL.iter().copied();
+    all_forks().find(|fork| fork.name() == name).ok_or_else(|| {
+        version_field.unknown_name_error("version", name, all_forks().map(Fork::name))
+    })
 }
 
-/// Reads a full block if `block_body` gives the schema of its body, and a block header otherwise.
-fn message(
+/// Reads a full block if `body_schema` gives the schema of its body, and a block header otherwise.
+fn read_block(
     body: &Cursor<'_, '_>,
     block: &Cursor<'_, '_>,
-    block_body: Option<&Schema>,
+    body_schema: Option<&Schema>,
     network: &Network,
 ) -> Result<(Message, AgreedDuty), ParseError> {
     let slot = block.field("slot")?.uint64()?;
@@ -79,7 +79,7 @@ fn message(
         proposer_index: block.field("proposer_index")?.uint64()?,
         parent_root: Root(block.field("parent_root")?.bytes()?),
         state_root: Root(block.field("state_root")?.bytes()?),
-        body_root: Root(match block_body {
+        body_root: Root(match body_schema {
             Some(schema) => schema.root(&block.field("body")?, network)?,
             None => block.field("body_root")?.bytes()?,
         }),

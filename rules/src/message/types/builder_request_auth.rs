@@ -8,18 +8,18 @@ use crate::message::domain::DomainType;
 use crate::message::error::ParseError;
 use crate::message::reader::Message;
 use crate::message::schema::{Field, Schema};
-use crate::message::versioned::unwrap;
+use crate::message::versioned::unwrap_versioned;
 use crate::network::{Fork, Network};
 
 const DOMAIN_BUILDER_REQUEST_AUTH: DomainType = DomainType([0x0B, 0, 0, 0x01]);
 
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
-    let payload = match body.optional("request_auth")? {
+    let payload = match body.optional_field("request_auth")? {
         // Lighthouse sends the payload as `request_auth`.
-        Some(payload) if body.optional("builder_request_auth")?.is_none() => payload,
+        Some(payload) if body.optional_field("builder_request_auth")?.is_none() => payload,
         Some(_) | None => body.field("builder_request_auth")?,
     };
-    let object = unwrap(&payload, Fork::Gloas)?;
+    let object = unwrap_versioned(&payload, Fork::Gloas)?;
     let object_root = REQUEST_AUTH.root(&object.data, network)?;
 
     let data = object.data.field("data")?;
@@ -29,7 +29,8 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
 
     let slot = object.data.field("slot")?.uint64()?;
     let version = network.genesis_fork_version();
-    Ok(Message::without_chain(object_root, DOMAIN_BUILDER_REQUEST_AUTH, version).for_slot(slot))
+    let message = Message::with_genesis_domain(object_root, DOMAIN_BUILDER_REQUEST_AUTH, version);
+    Ok(message.with_slot(slot))
 }
 
 /// Builder specification, `MAX_BUILDER_AUTH_DATA_SIZE`; it allows no empty `data`.

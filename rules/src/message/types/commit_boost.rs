@@ -21,7 +21,7 @@ const PROXY_KEYS: [&str; 2] = ["proxy_bls", "proxy_ecdsa"];
 
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let object_root: [u8; 32] = body.field("object_root")?.bytes()?;
-    Ok(Message::without_chain(
+    Ok(Message::with_genesis_domain(
         object_root,
         DOMAIN_COMMIT_BOOST,
         network.genesis_fork_version(),
@@ -42,7 +42,7 @@ pub(in crate::message) fn consensus_key(body: &Cursor<'_, '_>) -> Result<PublicK
         )));
     }
     if !kind.eq_ignore_ascii_case(CONSENSUS) {
-        return Err(field.unknown("kind of key", kind, [CONSENSUS].into_iter()));
+        return Err(field.unknown_name_error("kind of key", kind, [CONSENSUS].into_iter()));
     }
 
     Ok(PublicKey(body.field("pubkey")?.bytes()?))

@@ -14,7 +14,7 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let deposit = body.field("deposit")?;
     let genesis_fork_version = Version(deposit.field("genesis_fork_version")?.bytes()?);
     let object_root = DEPOSIT_MESSAGE.root(&deposit, network)?;
-    Ok(Message::without_chain(
+    Ok(Message::with_genesis_domain(
         object_root,
         DOMAIN_DEPOSIT,
         genesis_fork_version,

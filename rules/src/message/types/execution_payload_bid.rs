@@ -6,24 +6,24 @@ use crate::message::domain::DomainType;
 use crate::message::error::ParseError;
 use crate::message::reader::Message;
 use crate::message::schema::{Field, Schema};
-use crate::message::versioned::{schema_of, unwrap};
+use crate::message::versioned::{select_schema, unwrap_versioned};
 use crate::network::{Fork, Network};
 
 pub(super) const DOMAIN_BEACON_BUILDER: DomainType = DomainType([0x0B, 0, 0, 0]);
 
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let payload = body.field("execution_payload_bid")?;
-    let object = unwrap(&payload, Fork::Gloas)?;
+    let object = unwrap_versioned(&payload, Fork::Gloas)?;
     let slot = object.data.field("slot")?.uint64()?;
 
-    let schema = schema_of(&object, slot, body, network, schema)?;
+    let schema = select_schema(&object, slot, body, network, schema_for_fork)?;
     let object_root = schema.root(&object.data, network)?;
     Message::at_slot(object_root, DOMAIN_BEACON_BUILDER, slot, body, network)
 }
 
 /// Heze added the inclusion list bits. Bids do not exist before Gloas, so a bare bid for an earlier
 /// slot is read with the Gloas schema.
-fn schema(fork: Fork) -> &'static Schema {
+fn schema_for_fork(fork: Fork) -> &'static Schema {
     if fork >= Fork::Heze { &HEZE } else { &GLOAS }
 }
 

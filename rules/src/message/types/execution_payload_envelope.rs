@@ -9,13 +9,13 @@ use crate::message::cursor::Cursor;
 use crate::message::error::ParseError;
 use crate::message::reader::Message;
 use crate::message::schema::{Field, Schema};
-use crate::message::versioned::unwrap;
+use crate::message::versioned::unwrap_versioned;
 use crate::network::{Fork, Network};
 
 /// Gloas and Heze have the same schema, so any version from Gloas on is accepted.
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let payload = body.field("execution_payload_envelope")?;
-    let object = unwrap(&payload, Fork::Gloas)?;
+    let object = unwrap_versioned(&payload, Fork::Gloas)?;
     // The envelope itself has no slot; the payload's is that of the block.
     let slot = object
         .data

@@ -8,14 +8,14 @@ use crate::message::domain::DomainType;
 use crate::message::error::ParseError;
 use crate::message::reader::Message;
 use crate::message::schema::{Field, Schema};
-use crate::message::versioned::unwrap;
+use crate::message::versioned::unwrap_versioned;
 use crate::network::{Fork, Network};
 
 const DOMAIN_INCLUSION_LIST_COMMITTEE: DomainType = DomainType([0x10, 0, 0, 0]);
 
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let payload = body.field("inclusion_list")?;
-    let object = unwrap(&payload, Fork::Heze)?;
+    let object = unwrap_versioned(&payload, Fork::Heze)?;
     let slot = object.data.field("slot")?.uint64()?;
 
     let object_root = INCLUSION_LIST.root(&object.data, network)?;

@@ -90,9 +90,9 @@ macro_rules! signing_types {
 signing_types! {
     // Recorded by a quorum before they are signed.
     agreed {
-        Block = "BLOCK" => block::read, DUTY.at(Priority::Blocks);
-        BlockV2 = "BLOCK_V2" => block::read_v2, DUTY.at(Priority::Blocks);
-        Attestation = "ATTESTATION" => attestation::read, DUTY.at(Priority::Attestations).batchable();
+        Block = "BLOCK" => block::read, DUTY.with_priority(Priority::Blocks);
+        BlockV2 = "BLOCK_V2" => block::read_v2, DUTY.with_priority(Priority::Blocks);
+        Attestation = "ATTESTATION" => attestation::read, DUTY.with_priority(Priority::Attestations).batchable();
         VoluntaryExit = "VOLUNTARY_EXIT" => voluntary_exit::read, NOT_A_DUTY;
     }
     // Not slashable: signed by the node that is asked.
@@ -100,7 +100,7 @@ signing_types! {
         AggregationSlot = "AGGREGATION_SLOT" => aggregation_slot::read, DUTY.batchable();
         AggregateAndProof = "AGGREGATE_AND_PROOF" => aggregate::read, DUTY;
         AggregateAndProofV2 = "AGGREGATE_AND_PROOF_V2" => aggregate::read, DUTY;
-        RandaoReveal = "RANDAO_REVEAL" => randao_reveal::read, DUTY.at(Priority::Proposals).batchable();
+        RandaoReveal = "RANDAO_REVEAL" => randao_reveal::read, DUTY.with_priority(Priority::Proposals).batchable();
         Deposit = "DEPOSIT" => deposit::read, NOT_A_DUTY;
         SyncCommitteeMessage = "SYNC_COMMITTEE_MESSAGE" => sync_committee::read_message, DUTY.batchable();
         SyncCommitteeSelectionProof = "SYNC_COMMITTEE_SELECTION_PROOF"
@@ -110,7 +110,7 @@ signing_types! {
         ValidatorRegistration = "VALIDATOR_REGISTRATION" => validator_registration::read, NOT_A_DUTY.with_fee_recipient();
         ExecutionPayloadBid = "EXECUTION_PAYLOAD_BID" => execution_payload_bid::read, DUTY;
         ExecutionPayloadEnvelope = "EXECUTION_PAYLOAD_ENVELOPE"
-            => execution_payload_envelope::read, DUTY.at(Priority::Proposals);
+            => execution_payload_envelope::read, DUTY.with_priority(Priority::Proposals);
         PayloadAttestationMessage = "PAYLOAD_ATTESTATION_MESSAGE" | "PAYLOAD_ATTESTATION" | "PAYLOAD_ATTESTATION_DATA"
             => payload_attestation::read, DUTY.batchable();
         ProposerPreferences = "PROPOSER_PREFERENCES" => proposer_preferences::read, DUTY.with_fee_recipient();
@@ -164,7 +164,7 @@ const NOT_A_DUTY: Traits = Traits {
 };
 
 impl Traits {
-    const fn at(self, priority: Priority) -> Self {
+    const fn with_priority(self, priority: Priority) -> Self {
         Self { priority, ..self }
     }
 

@@ -6,7 +6,7 @@ use crate::message::domain::DomainType;
 use crate::message::error::ParseError;
 use crate::message::reader::Message;
 use crate::message::schema::{Field, Schema};
-use crate::message::versioned::unwrap;
+use crate::message::versioned::unwrap_versioned;
 use crate::network::{Fork, Network};
 use crate::primitives::Address;
 
@@ -14,19 +14,19 @@ const DOMAIN_PROPOSER_PREFERENCES: DomainType = DomainType([0x0D, 0, 0, 0]);
 
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let payload = body.field("proposer_preferences")?;
-    let object = unwrap(&payload, Fork::Gloas)?;
+    let object = unwrap_versioned(&payload, Fork::Gloas)?;
     let slot = object.data.field("proposal_slot")?.uint64()?;
     let object_root = PROPOSER_PREFERENCES.root(&object.data, network)?;
     let fee_recipient = Address(object.data.field("fee_recipient")?.bytes()?);
 
-    Ok(Message::at_slot(
+    let message = Message::at_slot(
         object_root,
         DOMAIN_PROPOSER_PREFERENCES,
         slot,
         body,
         network,
-    )?
-    .paying_to(fee_recipient))
+    )?;
+    Ok(message.with_fee_recipient(fee_recipient))
 }
 
 static PROPOSER_PREFERENCES: Schema = Schema::Container(&[

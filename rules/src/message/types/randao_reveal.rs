@@ -13,11 +13,8 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let epoch = body.field("randao_reveal")?.field("epoch")?.uint64()?;
     let fork_info = ForkInfo::read(body)?;
 
-    Ok(Message::on_chain(
-        uint64_chunk(epoch),
-        DOMAIN_RANDAO,
-        fork_info.version_at(epoch),
-        &fork_info,
-    )
-    .for_epoch(epoch, network))
+    let version = fork_info.version_at(epoch);
+    let message =
+        Message::with_chain_domain(uint64_chunk(epoch), DOMAIN_RANDAO, version, &fork_info);
+    Ok(message.with_epoch(epoch, network))
 }

@@ -20,10 +20,8 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let fee_recipient = Address(registration.field("fee_recipient")?.bytes()?);
 
     let version = network.genesis_fork_version();
-    Ok(
-        Message::without_chain(object_root, DOMAIN_APPLICATION_BUILDER, version)
-            .paying_to(fee_recipient),
-    )
+    let message = Message::with_genesis_domain(object_root, DOMAIN_APPLICATION_BUILDER, version);
+    Ok(message.with_fee_recipient(fee_recipient))
 }
 
 static VALIDATOR_REGISTRATION: Schema = Schema::Container(&[

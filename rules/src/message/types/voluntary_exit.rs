@@ -28,7 +28,8 @@ pub(super) fn read(
 
     let fork_info = ForkInfo::read(body)?;
     let version = domain_version(epoch, &fork_info, network);
-    let mut message = Message::on_chain(object, DOMAIN_VOLUNTARY_EXIT, version, &fork_info);
+    let mut message =
+        Message::with_chain_domain(object, DOMAIN_VOLUNTARY_EXIT, version, &fork_info);
 
     // For an exit with an epoch before Deneb, the domain depends on the fork at the chain's head.
     // If that fork is unknown to the network, pass its version on so that the caller's check for
@@ -39,7 +40,7 @@ pub(super) fn read(
         message.fork_version = Some(head_version);
     }
 
-    let message = message.for_epoch(epoch, network);
+    let message = message.with_epoch(epoch, network);
     Ok((
         message,
         AgreedDuty::VoluntaryExit {

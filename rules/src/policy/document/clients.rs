@@ -17,7 +17,7 @@ const RATE_MAX: u64 = 1_000_000;
 
 type Roles = BTreeMap<String, Role>;
 
-pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, YamlError> {
+pub(super) fn parse_clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, YamlError> {
     if matches!(&node.value, Value::List(items) if items.is_empty()) {
         return Ok(Vec::new());
     }
@@ -25,8 +25,8 @@ pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, Y
     let mut names = BTreeMap::new();
     let mut credentials = BTreeMap::new();
     let mut clients = Vec::new();
-    for item in node.list("clients", CLIENTS_MAX)? {
-        let client = client(item, roles)?;
+    for item in node.non_empty_list("clients", CLIENTS_MAX)? {
+        let client = parse_client(item, roles)?;
         let line = item.at.line();
         if let Some(first) = names.insert(client.name.clone(), line) {
             return Err(item.at.error(format!(
@@ -36,9 +36,8 @@ pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, Y
         }
 
         // The `Debug` text covers every compared field, so it works as a key.
-        if let Some(first) =
-            credentials.insert(format!("{:?}{:?}", client.certificate, client.jwt), line)
-        {
+        let credentials_key = format!("{:?}{:?}", client.certificate, client.jwt);
+        if let Some(first) = credentials.insert(credentials_key, line) {
             return Err(item.at.error(format!(
                 "client {} has the same credentials as the client in line {first}; give one entry all the roles",
                 client.name
@@ -51,15 +50,15 @@ pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, Y
     Ok(clients)
 }
 
-fn client(node: &Node, known: &Roles) -> Result<PolicyClient, YamlError> {
-    let fields = Fields::of(
+fn parse_client(node: &Node, known_roles: &Roles) -> Result<PolicyClient, YamlError> {
+    let fields = Fields::from_mapping(
         node,
         "a client",
         &["name", "certificate", "jwt", "roles", "rate"],
     )?;
 
-    let certificate = fields.optional("certificate", certificate)?;
-    let jwt = fields.optional("jwt", jwt)?;
+    let certificate = fields.optional("certificate", parse_certificate)?;
+    let jwt = fields.optional("jwt", parse_jwt)?;
     if certificate.is_none() && jwt.is_none() {
         return Err(fields
             .at()
@@ -68,31 +67,31 @@ fn client(node: &Node, known: &Roles) -> Result<PolicyClient, YamlError> {
 
     let roles = fields
         .require("roles")?
-        .distinct("roles", ROLES_PER_CALLER_MAX, |item| {
-            item.one_of("role", known)
+        .distinct_items("roles", ROLES_PER_CALLER_MAX, |item| {
+            item.known_name("role", known_roles)
         })?;
 
     Ok(PolicyClient {
-        name: fields.require("name")?.name("the name of a client")?,
+        name: fields.require("name")?.valid_name("the name of a client")?,
         certificate,
         jwt,
         roles: roles.into_iter().collect(),
-        rate: fields.optional("rate", rate)?,
+        rate: fields.optional("rate", parse_rate)?,
     })
 }
 
-fn certificate(node: &Node) -> Result<CertificateMatch, YamlError> {
-    let fields = Fields::of(
+fn parse_certificate(node: &Node) -> Result<CertificateMatch, YamlError> {
+    let fields = Fields::from_mapping(
         node,
         "a certificate",
         &["common-name", "dns", "uri", "fingerprint"],
     )?;
 
     let criteria = CertificateMatch {
-        common_name: fields.optional("common-name", |node| node.exact("common-name"))?,
-        dns: fields.optional("dns", dns)?,
-        uri: fields.optional("uri", uri)?,
-        fingerprint: fields.optional("fingerprint", fingerprint)?,
+        common_name: fields.optional("common-name", |node| node.exact_text("common-name"))?,
+        dns: fields.optional("dns", parse_dns)?,
+        uri: fields.optional("uri", parse_uri)?,
+        fingerprint: fields.optional("fingerprint", parse_fingerprint)?,
     };
 
     if criteria == CertificateMatch::default() {
@@ -104,16 +103,18 @@ fn certificate(node: &Node) -> Result<CertificateMatch, YamlError> {
     Ok(criteria)
 }
 
-fn dns(node: &Node) -> Result<String, YamlError> {
-    node.exact("dns")?;
-    node.parsed("dns", network::host)
+fn parse_dns(node: &Node) -> Result<String, YamlError> {
+    // Called only for its checks, such as the one for wildcards.
+    node.exact_text("dns")?;
+    node.parse_with("dns", network::normalize_host)
 }
 
 /// Parses a URI. SPIFFE ids are checked more strictly, because a trust domain in upper case would
 /// never match.
-fn uri(node: &Node) -> Result<String, YamlError> {
-    node.exact("uri")?;
-    node.parsed("uri", |text| {
+fn parse_uri(node: &Node) -> Result<String, YamlError> {
+    // Called only for its checks, such as the one for wildcards.
+    node.exact_text("uri")?;
+    node.parse_with("uri", |text| {
         let parts = text.split_once(':').filter(|(scheme, rest)| is_scheme(scheme) && !rest.is_empty());
         let (scheme, rest) = parts.ok_or("is not a URI: it has no scheme")?;
         if scheme.eq_ignore_ascii_case("spiffe") && !is_spiffe_id(scheme, rest) {
@@ -149,10 +150,10 @@ fn is_scheme(scheme: &str) -> bool {
 }
 
 /// Hexadecimal, with colons as openssl prints it or without.
-fn fingerprint(node: &Node) -> Result<[u8; 32], YamlError> {
-    node.parsed("fingerprint", |text| {
-        let grouped = text.split(':').all(|group| group.len() == 2);
-        let digits = if grouped {
+fn parse_fingerprint(node: &Node) -> Result<[u8; 32], YamlError> {
+    node.parse_with("fingerprint", |text| {
+        let is_colon_separated = text.split(':').all(|group| group.len() == 2);
+        let digits = if is_colon_separated {
             text.replace(':', "")
         } else {
             text.to_owned()
@@ -161,12 +162,12 @@ fn fingerprint(node: &Node) -> Result<[u8; 32], YamlError> {
     })
 }
 
-fn jwt(node: &Node) -> Result<JwtMatch, YamlError> {
-    let fields = Fields::of(node, "a jwt", &["issuer", "subject", "claims"])?;
+fn parse_jwt(node: &Node) -> Result<JwtMatch, YamlError> {
+    let fields = Fields::from_mapping(node, "a jwt", &["issuer", "subject", "claims"])?;
     let criteria = JwtMatch {
-        issuer: fields.require("issuer")?.exact("issuer")?,
-        subject: fields.optional("subject", |node| node.exact("subject"))?,
-        claims: fields.optional("claims", claims)?.unwrap_or_default(),
+        issuer: fields.require("issuer")?.exact_text("issuer")?,
+        subject: fields.optional("subject", |node| node.exact_text("subject"))?,
+        claims: fields.optional("claims", parse_claims)?.unwrap_or_default(),
     };
 
     if criteria.subject.is_none() && criteria.claims.is_empty() {
@@ -178,8 +179,8 @@ fn jwt(node: &Node) -> Result<JwtMatch, YamlError> {
     Ok(criteria)
 }
 
-fn claims(node: &Node) -> Result<BTreeMap<String, BTreeSet<String>>, YamlError> {
-    let entries = node.map("claims")?;
+fn parse_claims(node: &Node) -> Result<BTreeMap<String, BTreeSet<String>>, YamlError> {
+    let entries = node.mapping("claims")?;
     if let Some(extra) = entries.get(CLAIMS_MAX) {
         return Err(extra.at.error(format!(
             "claims has {} entries; the limit is {CLAIMS_MAX}",
@@ -189,17 +190,20 @@ fn claims(node: &Node) -> Result<BTreeMap<String, BTreeSet<String>>, YamlError> 
 
     let mut claims = BTreeMap::new();
     for entry in entries {
-        let name = Node {
+        // Wrap the name in a node, so that it gets the same checks as a value.
+        let name_node = Node {
             at: entry.at,
             value: Value::Text(entry.name.clone()),
-        }
-        .exact("the name of a claim")?;
+        };
+        let name = name_node.exact_text("the name of a claim")?;
         let values = match &entry.node.value {
-            Value::List(_) => entry.node.distinct("a claim", CLAIM_VALUES_MAX, |item| {
-                item.exact("the value of a claim")
-            })?,
+            Value::List(_) => entry
+                .node
+                .distinct_items("a claim", CLAIM_VALUES_MAX, |item| {
+                    item.exact_text("the value of a claim")
+                })?,
             Value::Null | Value::Text(_) | Value::Map(_) => {
-                vec![entry.node.exact("the value of a claim")?]
+                vec![entry.node.exact_text("the value of a claim")?]
             }
         };
 
@@ -209,9 +213,9 @@ fn claims(node: &Node) -> Result<BTreeMap<String, BTreeSet<String>>, YamlError> 
     Ok(claims)
 }
 
-fn rate(node: &Node) -> Result<Rate, YamlError> {
-    let fields = Fields::of(node, "a rate", &["per-second", "burst"])?;
-    let number = |node: &Node, what: &str| {
+fn parse_rate(node: &Node) -> Result<Rate, YamlError> {
+    let fields = Fields::from_mapping(node, "a rate", &["per-second", "burst"])?;
+    let positive_number = |node: &Node, what: &str| {
         let number = node.number(what, RATE_MAX)?;
         u32::try_from(number)
             .ok()
@@ -219,9 +223,9 @@ fn rate(node: &Node) -> Result<Rate, YamlError> {
             .ok_or_else(|| node.at.error(format!("{what} must be at least 1")))
     };
 
-    let per_second = number(fields.require("per-second")?, "per-second")?;
+    let per_second = positive_number(fields.require("per-second")?, "per-second")?;
     let burst = fields
-        .optional("burst", |node| number(node, "burst"))?
+        .optional("burst", |node| positive_number(node, "burst"))?
         .unwrap_or(per_second);
     Ok(Rate { per_second, burst })
 }

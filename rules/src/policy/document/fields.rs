@@ -1,7 +1,7 @@
 //! Typed access to the YAML tree, with an error message for each mismatch.
 
 use crate::nearest::nearest;
-use crate::policy::check_name;
+use crate::policy::is_valid_name;
 use crate::text::quoted;
 use crate::yaml::{At, Entry, Node, Value, YamlError};
 use std::collections::BTreeMap;
@@ -21,17 +21,17 @@ pub(super) struct Fields<'n> {
 }
 
 impl<'n> Fields<'n> {
-    pub(super) fn of(
+    pub(super) fn from_mapping(
         node: &'n Node,
         what: &'static str,
         known: &[&str],
     ) -> Result<Self, YamlError> {
-        let entries = node.map(what)?;
+        let entries = node.mapping(what)?;
         if let Some(entry) = entries
             .iter()
             .find(|entry| !known.contains(&entry.name.as_str()))
         {
-            let problem = unknown(
+            let problem = unknown_name_message(
                 &format!("field of {what}"),
                 &entry.name,
                 known.iter().copied(),
@@ -75,48 +75,50 @@ impl<'n> Fields<'n> {
 }
 
 impl Node {
-    pub(super) fn map(&self, what: &str) -> Result<&[Entry], YamlError> {
+    pub(super) fn mapping(&self, what: &str) -> Result<&[Entry], YamlError> {
         match &self.value {
             Value::Map(entries) => Ok(entries),
-            Value::Null | Value::Text(_) | Value::List(_) => Err(self.not(what, "a mapping")),
+            Value::Null | Value::Text(_) | Value::List(_) => {
+                Err(self.type_error(what, "a mapping"))
+            }
         }
     }
 
     /// A mapping with names that the operator chose.
-    pub(super) fn named(&self, what: &str, max: usize) -> Result<&[Entry], YamlError> {
-        let entries = self.map(what)?;
-        if let Some(extra) = entries.get(max) {
-            return Err(extra.at.error(format!(
+    pub(super) fn named_entries(&self, what: &str, max: usize) -> Result<&[Entry], YamlError> {
+        let entries = self.mapping(what)?;
+        if let Some(first_over_limit) = entries.get(max) {
+            return Err(first_over_limit.at.error(format!(
                 "{what} has {} entries; the limit is {max}",
                 entries.len()
             )));
         }
 
-        match entries.iter().find(|entry| !check_name(&entry.name)) {
-            Some(entry) => Err(entry.at.error(invalid_name(&entry.name))),
+        match entries.iter().find(|entry| !is_valid_name(&entry.name)) {
+            Some(entry) => Err(entry.at.error(invalid_name_message(&entry.name))),
             None => Ok(entries),
         }
     }
 
     /// A list with at least one item.
-    pub(super) fn list(&self, what: &str, max: usize) -> Result<&[Node], YamlError> {
+    pub(super) fn non_empty_list(&self, what: &str, max: usize) -> Result<&[Node], YamlError> {
         match &self.value {
             Value::List(items) if items.is_empty() => Err(self.at.error(format!(
                 "{what} is an empty list, which would allow nothing; add an item or leave it out"
             ))),
             Value::List(items) => match items.get(max) {
-                Some(extra) => Err(extra.at.error(format!(
+                Some(first_over_limit) => Err(first_over_limit.at.error(format!(
                     "{what} has {} items; the limit is {max}",
                     items.len()
                 ))),
                 None => Ok(items),
             },
-            Value::Null | Value::Text(_) | Value::Map(_) => Err(self.not(what, "a list")),
+            Value::Null | Value::Text(_) | Value::Map(_) => Err(self.type_error(what, "a list")),
         }
     }
 
     /// A list without duplicates, in document order.
-    pub(super) fn distinct<T: Ord + Clone>(
+    pub(super) fn distinct_items<T: Ord + Clone>(
         &self,
         what: &str,
         max: usize,
@@ -124,12 +126,12 @@ impl Node {
     ) -> Result<Vec<T>, YamlError> {
         let mut first_lines = BTreeMap::new();
         let mut items = Vec::new();
-        for node in self.list(what, max)? {
+        for node in self.non_empty_list(what, max)? {
             let item = read(node)?;
-            if let Some(first) = first_lines.insert(item.clone(), node.at.line()) {
-                return Err(node
-                    .at
-                    .error(format!("{what} already lists this item in line {first}")));
+            if let Some(first_line) = first_lines.insert(item.clone(), node.at.line()) {
+                return Err(node.at.error(format!(
+                    "{what} already lists this item in line {first_line}"
+                )));
             }
             items.push(item);
         }
@@ -140,13 +142,13 @@ impl Node {
     pub(super) fn scalar(&self, what: &str) -> Result<&str, YamlError> {
         match &self.value {
             Value::Text(text) => Ok(text),
-            Value::Null | Value::List(_) | Value::Map(_) => Err(self.not(what, "a string")),
+            Value::Null | Value::List(_) | Value::Map(_) => Err(self.type_error(what, "a string")),
         }
     }
 
     /// A scalar read by `parse`, whose error continues a sentence that begins with the quoted
     /// scalar.
-    pub(super) fn parsed<T, E: Display>(
+    pub(super) fn parse_with<T, E: Display>(
         &self,
         what: &str,
         parse: impl FnOnce(&str) -> Result<T, E>,
@@ -156,23 +158,25 @@ impl Node {
     }
 
     /// The name of one of the `known` roles or tags.
-    pub(super) fn one_of<T>(
+    pub(super) fn known_name<T>(
         &self,
         kind: &str,
         known: &BTreeMap<String, T>,
     ) -> Result<String, YamlError> {
         let name = self.scalar(&format!("a {kind}"))?;
         if !known.contains_key(name) {
-            return Err(self
-                .at
-                .error(unknown(kind, name, known.keys().map(String::as_str))));
+            return Err(self.at.error(unknown_name_message(
+                kind,
+                name,
+                known.keys().map(String::as_str),
+            )));
         }
 
         Ok(name.to_owned())
     }
 
     /// A certificate or JWT value, without invisible characters.
-    pub(super) fn text(&self, what: &str) -> Result<String, YamlError> {
+    pub(super) fn visible_text(&self, what: &str) -> Result<String, YamlError> {
         let text = self.scalar(what)?;
         let problem = if text.is_empty() {
             "is empty".to_owned()
@@ -190,8 +194,8 @@ impl Node {
     }
 
     /// A value that is matched exactly, and so must not look like a pattern.
-    pub(super) fn exact(&self, what: &str) -> Result<String, YamlError> {
-        let text = self.text(what)?;
+    pub(super) fn exact_text(&self, what: &str) -> Result<String, YamlError> {
+        let text = self.visible_text(what)?;
         if text.contains('*') {
             return Err(self.at.error(format!(
                 "{what} is matched exactly; wildcards are not supported"
@@ -202,12 +206,12 @@ impl Node {
     }
 
     /// The name of a role, tag or client.
-    pub(super) fn name(&self, what: &str) -> Result<String, YamlError> {
+    pub(super) fn valid_name(&self, what: &str) -> Result<String, YamlError> {
         let name = self.scalar(what)?;
-        if check_name(name) {
+        if is_valid_name(name) {
             Ok(name.to_owned())
         } else {
-            Err(self.at.error(invalid_name(name)))
+            Err(self.at.error(invalid_name_message(name)))
         }
     }
 
@@ -228,7 +232,7 @@ impl Node {
     }
 
     /// An error for a value of the wrong kind.
-    pub(super) fn not(&self, what: &str, expected: &str) -> YamlError {
+    pub(super) fn type_error(&self, what: &str, expected: &str) -> YamlError {
         let found = match &self.value {
             Value::Null => "nothing",
             Value::Text(_) => "a string",
@@ -249,7 +253,7 @@ fn is_invisible(character: char) -> bool {
 }
 
 /// The message for an unknown name, with the known names and a suggestion.
-pub(super) fn unknown<'a>(
+pub(super) fn unknown_name_message<'a>(
     kind: &str,
     word: &str,
     known: impl Iterator<Item = &'a str> + Clone,
@@ -270,7 +274,7 @@ pub(super) fn unknown<'a>(
     )
 }
 
-fn invalid_name(text: &str) -> String {
+fn invalid_name_message(text: &str) -> String {
     format!(
         "{} is not a valid name: use 1 to 64 letters, digits and . _ - @ /",
         quoted(text)

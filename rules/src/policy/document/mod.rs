@@ -44,7 +44,7 @@ impl Policy {
             return Err(At::TOP.error("the policy is empty"));
         }
 
-        let policy = read(&root)?;
+        let policy = parse_policy(&root)?;
 
         let bytes = codec::encode(&policy).len();
         let text_bytes = policy.to_yaml().len();
@@ -73,8 +73,8 @@ impl Policy {
     }
 }
 
-fn read(root: &Node) -> Result<Policy, YamlError> {
-    let known = [
+fn parse_policy(root: &Node) -> Result<Policy, YamlError> {
+    let known_fields = [
         "version",
         "hosts",
         "addresses",
@@ -83,7 +83,7 @@ fn read(root: &Node) -> Result<Policy, YamlError> {
         "roles",
         "clients",
     ];
-    let fields = Fields::of(root, "a policy", &known)?;
+    let fields = Fields::from_mapping(root, "a policy", &known_fields)?;
 
     let version = fields.require("version")?;
     let found = version.number("version", u64::MAX)?;
@@ -93,19 +93,21 @@ fn read(root: &Node) -> Result<Policy, YamlError> {
         )));
     }
 
-    let tags = fields.optional("tags", sections::tags)?.unwrap_or_default();
+    let tags = fields
+        .optional("tags", sections::parse_tags)?
+        .unwrap_or_default();
     let roles = fields
-        .optional("roles", |node| sections::roles(node, &tags))?
+        .optional("roles", |node| sections::parse_roles(node, &tags))?
         .unwrap_or_default();
 
     Ok(Policy {
-        hosts: fields.optional("hosts", sections::hosts)?,
+        hosts: fields.optional("hosts", sections::parse_hosts)?,
         addresses: fields
-            .optional("addresses", sections::addresses)?
+            .optional("addresses", sections::parse_addresses)?
             .unwrap_or_default(),
-        future_slots: fields.optional("future-slots", sections::future_slots)?,
+        future_slots: fields.optional("future-slots", sections::parse_future_slots)?,
         clients: fields
-            .optional("clients", |node| clients::clients(node, &roles))?
+            .optional("clients", |node| clients::parse_clients(node, &roles))?
             .unwrap_or_default(),
         tags,
         roles,

@@ -4,7 +4,7 @@
 use std::net::{IpAddr, Ipv6Addr};
 
 /// Normalizes a host: a name in lower case, or an address without brackets.
-pub(super) fn host(text: &str) -> Result<String, &'static str> {
+pub(super) fn normalize_host(text: &str) -> Result<String, &'static str> {
     let inner = text
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'));
@@ -33,7 +33,7 @@ pub(super) fn host(text: &str) -> Result<String, &'static str> {
 }
 
 /// An address or a network, in its canonical form.
-pub(super) fn network(text: &str) -> Result<String, String> {
+pub(super) fn normalize_network(text: &str) -> Result<String, String> {
     let (address, prefix) = match text.split_once('/') {
         Some((address, prefix)) => (address, Some(prefix)),
         None => (text, None),
@@ -54,7 +54,7 @@ pub(super) fn network(text: &str) -> Result<String, String> {
         .filter(|_| all_digits)
         .ok_or_else(invalid_network)?;
 
-    let network = truncated(address, bits).ok_or_else(invalid_network)?;
+    let network = network_address(address, bits).ok_or_else(invalid_network)?;
     if network == address {
         Ok(format!("{network}/{bits}"))
     } else {
@@ -69,7 +69,7 @@ fn invalid_network() -> String {
 }
 
 /// The first address of the network around `address`; `None` if it has no such prefix length.
-fn truncated(address: IpAddr, prefix_length: u32) -> Option<IpAddr> {
+fn network_address(address: IpAddr, prefix_length: u32) -> Option<IpAddr> {
     match address {
         IpAddr::V4(address) => {
             let host_bits = 32_u32.checked_sub(prefix_length)?;
@@ -101,7 +101,7 @@ mod tests {
             ("::1", "::1"),
             ("2001:db8::1/128", "2001:db8::1/128"),
         ] {
-            assert_eq!(network(text).as_deref(), Ok(canonical));
+            assert_eq!(normalize_network(text).as_deref(), Ok(canonical));
         }
 
         for text in [
@@ -126,9 +126,13 @@ mod tests {
             "10.0.0.0/0008",
             "fe80::1%eth0",
         ] {
-            assert!(network(text).is_err(), "{text}");
+            assert!(normalize_network(text).is_err(), "{text}");
         }
-        assert!(network("10.0.0.1/8").unwrap_err().contains("10.0.0.0/8"));
+        assert!(
+            normalize_network("10.0.0.1/8")
+                .unwrap_err()
+                .contains("10.0.0.0/8")
+        );
     }
 
     #[test]
@@ -140,7 +144,7 @@ mod tests {
             ("0:0::1", "::1"),
             ("node_1", "node_1"),
         ] {
-            assert_eq!(host(text), Ok(canonical.to_owned()));
+            assert_eq!(normalize_host(text), Ok(canonical.to_owned()));
         }
 
         for text in [
@@ -155,8 +159,8 @@ mod tests {
             "*.example",
             "hôst",
         ] {
-            assert!(host(text).is_err(), "{text}");
+            assert!(normalize_host(text).is_err(), "{text}");
         }
-        assert!(host(&"a".repeat(254)).is_err());
+        assert!(normalize_host(&"a".repeat(254)).is_err());
     }
 }

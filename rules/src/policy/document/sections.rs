@@ -1,6 +1,6 @@
 //! Parses a policy's hosts, addresses, tags and roles.
 
-use super::fields::{Fields, unknown};
+use super::fields::{Fields, unknown_name_message};
 use super::network;
 use crate::policy::model::{Addresses, KeyScope, Role};
 use crate::policy::operation::Grant;
@@ -22,45 +22,45 @@ const KEYS_MAX: usize = 4_096;
 /// A mainnet year has 2.6 million slots; a larger bound would be meaningless.
 const FUTURE_SLOTS_MAX: u64 = 10_000_000;
 
-pub(super) fn hosts(node: &Node) -> Result<Vec<String>, YamlError> {
-    node.distinct("hosts", HOSTS_MAX, |item| {
-        item.parsed("a host", network::host)
+pub(super) fn parse_hosts(node: &Node) -> Result<Vec<String>, YamlError> {
+    node.distinct_items("hosts", HOSTS_MAX, |item| {
+        item.parse_with("a host", network::normalize_host)
     })
 }
 
-pub(super) fn addresses(node: &Node) -> Result<Addresses, YamlError> {
-    let fields = Fields::of(
+pub(super) fn parse_addresses(node: &Node) -> Result<Addresses, YamlError> {
+    let fields = Fields::from_mapping(
         node,
         "addresses",
         &["sign", "keymanager", "admin", "metrics"],
     )?;
     Ok(Addresses {
-        sign: fields.optional("sign", networks)?,
-        keymanager: fields.optional("keymanager", networks)?,
-        admin: fields.optional("admin", networks)?,
-        metrics: fields.optional("metrics", networks)?,
+        sign: fields.optional("sign", parse_networks)?,
+        keymanager: fields.optional("keymanager", parse_networks)?,
+        admin: fields.optional("admin", parse_networks)?,
+        metrics: fields.optional("metrics", parse_networks)?,
     })
 }
 
-fn networks(node: &Node) -> Result<Vec<String>, YamlError> {
-    node.distinct("a list of addresses", ADDRESSES_MAX, |item| {
-        item.parsed("an address", network::network)
+fn parse_networks(node: &Node) -> Result<Vec<String>, YamlError> {
+    node.distinct_items("a list of addresses", ADDRESSES_MAX, |item| {
+        item.parse_with("an address", network::normalize_network)
     })
 }
 
-pub(super) fn future_slots(node: &Node) -> Result<u64, YamlError> {
+pub(super) fn parse_future_slots(node: &Node) -> Result<u64, YamlError> {
     node.number("future-slots", FUTURE_SLOTS_MAX)
 }
 
 /// An empty tag is a placeholder and grants no keys.
-pub(super) fn tags(node: &Node) -> Result<BTreeMap<String, BTreeSet<PublicKey>>, YamlError> {
+pub(super) fn parse_tags(node: &Node) -> Result<BTreeMap<String, BTreeSet<PublicKey>>, YamlError> {
     let mut tags = BTreeMap::new();
-    for entry in node.named("tags", TAGS_MAX)? {
+    for entry in node.named_entries("tags", TAGS_MAX)? {
         let is_empty = matches!(&entry.node.value, Value::List(items) if items.is_empty());
         let keys = if is_empty {
             BTreeSet::new()
         } else {
-            keys(&entry.node, "a tag")?
+            parse_keys(&entry.node, "a tag")?
         };
         tags.insert(entry.name.clone(), keys);
     }
@@ -68,43 +68,43 @@ pub(super) fn tags(node: &Node) -> Result<BTreeMap<String, BTreeSet<PublicKey>>,
     Ok(tags)
 }
 
-fn keys(node: &Node, what: &str) -> Result<BTreeSet<PublicKey>, YamlError> {
-    let key = |text: &str| {
+fn parse_keys(node: &Node, what: &str) -> Result<BTreeSet<PublicKey>, YamlError> {
+    let parse_key = |text: &str| {
         text.parse::<PublicKey>()
             .map_err(|error| format!("is not a public key: {error}"))
     };
     Ok(node
-        .distinct(what, KEYS_MAX, |item| item.parsed("a key", key))?
+        .distinct_items(what, KEYS_MAX, |item| item.parse_with("a key", parse_key))?
         .into_iter()
         .collect())
 }
 
 type Tags = BTreeMap<String, BTreeSet<PublicKey>>;
 
-pub(super) fn roles(node: &Node, tags: &Tags) -> Result<BTreeMap<String, Role>, YamlError> {
-    let entries = node.named("roles", ROLES_MAX)?;
+pub(super) fn parse_roles(node: &Node, tags: &Tags) -> Result<BTreeMap<String, Role>, YamlError> {
+    let entries = node.named_entries("roles", ROLES_MAX)?;
     entries
         .iter()
-        .map(|entry| Ok((entry.name.clone(), role(&entry.node, tags)?)))
+        .map(|entry| Ok((entry.name.clone(), parse_role(&entry.node, tags)?)))
         .collect()
 }
 
-fn role(node: &Node, tags: &Tags) -> Result<Role, YamlError> {
-    let fields = Fields::of(node, "a role", &["keys", "operations", "fee-recipients"])?;
+fn parse_role(node: &Node, tags: &Tags) -> Result<Role, YamlError> {
+    let fields = Fields::from_mapping(node, "a role", &["keys", "operations", "fee-recipients"])?;
     let operations =
         fields
             .require("operations")?
-            .distinct("operations", OPERATIONS_MAX, |item| {
+            .distinct_items("operations", OPERATIONS_MAX, |item| {
                 let name = item.scalar("an operation")?;
                 Grant::parse(name).ok_or_else(|| item.at.error(unknown_operation(name)))
             })?;
 
-    let keys = fields.optional("keys", |node| scope(node, tags))?;
+    let keys = fields.optional("keys", |node| parse_key_scope(node, tags))?;
     if keys.is_none() && operations.iter().any(|grant| grant.is_about_keys()) {
-        return Err(fields.at().error(NO_KEYS));
+        return Err(fields.at().error(KEYS_REQUIRED_MESSAGE));
     }
 
-    let fee_recipients = fields.optional("fee-recipients", fee_recipients)?;
+    let fee_recipients = fields.optional("fee-recipients", parse_fee_recipients)?;
     Ok(Role {
         keys,
         operations: operations.into_iter().collect(),
@@ -113,41 +113,44 @@ fn role(node: &Node, tags: &Tags) -> Result<Role, YamlError> {
 }
 
 /// `keys` has no default for a signing role: both "all" and "none" would surprise somebody.
-const NO_KEYS: &str = "a role that signs or lists keys must specify which keys: \"keys: all\", a list of keys, or \
+const KEYS_REQUIRED_MESSAGE: &str = "a role that signs or lists keys must specify which keys: \"keys: all\", a list of keys, or \
      \"keys: {tags: [..]}\"";
 
 fn unknown_operation(name: &str) -> String {
     let names: Vec<&str> = Grant::names().collect();
-    unknown("operation", name, names.into_iter())
+    unknown_name_message("operation", name, names.into_iter())
 }
 
-fn scope(node: &Node, tags: &Tags) -> Result<KeyScope, YamlError> {
+fn parse_key_scope(node: &Node, tags: &Tags) -> Result<KeyScope, YamlError> {
     match &node.value {
         Value::Text(text) if text == "all" => Ok(KeyScope::All),
-        Value::List(_) => Ok(KeyScope::Keys(keys(node, "keys")?)),
+        Value::List(_) => Ok(KeyScope::Keys(parse_keys(node, "keys")?)),
         Value::Map(_) => {
-            let fields = Fields::of(node, "keys", &["tags"])?;
-            let names = fields
-                .require("tags")?
-                .distinct("tags", TAGS_OF_ROLE_MAX, |item| item.one_of("tag", tags))?;
+            let fields = Fields::from_mapping(node, "keys", &["tags"])?;
+            let names =
+                fields
+                    .require("tags")?
+                    .distinct_items("tags", TAGS_OF_ROLE_MAX, |item| {
+                        item.known_name("tag", tags)
+                    })?;
             Ok(KeyScope::Tags(names.into_iter().collect()))
         }
         Value::Text(_) | Value::Null => {
-            Err(node.not("keys", "\"all\", a list of keys, or {tags: [..]}"))
+            Err(node.type_error("keys", "\"all\", a list of keys, or {tags: [..]}"))
         }
     }
 }
 
-fn fee_recipient(node: &Node) -> Result<Address, YamlError> {
-    node.parsed("a fee recipient", |text| {
+fn parse_fee_recipient(node: &Node) -> Result<Address, YamlError> {
+    node.parse_with("a fee recipient", |text| {
         text.parse::<Address>()
             .map_err(|error| format!("is not an address: {error}"))
     })
 }
 
-fn fee_recipients(node: &Node) -> Result<BTreeSet<Address>, YamlError> {
+fn parse_fee_recipients(node: &Node) -> Result<BTreeSet<Address>, YamlError> {
     Ok(node
-        .distinct("fee-recipients", FEE_RECIPIENTS_MAX, fee_recipient)?
+        .distinct_items("fee-recipients", FEE_RECIPIENTS_MAX, parse_fee_recipient)?
         .into_iter()
         .collect())
 }

@@ -16,77 +16,77 @@ pub(super) fn document(policy: &Policy) -> String {
         clients,
     } = policy;
 
-    let mut text = Lines(String::new());
-    text.line(0, "version: 1");
+    let mut yaml = YamlWriter(String::new());
+    yaml.push_line(0, "version: 1");
     if let Some(hosts) = hosts {
-        text.list(0, "hosts", hosts.iter());
+        yaml.push_list(0, "hosts", hosts.iter());
     }
-    write_addresses(&mut text, addresses);
+    write_addresses(&mut yaml, addresses);
     if let Some(slots) = future_slots {
-        text.line(0, &format!("future-slots: {slots}"));
+        yaml.push_line(0, &format!("future-slots: {slots}"));
     }
 
     if !tags.is_empty() {
-        text.line(0, "tags:");
+        yaml.push_line(0, "tags:");
         for (name, keys) in tags {
-            text.list(1, &scalar(name), keys);
+            yaml.push_list(1, &quote_if_needed(name), keys);
         }
     }
 
     if !roles.is_empty() {
-        text.line(0, "roles:");
+        yaml.push_line(0, "roles:");
         for (name, role) in roles {
-            write_role(&mut text, name, role);
+            write_role(&mut yaml, name, role);
         }
     }
 
     if !clients.is_empty() {
-        text.line(0, "clients:");
+        yaml.push_line(0, "clients:");
         for client in clients {
-            write_client(&mut text, client);
+            write_client(&mut yaml, client);
         }
     }
 
-    text.0
+    yaml.0
 }
 
-fn write_addresses(text: &mut Lines, addresses: &Addresses) {
+fn write_addresses(yaml: &mut YamlWriter, addresses: &Addresses) {
     if *addresses == Addresses::default() {
         return;
     }
 
-    text.line(0, "addresses:");
+    yaml.push_line(0, "addresses:");
     for (name, list) in addresses.by_listener() {
         if let Some(list) = list {
-            text.list(1, name, list.iter());
+            yaml.push_list(1, name, list.iter());
         }
     }
 }
 
-fn write_role(text: &mut Lines, name: &str, role: &Role) {
-    text.line(1, &format!("{}:", scalar(name)));
+fn write_role(yaml: &mut YamlWriter, name: &str, role: &Role) {
+    yaml.push_line(1, &format!("{}:", quote_if_needed(name)));
     match &role.keys {
         None => {}
-        Some(KeyScope::All) => text.line(2, "keys: all"),
-        Some(KeyScope::Keys(keys)) => text.list(2, "keys", keys),
+        Some(KeyScope::All) => yaml.push_line(2, "keys: all"),
+        Some(KeyScope::Keys(keys)) => yaml.push_list(2, "keys", keys),
         Some(KeyScope::Tags(tags)) => {
-            text.line(2, "keys:");
-            text.list(3, "tags", tags);
+            yaml.push_line(2, "keys:");
+            yaml.push_list(3, "tags", tags);
         }
     }
 
-    text.list(
+    yaml.push_list(
         2,
         "operations",
         role.operations.iter().map(|grant| grant.name()),
     );
     if let Some(recipients) = &role.fee_recipients {
-        text.list(2, "fee-recipients", recipients);
+        yaml.push_list(2, "fee-recipients", recipients);
     }
 }
 
-fn write_client(text: &mut Lines, client: &PolicyClient) {
-    text.line(1, &format!("- name: {}", scalar(&client.name)));
+fn write_client(yaml: &mut YamlWriter, client: &PolicyClient) {
+    yaml.push_line(1, &format!("- name: {}", quote_if_needed(&client.name)));
 
     if let Some(CertificateMatch {
         common_name,
@@ -95,7 +95,7 @@ fn write_client(text: &mut Lines, client: &PolicyClient) {
         fingerprint,
     }) = &client.certificate
     {
-        text.line(2, "certificate:");
+        yaml.push_line(2, "certificate:");
         let fingerprint = fingerprint.map(hex::encode);
         for (name, value) in [
             ("common-name", common_name),
@@ -104,7 +104,7 @@ fn write_client(text: &mut Lines, client: &PolicyClient) {
             ("fingerprint", &fingerprint),
         ] {
             if let Some(value) = value {
-                text.line(3, &format!("{name}: {}", scalar(value)));
+                yaml.push_line(3, &format!("{name}: {}", quote_if_needed(value)));
             }
         }
     }
@@ -115,22 +115,22 @@ fn write_client(text: &mut Lines, client: &PolicyClient) {
         claims,
     }) = &client.jwt
     {
-        text.line(2, "jwt:");
-        text.line(3, &format!("issuer: {}", scalar(issuer)));
+        yaml.push_line(2, "jwt:");
+        yaml.push_line(3, &format!("issuer: {}", quote_if_needed(issuer)));
         if let Some(subject) = subject {
-            text.line(3, &format!("subject: {}", scalar(subject)));
+            yaml.push_line(3, &format!("subject: {}", quote_if_needed(subject)));
         }
         if !claims.is_empty() {
-            text.line(3, "claims:");
+            yaml.push_line(3, "claims:");
             for (name, values) in claims {
-                text.list(4, &scalar(name), values);
+                yaml.push_list(4, &quote_if_needed(name), values);
             }
         }
     }
 
-    text.list(2, "roles", &client.roles);
+    yaml.push_list(2, "roles", &client.roles);
     if let Some(rate) = client.rate {
-        text.line(
+        yaml.push_line(
             2,
             &format!(
                 "rate: {{per-second: {}, burst: {}}}",
@@ -140,10 +140,10 @@ fn write_client(text: &mut Lines, client: &PolicyClient) {
     }
 }
 
-struct Lines(String);
+struct YamlWriter(String);
 
-impl Lines {
-    fn line(&mut self, depth: usize, line: &str) {
+impl YamlWriter {
+    fn push_line(&mut self, depth: usize, line: &str) {
         for _ in 0..depth {
             self.0.push_str("  ");
         }
@@ -151,35 +151,40 @@ impl Lines {
         self.0.push('\n');
     }
 
-    fn list<T: ToString>(&mut self, depth: usize, name: &str, items: impl IntoIterator<Item = T>) {
+    fn push_list<T: ToString>(
+        &mut self,
+        depth: usize,
+        name: &str,
+        items: impl IntoIterator<Item = T>,
+    ) {
         let items: Vec<String> = items
             .into_iter()
-            .map(|item| scalar(&item.to_string()))
+            .map(|item| quote_if_needed(&item.to_string()))
             .collect();
         if items.is_empty() {
-            return self.line(depth, &format!("{name}: []"));
+            return self.push_line(depth, &format!("{name}: []"));
         }
 
-        self.line(depth, &format!("{name}:"));
+        self.push_line(depth, &format!("{name}:"));
         for item in items {
-            self.line(depth + 1, &format!("- {item}"));
+            self.push_line(depth + 1, &format!("- {item}"));
         }
     }
 }
 
 /// Words that a YAML parser may not treat as strings.
-const WORDS: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off", "y", "n"];
+const RESERVED_WORDS: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off", "y", "n"];
 
 /// A scalar that every YAML parser reads as this string: bare if it is a simple word, else
 /// double-quoted.
-fn scalar(text: &str) -> String {
+fn quote_if_needed(text: &str) -> String {
     let is_simple = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     let is_word = text
         .bytes()
         .next()
         .is_some_and(|byte| byte.is_ascii_alphabetic())
         && text.bytes().all(is_simple);
-    if is_word && !WORDS.contains(&text.to_ascii_lowercase().as_str()) {
+    if is_word && !RESERVED_WORDS.contains(&text.to_ascii_lowercase().as_str()) {
         return text.to_owned();
     }
 
