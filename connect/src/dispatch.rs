@@ -167,7 +167,8 @@ impl Dispatcher {
                 }
                 NextStep::Wait(until) => tokio::select! {
                     Some((node, hedge, result)) = attempts.next() => {
-                        if let Some(answer) = dispatch.record_attempt(&mut plan, node, hedge, result) {
+                        let answer = dispatch.record_attempt(&mut plan, node, hedge, result);
+                        if let Some(answer) = answer {
                             return Ok(answer);
                         }
                     }

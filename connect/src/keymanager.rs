@@ -86,13 +86,8 @@ impl KeyManager {
         request: &Request,
         deadline: Instant,
     ) -> Result<Response, KeyManagerError> {
-        if !self
-            .signing
-            .nodes
-            .pin()
-            .wait_until_all_probed(deadline)
-            .await
-        {
+        let pin = self.signing.nodes.pin();
+        if !pin.wait_until_all_probed(deadline).await {
             return Err(KeyManagerError::NotTaken(
                 "not every endpoint has been probed yet".to_owned(),
             ));

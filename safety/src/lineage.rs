@@ -64,8 +64,8 @@ impl Lineage {
     }
 }
 
-/// Whether a node must trust a peer's claim that the node was rolled back. `own_log_term` and `peer_log_term`
-/// are the terms of the last log entries, and `own_vote_term` is the term of the node's vote.
+/// Whether a node must trust a peer's claim that the node was rolled back. The log terms are
+/// those of each side's last entry.
 ///
 /// A peer whose log ends in an earlier term may be on a branch that the cluster has abandoned, so
 /// it is not trusted. The same applies as soon as this node has voted in a branch term, because the

@@ -39,8 +39,8 @@ pub struct Observations {
     unseen_max: Duration,
     /// The last time at which this node held every committed record.
     complete_at: Option<Moment>,
-    /// Like `complete_at`, but proved only by answers, without assuming that closed or silent voters
-    /// are down.
+    /// Like `complete_at`, but proved only by answers, without assuming that closed or silent
+    /// voters are down.
     proved_at: Option<Moment>,
     /// When each voter last answered, by the monotonic clock.
     answered_at: BTreeMap<u64, Duration>,

@@ -127,7 +127,7 @@ impl Outbox {
 
     /// The log index after which no row is missing here; `u64::MAX` while that is not known.
     /// Snapshots, purges, retention and damage raise it; spilling does not.
-    pub fn open_range_after(&self) -> Result<u64, OutboxError> {
+    pub fn since(&self) -> Result<u64, OutboxError> {
         Ok(open_range_after(&self.coverage(&self.catalog())?))
     }
 

@@ -29,7 +29,7 @@ pub(super) async fn connect_to_first<F: Future<Output = Result<Session, ConnectF
 ) -> Result<Session, ConnectFault> {
     let address_timeout = config
         .get_connect_timeout()
-        .map_or(deadline, |address_timeout| deadline.min(*address_timeout));
+        .map_or(deadline, |limit| deadline.min(*limit));
     let hosts = config.get_hosts();
     let ports = config.get_ports();
     let mut time_left = deadline;
@@ -43,8 +43,8 @@ pub(super) async fn connect_to_first<F: Future<Output = Result<Session, ConnectF
             .unwrap_or(DEFAULT_PORT);
         let hostaddr = config.get_hostaddrs().get(i).copied();
         let host_port = match (host, hostaddr) {
-            (Host::Tcp(host_port), None) if host_port.parse::<IpAddr>().is_err() => {
-                Some(format!("{host_port}:{port}"))
+            (Host::Tcp(name), None) if name.parse::<IpAddr>().is_err() => {
+                Some(format!("{name}:{port}"))
             }
             (Host::Tcp(_) | Host::Unix(_), _) => None,
         };

@@ -150,7 +150,8 @@ pub async fn known(
 ) -> Result<BTreeMap<PublicKey, Move>, Web3SignerError> {
     in_transaction(db, async |transaction: &Transaction<'_>| {
         let read_only_sql = "SELECT current_setting('transaction_read_only')::bool";
-        let is_read_only: bool = read::value(transaction, "the session's mode", read_only_sql).await?;
+        let is_read_only: bool =
+            read::value(transaction, "the session's mode", read_only_sql).await?;
         if is_read_only {
             return Err(Web3SignerError::permanent(
                 "a move writes to the database, but this session is read-only: use another role, or switch \
