@@ -83,12 +83,12 @@ impl BodyReader<'_> {
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::error::Error + Send + Sync + 'static,
     {
-        tokio::time::timeout(self.time_max, self.collect(body))
+        tokio::time::timeout(self.time_max, self.read_frames(body))
             .await
             .unwrap_or(Err(BodyError::Slow(self.time_max)))
     }
 
-    async fn collect<B>(self, mut body: B) -> Result<BufferedBody, BodyError>
+    async fn read_frames<B>(self, mut body: B) -> Result<BufferedBody, BodyError>
     where
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::error::Error + Send + Sync + 'static,
@@ -98,37 +98,34 @@ impl BodyReader<'_> {
         };
         // Refuse before reading a byte, so that a client that sent `Expect: 100-continue` never
         // sends the body.
-        let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
-        if declared > self.bytes_max {
+        let declared_bytes = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+        if declared_bytes > self.bytes_max {
             return Err(too_large);
         }
 
         let mut buffer = if self.is_secret {
-            Buffer::Secret(Zeroizing::new(Vec::with_capacity(declared)))
+            Buffer::Secret(Zeroizing::new(Vec::with_capacity(declared_bytes)))
         } else {
             Buffer::Empty
         };
         let mut shares = Vec::new();
         while let Some(frame) = body.frame().await {
-            let Ok(data) = frame
-                .map_err(|error| BodyError::Broken(error.into()))?
-                .into_data()
-            else {
+            let frame = frame.map_err(|error| BodyError::Broken(error.into()))?;
+            let Ok(data) = frame.into_data() else {
                 continue;
             };
 
-            let total = buffer.len() + data.len();
-            if total > self.bytes_max {
+            let total_bytes = buffer.len() + data.len();
+            if total_bytes > self.bytes_max {
                 return Err(too_large);
             }
 
-            let units = total / UNIT_BYTES - buffer.len() / UNIT_BYTES;
-            if let Some((budget, caller)) = self.budget.filter(|_| units > 0) {
-                shares.push(
-                    budget
-                        .take(caller, units * UNIT_BYTES)
-                        .ok_or(BodyError::NoRoom)?,
-                );
+            let new_units = total_bytes / UNIT_BYTES - buffer.len() / UNIT_BYTES;
+            if new_units > 0
+                && let Some((budget, caller)) = self.budget
+            {
+                let share = budget.take(caller, new_units * UNIT_BYTES);
+                shares.push(share.ok_or(BodyError::NoRoom)?);
             }
 
             buffer.push(data);
@@ -142,7 +139,7 @@ impl BodyReader<'_> {
 }
 
 /// The body of a response; `None` if it is longer than `limit`. Calls `on_data` for each frame.
-pub(crate) async fn read(
+pub(crate) async fn read_response(
     mut body: Incoming,
     limit: usize,
     on_data: impl Fn(),

@@ -36,18 +36,15 @@ impl Budget {
     /// Returns `None` if `amount` would take the caller over its share.
     pub fn take(&self, caller: &str, amount: usize) -> Option<Share> {
         let mut state = self.lock();
-        let total = state
-            .by_caller
-            .get(caller)
-            .unwrap_or(&0)
-            .checked_add(amount)?;
-        if total > state.free {
+        let already_held = state.by_caller.get(caller).copied().unwrap_or(0);
+        let caller_total = already_held.checked_add(amount)?;
+        if caller_total > state.free {
             return None;
         }
 
         let caller = Arc::<str>::from(caller);
         state.free -= amount;
-        state.by_caller.insert(Arc::clone(&caller), total);
+        state.by_caller.insert(Arc::clone(&caller), caller_total);
         Some(Share {
             budget: self.clone(),
             caller,

@@ -14,13 +14,13 @@ use crate::tls::capture;
 use crate::tls::outgoing::{SERVER_PROOF, ServerProof};
 
 /// Runs the client handshake and verifies the server as `server_name`. Pass the proof to
-/// [`while_trusted`].
-pub(crate) async fn tls<I: AsyncRead + AsyncWrite + Unpin>(
+/// [`drive_while_trusted`].
+pub(crate) async fn connect_tls<I: AsyncRead + AsyncWrite + Unpin>(
     stream: I,
     server_name: ServerName<'static>,
     config: Arc<ClientConfig>,
 ) -> io::Result<(TlsStream<I>, Option<ServerProof>)> {
-    let (connected, proof) = capture::during(
+    let (connected, proof) = capture::run_and_capture(
         &SERVER_PROOF,
         TlsConnector::from(config).connect(server_name, stream),
     )
@@ -30,14 +30,14 @@ pub(crate) async fn tls<I: AsyncRead + AsyncWrite + Unpin>(
 
 /// Drives a connection to its end, or drops it once its server is no longer trusted. Requests in
 /// flight then fail.
-pub(crate) async fn while_trusted<E: Display>(
-    to: &str,
+pub(crate) async fn drive_while_trusted<E: Display>(
+    addr: &str,
     proof: Option<ServerProof>,
     connection: impl Future<Output = Result<(), E>>,
 ) {
     let trust_lost = async {
         match proof {
-            Some(proof) => proof.lost().await,
+            Some(proof) => proof.wait_until_untrusted().await,
             None => std::future::pending().await,
         }
     };
@@ -45,12 +45,12 @@ pub(crate) async fn while_trusted<E: Display>(
     tokio::select! {
         result = connection => {
             if let Err(error) = result {
-                tracing::debug!(to, %error, "connection ended");
+                tracing::debug!(to = addr, %error, "connection ended");
             }
         }
         why = trust_lost => {
             metrics::counter!("consigner_outgoing_cut_total").increment(1);
-            tracing::warn!(to, %why, "connection cut: the server's certificate is no longer accepted");
+            tracing::warn!(to = addr, %why, "connection cut: the server's certificate is no longer accepted");
         }
     }
 }
@@ -68,8 +68,8 @@ pub(crate) fn tls_error_in<'e>(
 ) -> Option<&'e rustls::Error> {
     let mut next = Some(error);
     while let Some(error) = next {
-        if let Some(found) = error.downcast_ref::<rustls::Error>() {
-            return Some(found);
+        if let Some(tls_error) = error.downcast_ref::<rustls::Error>() {
+            return Some(tls_error);
         }
 
         // `io::Error::source` skips its own payload and gives the payload's source instead.

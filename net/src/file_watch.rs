@@ -42,9 +42,9 @@ fn stamp(path: &Path) -> Option<Stamp> {
 pub(crate) struct FileWatch {
     files: Vec<PathBuf>,
     /// The stamps at the last attempt to read the files.
-    tried: Vec<Option<Stamp>>,
+    at_last_read: Vec<Option<Stamp>>,
     /// The stamps at the last poll.
-    polled: Vec<Option<Stamp>>,
+    at_last_poll: Vec<Option<Stamp>>,
     failed_at: Option<Instant>,
 }
 
@@ -53,18 +53,18 @@ impl FileWatch {
     pub(crate) const fn new(files: Vec<PathBuf>) -> Self {
         Self {
             files,
-            tried: Vec::new(),
-            polled: Vec::new(),
+            at_last_read: Vec::new(),
+            at_last_poll: Vec::new(),
             failed_at: None,
         }
     }
 
     /// Whether to read the files now. A change counts once it has been stable for a whole poll, so
     /// that a half-written file is not read.
-    pub(crate) fn poll(&mut self) -> bool {
+    pub(crate) fn poll_should_reload(&mut self) -> bool {
         let stamps = self.stamps();
-        let is_stable = stamps == self.polled;
-        self.polled = stamps;
+        let is_stable = stamps == self.at_last_poll;
+        self.at_last_poll = stamps;
 
         if self.has_changed() {
             is_stable
@@ -76,16 +76,16 @@ impl FileWatch {
 
     /// Whether the files at the last poll differ from those at the last read attempt.
     pub(crate) fn has_changed(&self) -> bool {
-        self.polled != self.tried
+        self.at_last_poll != self.at_last_read
     }
 
     /// To be called before reading, so that a change during the read is noticed.
-    pub(crate) fn reading(&mut self) {
-        self.tried = self.stamps();
+    pub(crate) fn record_read_attempt(&mut self) {
+        self.at_last_read = self.stamps();
         self.failed_at = None;
     }
 
-    pub(crate) fn failed(&mut self) {
+    pub(crate) fn record_failure(&mut self) {
         self.failed_at = Some(Instant::now());
     }
 

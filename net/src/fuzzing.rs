@@ -37,14 +37,14 @@ pub fn pem_and_crl(text: &[u8]) {
     }
 
     let _expiries = certificates::chain_expiries(path, &chain);
-    let authorities = certificates::authorities_in(path, chain);
+    let authorities = certificates::authorities_from(path, chain);
     let (Ok(authorities), Ok(lists)) = (authorities, pem::revocation_lists_in(path, text)) else {
         return;
     };
 
     for list in &lists {
         for stale in [StaleCrl::Warn, StaleCrl::Refuse] {
-            let _verdict = crl::check(path, list, stale, &authorities, &provider);
+            let _verdict = crl::parse_and_check(path, list, stale, &authorities, &provider);
         }
     }
 }
@@ -67,7 +67,7 @@ pub fn known_clients(bytes: &[u8]) {
 
 /// A PKCS#12 file.
 pub fn pkcs12(bytes: &[u8]) {
-    let _key = pkcs12::certified_key_in(
+    let _key = pkcs12::parse_certified_key(
         Path::new("fuzz.p12"),
         bytes,
         "changeit",
@@ -106,7 +106,7 @@ impl Jwt {
     /// token is accepted.
     pub fn read(&self, bytes: &[u8]) -> bool {
         let now = i64::try_from(NOW).unwrap_or_default();
-        if let Ok(claims) = crate::oauth::claims(bytes, &self.expected, now) {
+        if let Ok(claims) = crate::oauth::check_claims(bytes, &self.expected, now) {
             assert!(
                 claims.issuer == self.expected.issuer && claims.expires_unix > now - 60,
                 "not what was expected"

@@ -115,11 +115,11 @@ pub(crate) fn common_name(parsed: &X509Certificate<'_>) -> Result<Option<String>
     if names.next().is_some() {
         return Err(Invalid("more than one common name".to_owned()));
     }
-    first.map(text_of).transpose()
+    first.map(decode_name).transpose()
 }
 
 /// Decodes a name. Older CAs and Windows encode non-ASCII names as Latin-1 or UTF-16.
-fn text_of(name: &AttributeTypeAndValue<'_>) -> Result<String, Invalid> {
+fn decode_name(name: &AttributeTypeAndValue<'_>) -> Result<String, Invalid> {
     let bytes = name.as_slice();
     match (name.attr_value().tag(), bytes.as_chunks::<2>()) {
         (Tag::TeletexString, _) => Ok(bytes.iter().copied().map(char::from).collect()),

@@ -48,9 +48,10 @@ impl LogThrottle {
     /// Whether a line may be written now. If not, the line is counted as suppressed.
     pub fn may_write(&self) -> bool {
         let mut window = self.window();
-        let is_allowed = window.allows(Instant::now());
+        let is_allowed = window.count_line(Instant::now());
+        // The first suppressed line schedules a report of how many were suppressed.
         if !is_allowed && window.suppressed == 1 && self.what.is_some() {
-            tokio::spawn(self.clone().report());
+            tokio::spawn(self.clone().report_suppressed_later());
         }
         is_allowed
     }
@@ -60,7 +61,7 @@ impl LogThrottle {
         std::mem::take(&mut self.window().suppressed)
     }
 
-    async fn report(self) {
+    async fn report_suppressed_later(self) {
         tokio::time::sleep(WINDOW).await;
         let count = self.take_suppressed();
         let door = self.listener.as_deref().map(tracing::field::display);
@@ -78,7 +79,8 @@ impl LogThrottle {
 }
 
 impl Window {
-    fn allows(&mut self, now: Instant) -> bool {
+    /// Counts a line as written or as suppressed, and returns whether it may be written.
+    fn count_line(&mut self, now: Instant) -> bool {
         if self
             .began
             .is_none_or(|began| now.duration_since(began) >= WINDOW)
@@ -105,14 +107,16 @@ mod tests {
     fn writes_a_few_per_second_and_counts_the_rest() {
         let start = Instant::now();
         let throttle = LogThrottle::default();
-        let written = (0..100).filter(|_| throttle.window().allows(start)).count();
+        let written = (0..100)
+            .filter(|_| throttle.window().count_line(start))
+            .count();
         assert_eq!(
             (written, throttle.take_suppressed()),
             (LINES_PER_WINDOW as usize, 90)
         );
         assert_eq!(throttle.take_suppressed(), 0, "counted once");
         assert!(
-            throttle.window().allows(start + WINDOW),
+            throttle.window().count_line(start + WINDOW),
             "a new second, a new allowance"
         );
     }

@@ -35,8 +35,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// TLS and HTTP/2 greeting together: three round trips even between continents, on a busy machine.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Replaces both timeouts in [`connect_patiently`].
-const PATIENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Replaces both timeouts in [`connect_with_long_timeouts`].
+const LONG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A dead TCP connection is noticed within interval + timeout, in use or not.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
@@ -57,7 +57,7 @@ const RESET_STREAMS: usize = 1024;
 
 /// If a direct connection takes longer than this, a detour through another node is tried in
 /// parallel.
-const HEAD_START: Duration = Duration::from_millis(200);
+const DIRECT_HEAD_START: Duration = Duration::from_millis(200);
 
 /// A bidirectional byte stream inside the connection to another node.
 pub type Tunnel = TokioIo<Upgraded>;
@@ -85,7 +85,7 @@ pub(super) struct Connected {
     /// `None` if its names are malformed or ambiguous.
     pub(super) server: Option<Arc<PeerCertificate>>,
     /// How long connecting took, which is a few round trips.
-    pub(super) took: Duration,
+    pub(super) connect_time: Duration,
     /// Whether it leads through another node.
     pub(super) is_detour: bool,
 }
@@ -105,14 +105,14 @@ pub(super) struct Target {
 pub(super) async fn connect(target: &Target, is_retry: bool) -> Result<Connected, ChannelError> {
     let mut direct = pin!(connect_over(
         target,
-        tcp(target, CONNECT_TIMEOUT),
+        connect_tcp(target, CONNECT_TIMEOUT),
         GREETING_TIMEOUT
     ));
     let Some(detour) = &target.detour else {
         return direct.await;
     };
 
-    let direct_error = match timeout(HEAD_START, &mut direct).await {
+    let direct_error = match timeout(DIRECT_HEAD_START, &mut direct).await {
         Ok(Ok(connected)) => return Ok(connected),
         Ok(Err(error)) if !is_retry => return Err(error),
         Ok(Err(error)) => Some(error),
@@ -125,6 +125,7 @@ pub(super) async fn connect(target: &Target, is_retry: bool) -> Result<Connected
         return detoured.await.map_err(|_| error);
     }
 
+    // The direct attempt is still running: race the two. If both fail, report the direct error.
     let mut detour_failed = false;
     loop {
         tokio::select! {
@@ -142,18 +143,24 @@ pub(super) async fn connect(target: &Target, is_retry: bool) -> Result<Connected
 }
 
 /// Connects directly, over a link that is too long or too lossy for [`connect`].
-pub(super) async fn connect_patiently(target: &Target) -> Result<Connected, ChannelError> {
-    connect_over(target, tcp(target, PATIENT_TIMEOUT), PATIENT_TIMEOUT).await
+pub(super) async fn connect_with_long_timeouts(target: &Target) -> Result<Connected, ChannelError> {
+    connect_over(target, connect_tcp(target, LONG_TIMEOUT), LONG_TIMEOUT).await
 }
 
-async fn tcp(target: &Target, limit: Duration) -> io::Result<Either<TcpStream, Tunnel>> {
-    tcp_within(&target.addr, limit).await.map(Either::Left)
+async fn connect_tcp(
+    target: &Target,
+    connect_timeout: Duration,
+) -> io::Result<Either<TcpStream, Tunnel>> {
+    tcp_within(&target.addr, connect_timeout)
+        .await
+        .map(Either::Left)
 }
 
-/// Returns only after the server's first HTTP/2 frame arrived. In TLS 1.3 a client's handshake is
-/// over before the server has looked at the client's certificate: without waiting, a refusal would
-/// look like a connection that broke under a request, and the caller could not know that the
-/// request was not processed.
+/// Runs the TLS and HTTP/2 handshakes over `stream`, and waits for the server's first HTTP/2 frame.
+///
+/// The wait is needed because in TLS 1.3 a client's handshake ends before the server has checked
+/// the client's certificate. Without it, a refusal would look like a connection that broke during a
+/// request, and the caller could not know that the request was not processed.
 async fn connect_over(
     target: &Target,
     stream: impl Future<Output = io::Result<Either<TcpStream, Tunnel>>>,
@@ -171,7 +178,7 @@ async fn connect_over(
     let is_detour = matches!(stream, Either::Right(_));
 
     let greeting = async {
-        let (stream, proof) = dial::tls(stream, server_name, tls).await?;
+        let (stream, proof) = dial::connect_tls(stream, server_name, tls).await?;
         if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
             return Err(io::Error::other("the server does not speak HTTP/2"));
         }
@@ -185,23 +192,23 @@ async fn connect_over(
             .and_then(|leaf| PeerCertificate::parse(leaf).ok())
             .map(Arc::new);
 
-        let (sender, ended) = greet(stream, &addr, proof).await?;
+        let (sender, ended) = start_http2(stream, &addr, proof).await?;
         Ok(Connected {
             sender,
             ended,
             server,
-            took: started.elapsed(),
+            connect_time: started.elapsed(),
             is_detour,
         })
     };
 
     timeout(greeting_timeout, greeting)
         .await
-        .unwrap_or_else(|_| Err(timed_out("TLS and HTTP/2 greeting")))
+        .unwrap_or_else(|_| Err(timeout_error("TLS and HTTP/2 greeting")))
         .map_err(|error| connect_error(target, error))
 }
 
-async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+async fn start_http2<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     io: I,
     addr: &Arc<str>,
     proof: Option<ServerProof>,
@@ -209,7 +216,7 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     let (first_read_sender, first_read_result) = oneshot::channel();
     let io = TokioIo::new(FirstRead {
         io,
-        first: Some(first_read_sender),
+        result_sender: Some(first_read_sender),
     });
 
     let (sender, connection) = http2::Builder::new(TokioExecutor::new())
@@ -229,10 +236,10 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     // The task ends when the connection does, or when the last `Sender` is dropped.
     let addr = addr.clone();
     let ended = CancellationToken::new();
-    let running = ended.clone().drop_guard();
+    let cancel_on_exit = ended.clone().drop_guard();
     tokio::spawn(async move {
-        let _running = running;
-        dial::while_trusted(&addr, proof, connection).await
+        let _cancel_on_exit = cancel_on_exit;
+        dial::drive_while_trusted(&addr, proof, connection).await
     });
 
     first_read_result
@@ -241,7 +248,7 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     Ok((sender, ended))
 }
 
-fn timed_out(step: &str) -> io::Error {
+fn timeout_error(step: &str) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, format!("{step} took too long"))
 }
 
@@ -263,7 +270,7 @@ fn connect_error(target: &Target, error: io::Error) -> ChannelError {
 /// Reports the result of the first read, with the full error (which hyper would flatten into text).
 struct FirstRead<I> {
     io: I,
-    first: Option<oneshot::Sender<io::Result<()>>>,
+    result_sender: Option<oneshot::Sender<io::Result<()>>>,
 }
 
 impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
@@ -274,7 +281,7 @@ impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
     ) -> Poll<io::Result<()>> {
         let filled_before = buf.filled().len();
         let result = std::task::ready!(Pin::new(&mut self.io).poll_read(cx, buf));
-        let Some(first) = self.first.take() else {
+        let Some(result_sender) = self.result_sender.take() else {
             return Poll::Ready(result);
         };
 
@@ -290,7 +297,7 @@ impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
         };
 
         // The receiver is gone if the attempt was abandoned.
-        let _given_up = first.send(report);
+        let _send_result = result_sender.send(report);
         Poll::Ready(read_result)
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::ChannelError;
-use super::connect::{Connected, Sender, Target, connect, connect_patiently};
+use super::connect::{Connected, Sender, Target, connect, connect_with_long_timeouts};
 use crate::peer::PeerCertificate;
 
 /// A dead node costs ten attempts per second, and a restarted node is found within 100 ms.
@@ -39,16 +39,16 @@ pub(super) struct Connection {
     pub(super) server: Option<Arc<PeerCertificate>>,
     latency: Mutex<Latency>,
     /// When to try a direct connection again; `None` if this one is direct.
-    direct_due: Option<Mutex<Instant>>,
+    retry_direct_at: Option<Mutex<Instant>>,
 }
 
 /// The observed latency of a connection.
 struct Latency {
     /// When the first request since the last response was sent; `None` if no request has been sent
     /// since then.
-    since: Option<Instant>,
+    waiting_since: Option<Instant>,
     /// A slowly decaying maximum of how long such waits have lasted.
-    usual: Duration,
+    usual_wait: Duration,
     /// The quickest exchange so far.
     round_trip: Duration,
 }
@@ -58,16 +58,16 @@ impl Connection {
         !self.ended.is_cancelled() && !self.sender.is_closed()
     }
 
-    pub(super) fn request_sent(&self, now: Instant) {
-        self.latency.lock().since.get_or_insert(now);
+    pub(super) fn record_request_sent(&self, now: Instant) {
+        self.latency.lock().waiting_since.get_or_insert(now);
     }
 
-    pub(super) fn response_received(&self) {
+    pub(super) fn record_response(&self) {
         let mut latency = self.latency.lock();
-        if let Some(since) = latency.since.take() {
+        if let Some(waiting_since) = latency.waiting_since.take() {
             // Decay slowly, because one quick response does not mean that the next will be as
             // quick.
-            latency.usual = since.elapsed().max(latency.usual * 15 / 16);
+            latency.usual_wait = waiting_since.elapsed().max(latency.usual_wait * 15 / 16);
         }
     }
 
@@ -82,11 +82,14 @@ impl Connection {
         // A busy connection normally has short silences, whatever the distance. But one lost packet
         // stalls it for a round trip or two, and reconnecting would take even longer, so allow at
         // least twice the time that connecting takes.
-        let limit = (latency.usual.max(latency.round_trip * CONNECT_ROUND_TRIPS) * 2)
-            .clamp(SILENCE_MIN, SILENCE_MAX);
+        let silence_limit = (latency
+            .usual_wait
+            .max(latency.round_trip * CONNECT_ROUND_TRIPS)
+            * 2)
+        .clamp(SILENCE_MIN, SILENCE_MAX);
         latency
-            .since
-            .is_some_and(|since| now.duration_since(since) >= limit)
+            .waiting_since
+            .is_some_and(|waiting_since| now.duration_since(waiting_since) >= silence_limit)
     }
 }
 
@@ -102,7 +105,7 @@ enum Phase {
 
 /// Why a connection was retired.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum RetireReason {
     Closed,
     Silent,
 }
@@ -111,24 +114,24 @@ pub(super) enum End {
 struct LinkState {
     phase: Phase,
     /// Why the newest connection was retired, if it was.
-    end: Option<End>,
+    retire_reason: Option<RetireReason>,
     failures: u32,
     /// The last failure, and when the next attempt may begin.
-    failed: Option<(ChannelError, Instant)>,
+    last_failure: Option<(ChannelError, Instant)>,
 }
 
 /// The one connection to one node.
 pub(super) struct Link {
     target: Target,
     state: Mutex<LinkState>,
-    /// Held by [`Self::try_patiently`], so that only one such attempt runs.
-    patient: tokio::sync::Mutex<()>,
+    /// Held by [`Self::retry_with_long_timeouts`], so that only one such attempt runs.
+    long_attempt_lock: tokio::sync::Mutex<()>,
 }
 
 enum Step {
     Use(Arc<Connection>),
     Await(Attempt),
-    Pause(ChannelError, Instant),
+    BackOff(ChannelError, Instant),
 }
 
 impl Link {
@@ -136,7 +139,7 @@ impl Link {
         Arc::new(Self {
             target,
             state: Mutex::default(),
-            patient: tokio::sync::Mutex::default(),
+            long_attempt_lock: tokio::sync::Mutex::default(),
         })
     }
 
@@ -162,14 +165,15 @@ impl Link {
     }
 
     pub(super) fn fell_silent(&self) -> bool {
-        self.state.lock().end == Some(End::Silent)
+        self.state.lock().retire_reason == Some(RetireReason::Silent)
     }
 
     /// Returns the connection, connecting if needed. All callers share one attempt; each waits
-    /// until `until` at most, and the attempt continues without them.
-    pub(super) async fn obtain(
+    /// until `expires_at` at most, and the attempt continues without them. `deadline` is used only
+    /// in the error.
+    pub(super) async fn get_or_connect(
         self: &Arc<Self>,
-        until: Instant,
+        expires_at: Instant,
         deadline: Duration,
     ) -> Result<Arc<Connection>, ChannelError> {
         let deadline_error = || ChannelError::Deadline {
@@ -179,18 +183,18 @@ impl Link {
         };
 
         loop {
-            let step = self.step();
+            let step = self.use_or_start_attempt();
             match step {
                 Step::Use(conn) => return Ok(conn),
-                Step::Pause(failure, next) if next >= until => return Err(failure),
-                Step::Pause(_, next) => sleep_until(next).await,
+                Step::BackOff(failure, retry_at) if retry_at >= expires_at => return Err(failure),
+                Step::BackOff(_, retry_at) => sleep_until(retry_at).await,
                 Step::Await(mut attempt) => {
-                    let finished = timeout_at(until, attempt.wait_for(Option::is_some))
+                    let finished = timeout_at(expires_at, attempt.wait_for(Option::is_some))
                         .await
                         .map_err(|_| deadline_error())?;
                     return match finished.as_deref() {
                         Ok(Some(result)) => result.clone(),
-                        Ok(None) | Err(_) => Err(self.abandoned()),
+                        Ok(None) | Err(_) => Err(self.mark_abandoned()),
                     };
                 }
             }
@@ -198,32 +202,32 @@ impl Link {
     }
 
     /// Stops using a connection; calls in flight on it run to their end.
-    pub(super) fn retire(&self, conn: &Connection, end: End) {
+    pub(super) fn retire(&self, conn: &Connection, retire_reason: RetireReason) {
         let mut state = self.state.lock();
         if matches!(&state.phase, Phase::Up(current) if std::ptr::eq(&**current, conn)) {
-            state.end = Some(end);
+            state.retire_reason = Some(retire_reason);
             state.phase = Phase::Down;
         }
     }
 
-    fn step(self: &Arc<Self>) -> Step {
+    fn use_or_start_attempt(self: &Arc<Self>) -> Step {
         let mut state = self.state.lock();
         match &state.phase {
             Phase::Up(conn) if conn.is_open() => {
-                self.try_direct(conn);
+                self.try_direct_if_due(conn);
                 return Step::Use(conn.clone());
             }
             Phase::Connecting(attempt) => return Step::Await(attempt.clone()),
             Phase::Up(_) | Phase::Down => {}
         }
 
-        if let Some((failure, next)) = &state.failed
-            && Instant::now() < *next
+        if let Some((failure, retry_at)) = &state.last_failure
+            && Instant::now() < *retry_at
         {
-            return Step::Pause(failure.clone(), *next);
+            return Step::BackOff(failure.clone(), *retry_at);
         }
 
-        let (done, attempt) = watch::channel(None);
+        let (result_sender, attempt) = watch::channel(None);
         state.phase = Phase::Connecting(attempt.clone());
         let link = self.clone();
         let is_retry = state.failures > 0;
@@ -232,11 +236,11 @@ impl Link {
         // Spawned, so that a caller that gives up does not cancel the attempt for the others.
         tokio::spawn(async move {
             let result = connect(&link.target, is_retry).await;
-            let result = link.finished(result);
-            let is_timeout = result.as_ref().is_err_and(timed_out);
-            done.send_replace(Some(result));
+            let result = link.record_attempt(result);
+            let is_timeout = result.as_ref().is_err_and(is_connect_timeout);
+            result_sender.send_replace(Some(result));
             if is_timeout {
-                link.try_patiently().await;
+                link.retry_with_long_timeouts().await;
             }
         });
 
@@ -245,28 +249,30 @@ impl Link {
 
     /// Makes an additional attempt with long timeouts. Normal attempts time out early in order to
     /// notice a repaired network quickly, so they cannot reach a node that is merely far away.
-    async fn try_patiently(&self) {
-        let Ok(_only_one) = self.patient.try_lock() else {
+    async fn retry_with_long_timeouts(&self) {
+        let Ok(_only_one) = self.long_attempt_lock.try_lock() else {
             return;
         };
 
-        if let Ok(connected) = connect_patiently(&self.target).await
+        if let Ok(connected) = connect_with_long_timeouts(&self.target).await
             && !self.is_up()
         {
-            let _connection = self.finished(Ok(connected));
+            let _connection = self.record_attempt(Ok(connected));
         }
     }
 
     /// Switches from a detour to a direct connection once that works.
-    fn try_direct(self: &Arc<Self>, conn: &Connection) {
-        let Some(due) = &conn.direct_due else { return };
-        let mut due = due.lock();
+    fn try_direct_if_due(self: &Arc<Self>, conn: &Connection) {
+        let Some(next_attempt_at) = &conn.retry_direct_at else {
+            return;
+        };
+        let mut next_attempt_at = next_attempt_at.lock();
         let now = Instant::now();
-        if now < *due {
+        if now < *next_attempt_at {
             return;
         }
 
-        *due = now + DETOUR_MIN;
+        *next_attempt_at = now + DETOUR_MIN;
         let link = self.clone();
         tokio::spawn(async move {
             let direct = Target {
@@ -275,12 +281,12 @@ impl Link {
             };
             if let Ok(connected) = connect(&direct, false).await {
                 // Calls in flight finish on the old connection.
-                let _connection = link.finished(Ok(connected));
+                let _connection = link.record_attempt(Ok(connected));
             }
         });
     }
 
-    fn finished(
+    fn record_attempt(
         &self,
         result: Result<Connected, ChannelError>,
     ) -> Result<Arc<Connection>, ChannelError> {
@@ -290,14 +296,14 @@ impl Link {
                 sender,
                 ended,
                 server,
-                took,
+                connect_time,
                 is_detour,
             }) => {
-                let direct_due = is_detour.then(|| Mutex::new(Instant::now() + DETOUR_MIN));
+                let retry_direct_at = is_detour.then(|| Mutex::new(Instant::now() + DETOUR_MIN));
                 let latency = Mutex::new(Latency {
-                    since: None,
-                    usual: took,
-                    round_trip: took / CONNECT_ROUND_TRIPS,
+                    waiting_since: None,
+                    usual_wait: connect_time,
+                    round_trip: connect_time / CONNECT_ROUND_TRIPS,
                 });
 
                 let conn = Arc::new(Connection {
@@ -305,7 +311,7 @@ impl Link {
                     ended,
                     server,
                     latency,
-                    direct_due,
+                    retry_direct_at,
                 });
 
                 *state = LinkState {
@@ -320,7 +326,7 @@ impl Link {
                 }
 
                 state.failures = state.failures.saturating_add(1);
-                state.failed = Some((
+                state.last_failure = Some((
                     failure.clone(),
                     Instant::now() + BACKOFF.pause_after(state.failures),
                 ));
@@ -330,8 +336,9 @@ impl Link {
         }
     }
 
-    /// The attempt's task ended without a result (the runtime is shutting down).
-    fn abandoned(&self) -> ChannelError {
+    /// Marks the link as down after the attempt's task ended without a result (the runtime is
+    /// shutting down), and returns the error for the caller.
+    fn mark_abandoned(&self) -> ChannelError {
         self.state.lock().phase = Phase::Down;
         let source = Arc::new(io::Error::other("the attempt to connect was abandoned"));
         ChannelError::Connect {
@@ -341,6 +348,6 @@ impl Link {
     }
 }
 
-fn timed_out(error: &ChannelError) -> bool {
+fn is_connect_timeout(error: &ChannelError) -> bool {
     matches!(error, ChannelError::Connect { source, .. } if source.kind() == io::ErrorKind::TimedOut)
 }

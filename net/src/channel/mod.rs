@@ -28,7 +28,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::dial;
 use crate::peer::PeerCertificate;
 use connect::Target;
-use link::{Connection, End, Link};
+use link::{Connection, Link, RetireReason};
 
 /// A client for one other node. Clones share the connection.
 #[derive(Clone)]
@@ -50,20 +50,20 @@ impl PeerChannel {
         tls: Arc<ClientConfig>,
     ) -> Result<Self, ChannelError> {
         let addr: Arc<str> = addr.into();
-        let unusable = |reason: String| ChannelError::Address {
+        let address_error = |reason: String| ChannelError::Address {
             addr: addr.clone(),
             reason,
         };
 
         let authority: Authority = addr
             .parse()
-            .map_err(|error: http::uri::InvalidUri| unusable(error.to_string()))?;
+            .map_err(|error: http::uri::InvalidUri| address_error(error.to_string()))?;
         if authority.port_u16().is_none() {
-            return Err(unusable("no port".to_owned()));
+            return Err(address_error("no port".to_owned()));
         }
 
         let server_name =
-            ServerName::try_from(server_name).map_err(|error| unusable(error.to_string()))?;
+            ServerName::try_from(server_name).map_err(|error| address_error(error.to_string()))?;
 
         let target = Target {
             addr,
@@ -97,27 +97,27 @@ impl PeerChannel {
         headers: &[(HeaderName, HeaderValue)],
         deadline: Duration,
     ) -> Result<Tunnel, ChannelError> {
-        let until = Instant::now() + deadline;
-        let conn = self.link.obtain(until, deadline).await?;
+        let expires_at = Instant::now() + deadline;
+        let conn = self.link.get_or_connect(expires_at, deadline).await?;
 
         let mut request = Request::new(Full::default());
         let uri = Uri::builder()
             .authority(self.authority.clone())
             .build()
-            .map_err(|source| self.http(source))?;
+            .map_err(|source| self.http_error(source))?;
         *request.method_mut() = Method::CONNECT;
         *request.uri_mut() = uri;
         request.headers_mut().extend(headers.iter().cloned());
 
-        let opening = async {
+        let open_tunnel = async {
             let response = conn
                 .sender
                 .clone()
                 .send_request(request)
                 .await
-                .map_err(|error| self.http(error))?;
+                .map_err(|error| self.http_error(error))?;
             if response.status() != StatusCode::OK {
-                return Err(self.http(io::Error::other(format!(
+                return Err(self.http_error(io::Error::other(format!(
                     "no tunnel: {}",
                     response.status()
                 ))));
@@ -126,7 +126,7 @@ impl PeerChannel {
             hyper::upgrade::on(response)
                 .await
                 .map(TokioIo::new)
-                .map_err(|error| self.http(error))
+                .map_err(|error| self.http_error(error))
         };
 
         let deadline_error = |_| {
@@ -136,7 +136,7 @@ impl PeerChannel {
                 sent: true,
             })
         };
-        timeout_at(until, opening)
+        timeout_at(expires_at, open_tunnel)
             .await
             .unwrap_or_else(deadline_error)
     }
@@ -212,39 +212,44 @@ impl PeerChannel {
         deadline: Duration,
         max_response_bytes: usize,
     ) -> Result<(Response<Bytes>, Option<Arc<PeerCertificate>>), ChannelError> {
-        let until = Instant::now() + deadline;
+        let expires_at = Instant::now() + deadline;
         let deadline_error = |sent| ChannelError::Deadline {
             addr: self.link.addr().clone(),
             deadline,
             sent,
         };
-        let mut request = self.request(method, path, headers, body)?;
+        let mut request = self.build_request(method, path, headers, body)?;
 
         loop {
-            let conn = self.link.obtain(until, deadline).await?;
-            conn.request_sent(Instant::now());
-            match timeout_at(until, self.exchange(&conn, request, max_response_bytes)).await {
+            let conn = self.link.get_or_connect(expires_at, deadline).await?;
+            conn.record_request_sent(Instant::now());
+            match timeout_at(
+                expires_at,
+                self.exchange(&conn, request, max_response_bytes),
+            )
+            .await
+            {
                 Ok(Ok(response)) => return Ok((response, conn.server.clone())),
-                Ok(Err(Failure::NotTaken(returned))) => {
-                    self.link.retire(&conn, End::Closed);
-                    request = *returned;
+                Ok(Err(Failure::NotTaken(unsent_request))) => {
+                    self.link.retire(&conn, RetireReason::Closed);
+                    request = *unsent_request;
                 }
                 Ok(Err(Failure::Final(error))) => return Err(error),
                 Err(_elapsed) => {
                     if conn.is_silent(Instant::now()) {
-                        self.link.retire(&conn, End::Silent);
+                        self.link.retire(&conn, RetireReason::Silent);
                     }
                     return Err(deadline_error(true));
                 }
             }
 
-            if Instant::now() >= until {
+            if Instant::now() >= expires_at {
                 return Err(deadline_error(false));
             }
         }
     }
 
-    fn request(
+    fn build_request(
         &self,
         method: Method,
         path: &str,
@@ -256,7 +261,7 @@ impl PeerChannel {
             .authority(self.authority.clone())
             .path_and_query(path)
             .build();
-        let uri = uri.map_err(|error| self.http(error))?;
+        let uri = uri.map_err(|error| self.http_error(error))?;
 
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = method;
@@ -269,45 +274,47 @@ impl PeerChannel {
         &self,
         conn: &Connection,
         request: Request<Full<Bytes>>,
-        limit: usize,
+        max_response_bytes: usize,
     ) -> Result<Response<Bytes>, Failure> {
         let started = Instant::now();
         let result = conn.sender.clone().try_send_request(request).await;
         let response = result.map_err(|mut error| match error.take_message() {
             Some(request) => Failure::NotTaken(Box::new(request)),
-            None => Failure::Final(self.broken(conn, error.into_error())),
+            None => Failure::Final(self.handle_exchange_error(conn, error.into_error())),
         })?;
 
-        conn.response_received();
+        conn.record_response();
         conn.record_round_trip(started.elapsed());
 
         let (head, body) = response.into_parts();
-        let body = crate::body::read(body, limit, || conn.response_received()).await;
-        let body = body.map_err(|error| Failure::Final(self.broken(conn, error)))?;
+        let body =
+            crate::body::read_response(body, max_response_bytes, || conn.record_response()).await;
+        let body = body.map_err(|error| Failure::Final(self.handle_exchange_error(conn, error)))?;
         let body = body.ok_or_else(|| {
             Failure::Final(ChannelError::TooLarge {
                 addr: self.link.addr().clone(),
-                limit,
+                limit: max_response_bytes,
             })
         })?;
 
         Ok(Response::from_parts(head, body))
     }
 
-    fn broken(&self, conn: &Connection, error: hyper::Error) -> ChannelError {
+    /// Classifies the error, and retires the connection if the error ended it.
+    fn handle_exchange_error(&self, conn: &Connection, error: hyper::Error) -> ChannelError {
         // A stream that was reset leaves the connection usable; anything else ended it.
-        if !conn.sender.is_closed() && !is_io(&error) {
-            return self.http(error);
+        if !conn.sender.is_closed() && !is_connection_error(&error) {
+            return self.http_error(error);
         }
 
-        self.link.retire(conn, End::Closed);
+        self.link.retire(conn, RetireReason::Closed);
         ChannelError::Closed {
             addr: self.link.addr().clone(),
             source: Arc::new(error),
         }
     }
 
-    fn http(&self, source: impl Error + Send + Sync + 'static) -> ChannelError {
+    fn http_error(&self, source: impl Error + Send + Sync + 'static) -> ChannelError {
         ChannelError::Http {
             addr: self.link.addr().clone(),
             source: Arc::new(source),
@@ -330,7 +337,7 @@ enum Failure {
     Final(ChannelError),
 }
 
-fn is_io(error: &hyper::Error) -> bool {
+fn is_connection_error(error: &hyper::Error) -> bool {
     let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
     causes.any(|cause| cause.is::<io::Error>())
         || error.is_closed()

@@ -19,7 +19,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
 use crate::tls::TlsError;
-use crate::tls::config::trusting;
+use crate::tls::config::anonymous_config;
 use pool::Pool;
 use url::Target;
 
@@ -63,7 +63,7 @@ impl HttpsClient {
     /// A client for `http://` only: it trusts no certificate, and so needs no CA on the machine.
     pub fn plain(max_idle_per_host: usize) -> Result<Self, TlsError> {
         Ok(Self::new(
-            trusting(Arc::new(RootCertStore::empty()))?,
+            anonymous_config(Arc::new(RootCertStore::empty()))?,
             max_idle_per_host,
         ))
     }
@@ -86,7 +86,7 @@ impl HttpsClient {
     /// Closes the idle connections to the server of `url`: the next request makes a new one, which
     /// a balancer may send to another machine.
     pub fn forget_idle(&self, url: &str) -> Result<(), ClientError> {
-        self.pool.forget(&Target::parse(url)?);
+        self.pool.close_idle(&Target::parse(url)?);
         Ok(())
     }
 
@@ -103,24 +103,24 @@ impl HttpsClient {
         deadline: Duration,
     ) -> Result<Response, ClientError> {
         let mut target = Target::parse(url)?;
-        let prepared = consigner_base::dial::prepare(&target.host_port()).await;
-        prepared.map_err(|source| ClientError::Connect {
+        let first_lookup = consigner_base::dial::prepare(&target.host_port()).await;
+        first_lookup.map_err(|source| ClientError::Connect {
             url: target.to_string(),
             source,
         })?;
 
-        let call = async {
+        let send_with_redirects = async {
             let mut headers: HeaderMap = headers.iter().cloned().collect();
             for _ in 0..=REDIRECTS_MAX {
                 let response = self.send(&method, &target, &headers, body.clone()).await?;
-                let Some(next) = self.redirect(&target, &response)? else {
+                let Some(next) = self.redirect_target(&target, &response)? else {
                     return Ok(response);
                 };
 
                 if next.authority != target.authority {
                     // These headers must not reach another server.
-                    for secret in [AUTHORIZATION, COOKIE, HOST] {
-                        headers.remove(secret);
+                    for header_name in [AUTHORIZATION, COOKIE, HOST] {
+                        headers.remove(header_name);
                     }
                 }
                 target = next;
@@ -136,10 +136,16 @@ impl HttpsClient {
             url: url.to_owned(),
             deadline,
         };
-        timeout(deadline, call).await.map_err(deadline_error)?
+        timeout(deadline, send_with_redirects)
+            .await
+            .map_err(deadline_error)?
     }
 
-    fn redirect(&self, from: &Target, response: &Response) -> Result<Option<Target>, ClientError> {
+    fn redirect_target(
+        &self,
+        from: &Target,
+        response: &Response,
+    ) -> Result<Option<Target>, ClientError> {
         let is_redirect = matches!(
             response.status,
             StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
@@ -148,22 +154,21 @@ impl HttpsClient {
             return Ok(None);
         }
 
-        let refuse = |reason: &str| ClientError::Redirect {
+        let redirect_error = |reason: &str| ClientError::Redirect {
             url: from.to_string(),
             reason: reason.to_owned(),
         };
         let location = response
             .headers
             .get(LOCATION)
-            .ok_or_else(|| refuse("no Location"))?;
-        let next = from.join(
-            location
-                .to_str()
-                .map_err(|_| refuse("the Location header is not valid text"))?,
-        )?;
+            .ok_or_else(|| redirect_error("no Location"))?;
+        let location = location
+            .to_str()
+            .map_err(|_| redirect_error("the Location header is not valid text"))?;
+        let next = from.join(location)?;
 
         if from.is_tls && !next.is_tls {
-            return Err(refuse("from https to http"));
+            return Err(redirect_error("from https to http"));
         }
 
         Ok(Some(next))
@@ -176,11 +181,11 @@ impl HttpsClient {
         headers: &HeaderMap,
         body: Bytes,
     ) -> Result<Response, ClientError> {
-        let failed = |error| ClientError::from_hyper(target, error);
-        let mut request = request(method, target, headers, body)?;
+        let client_error = |error| ClientError::from_hyper(target, error);
+        let mut request = build_request(method, target, headers, body)?;
 
         let (sender, response) = loop {
-            let (mut sender, is_reused) = match self.pool.idle(target).await {
+            let (mut sender, is_reused) = match self.pool.take_idle(target).await {
                 Some(idle) => (idle, true),
                 None => (self.pool.connect(target).await?, false),
             };
@@ -189,16 +194,16 @@ impl HttpsClient {
                 Err(mut error) => match error.take_message() {
                     // The server has closed a kept-alive connection, and not a byte was sent.
                     Some(unsent) if is_reused => request = unsent,
-                    _ => return Err(failed(error.into_error())),
+                    _ => return Err(client_error(error.into_error())),
                 },
             }
         };
 
         let (head, body) = response.into_parts();
         let limit = self.answer_bytes_max;
-        let body = crate::body::read(body, limit, || {})
+        let body = crate::body::read_response(body, limit, || {})
             .await
-            .map_err(failed)?;
+            .map_err(client_error)?;
         let body = body.ok_or_else(|| ClientError::TooLarge {
             url: target.to_string(),
             limit,
@@ -221,7 +226,7 @@ impl std::fmt::Debug for HttpsClient {
     }
 }
 
-fn request(
+fn build_request(
     method: &Method,
     target: &Target,
     headers: &HeaderMap,

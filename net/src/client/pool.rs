@@ -2,9 +2,9 @@
 //!
 //! hyper-util's pooling client (0.1.21) also repeats only requests that were never sent, but it
 //! lacks two things:
-//! - It cannot close the idle connections to one server. [`Pool::forget`] does, so that the next
-//!   request passes through the balancer again and may reach another node.
-//! - It spawns each connection's task itself, so [`dial::while_trusted`] could not drop a
+//! - It cannot close the idle connections to one server. [`Pool::close_idle`] does, so that the
+//!   next request passes through the balancer again and may reach another node.
+//! - It spawns each connection's task itself, so [`dial::drive_while_trusted`] could not drop a
 //!   connection whose server's certificate is no longer accepted. That would take a stream wrapper
 //!   and a connector, which together are about as long as this file.
 
@@ -28,7 +28,7 @@ use crate::tls::outgoing::ServerProof;
 
 pub(super) type Sender = http1::SendRequest<Full<Bytes>>;
 
-/// Scheme and authority.
+/// Whether the server uses TLS, and its authority in lower case.
 type Server = (bool, String);
 
 pub(super) struct Pool {
@@ -47,8 +47,8 @@ impl Pool {
     }
 
     /// The most recently used idle connection that is still open.
-    pub(super) async fn idle(&self, target: &Target) -> Option<Sender> {
-        let server = server(target);
+    pub(super) async fn take_idle(&self, target: &Target) -> Option<Sender> {
+        let server = server_key(target);
         loop {
             let mut sender = self.idle.lock().get_mut(&server)?.pop()?;
             // This completes at once, or as soon as the connection's task has seen the end of the
@@ -65,7 +65,7 @@ impl Pool {
         }
 
         let mut idle = self.idle.lock();
-        let senders = idle.entry(server(target)).or_default();
+        let senders = idle.entry(server_key(target)).or_default();
         senders.retain(|sender| !sender.is_closed());
         if senders.len() < self.max_idle_per_host {
             senders.push(sender);
@@ -73,21 +73,21 @@ impl Pool {
     }
 
     /// Closes the idle connections to a server.
-    pub(super) fn forget(&self, target: &Target) {
-        self.idle.lock().remove(&server(target));
+    pub(super) fn close_idle(&self, target: &Target) {
+        self.idle.lock().remove(&server_key(target));
     }
 
     pub(super) async fn connect(&self, target: &Target) -> Result<Sender, ClientError> {
-        let unreachable = |source| ClientError::Connect {
+        let connect_error = |source| ClientError::Connect {
             url: target.to_string(),
             source,
         };
         let stream = consigner_base::dial::tcp(&target.host_port())
             .await
-            .map_err(unreachable)?;
+            .map_err(connect_error)?;
 
         if !target.is_tls {
-            return begin(stream, target, None)
+            return start_http1(stream, target, None)
                 .await
                 .map_err(|error| ClientError::from_hyper(target, error));
         }
@@ -97,22 +97,22 @@ impl Pool {
                 url: target.to_string(),
                 reason: why.to_string(),
             })?;
-        let secured = dial::tls(stream, name, self.tls.clone()).await;
-        let (stream, proof) = secured.map_err(|source| tls_error(target, source))?;
-        begin(stream, target, proof)
+        let tls_result = dial::connect_tls(stream, name, self.tls.clone()).await;
+        let (stream, proof) = tls_result.map_err(|source| tls_error(target, source))?;
+        start_http1(stream, target, proof)
             .await
             .map_err(|error| ClientError::from_hyper(target, error))
     }
 }
 
-fn server(target: &Target) -> Server {
+fn server_key(target: &Target) -> Server {
     (
         target.is_tls,
         target.authority.as_str().to_ascii_lowercase(),
     )
 }
 
-async fn begin<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+async fn start_http1<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     io: I,
     target: &Target,
     proof: Option<ServerProof>,
@@ -122,7 +122,7 @@ async fn begin<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     // The task ends with the connection, or when the `Sender` is dropped, so cancelling a call
     // closes its connection.
     let addr = target.host_port();
-    tokio::spawn(async move { dial::while_trusted(&addr, proof, connection).await });
+    tokio::spawn(async move { dial::drive_while_trusted(&addr, proof, connection).await });
     Ok(sender)
 }
 

@@ -17,24 +17,24 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn parse(url: &str) -> Result<Self, ClientError> {
-        let refuse = |reason: &str| ClientError::Url {
+        let url_error = |reason: &str| ClientError::Url {
             url: url.to_owned(),
             reason: reason.to_owned(),
         };
 
         let uri: Uri = url
             .parse()
-            .map_err(|error: http::uri::InvalidUri| refuse(&error.to_string()))?;
+            .map_err(|error: http::uri::InvalidUri| url_error(&error.to_string()))?;
         let parts = uri.into_parts();
         let is_tls = match parts.scheme {
             Some(scheme) if scheme == Scheme::HTTPS => true,
             Some(scheme) if scheme == Scheme::HTTP => false,
-            _ => return Err(refuse("it must begin with https:// or http://")),
+            _ => return Err(url_error("it must begin with https:// or http://")),
         };
 
-        let authority = parts.authority.ok_or_else(|| refuse("no host"))?;
+        let authority = parts.authority.ok_or_else(|| url_error("no host"))?;
         if authority.host().is_empty() || authority.as_str().contains('@') {
-            return Err(refuse("the host must be a name or an address"));
+            return Err(url_error("the host must be a name or an address"));
         }
 
         let path_and_query = parts
@@ -53,12 +53,12 @@ impl Target {
             return Self::parse(location);
         }
 
-        let refuse = |error: http::uri::InvalidUri| ClientError::Url {
+        let url_error = |error: http::uri::InvalidUri| ClientError::Url {
             url: location.to_owned(),
             reason: error.to_string(),
         };
         Ok(Self {
-            path_and_query: location.parse().map_err(refuse)?,
+            path_and_query: location.parse().map_err(url_error)?,
             ..self.clone()
         })
     }

@@ -38,7 +38,7 @@ impl IpAllowlist {
                     )));
                 }
                 "*" | "any" => return Ok(Self::default()),
-                _ => networks.push(network(entry)?),
+                _ => networks.push(parse_network(entry)?),
             }
         }
 
@@ -80,15 +80,15 @@ impl Balancers {
         contains(&self.0, addr)
     }
 
-    /// Returns a warning if the allowlist `list` probably conflicts with these balancers. The two
+    /// Returns a warning if `allowlist` probably conflicts with these balancers. The two
     /// setting names are used in the text.
     pub fn allowlist_warning(
         &self,
-        list: &IpAllowlist,
+        allowlist: &IpAllowlist,
         list_setting: &str,
         balancers_setting: &str,
     ) -> Option<String> {
-        let allowed = list.0.as_ref()?;
+        let allowed = allowlist.0.as_ref()?;
         let covers = |networks: &[IpNet], candidate: &IpNet| {
             networks.iter().any(|network| network.contains(candidate))
         };
@@ -149,7 +149,7 @@ impl AddressRules {
     }
 
     /// Returns once the address is not allowed.
-    pub(super) async fn denied(&self, addr: IpAddr) {
+    pub(super) async fn wait_until_denied(&self, addr: IpAddr) {
         // `self` holds the sender, so the channel cannot close.
         let mut changes = self.policy.subscribe();
         let _denied = changes
@@ -179,7 +179,7 @@ fn format_networks(networks: &[IpNet]) -> String {
         .join(", ")
 }
 
-fn network(entry: &str) -> Result<IpNet, Invalid> {
+fn parse_network(entry: &str) -> Result<IpNet, Invalid> {
     let invalid = |reason: &str| Invalid(format!("\"{entry}\" is {reason}"));
     let parsed = if entry.contains('/') {
         entry.parse::<IpNet>().ok()

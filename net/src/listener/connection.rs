@@ -24,7 +24,7 @@ use super::addresses::HealthOnly;
 use super::established::ConnectionSlot;
 use super::handshake::{Established, Stream};
 use super::limits::ListenerLimits;
-use super::recheck::revoked;
+use super::recheck::wait_until_revoked;
 use super::refusal::{RefusalKind, Refused};
 use super::service::HttpService;
 use super::shared::Shared;
@@ -48,23 +48,23 @@ pub(super) async fn serve(
         is_http2,
     } = established;
 
-    let slot = shared.established.enter(&peer);
+    let slot = shared.established.acquire_slot(&peer);
     let slot = slot.ok_or_else(|| Refused::new(RefusalKind::Full, "too many open connections"))?;
     if is_http2 {
         slot.activity.set_http2();
     }
 
     let peer = Arc::new(ArcSwap::from_pointee(peer));
-    let cut = when_woken(async {
+    let forced_close = poll_only_when_woken(async {
         tokio::select! {
             () = shared.cut.cancelled() => "closed forcibly at shutdown".to_owned(),
-            reason = revoked(shared, &peer, proof) => reason,
+            reason = wait_until_revoked(shared, &peer, proof) => reason,
         }
     });
 
     let end_reason = tokio::select! {
         end_reason = serve_http(shared, io, &peer, &slot, service) => end_reason,
-        Some(reason) = cut => Some(reason),
+        Some(reason) = forced_close => Some(reason),
     };
 
     if let Some(end_reason) = end_reason {
@@ -100,19 +100,21 @@ async fn serve_http(
         let response = service.clone().oneshot(request);
         async move {
             let response = response.await?;
-            let answering = in_flight.answer();
-            Ok::<_, Infallible>(response.map(|body| body.inspect_frame(move |_| answering.moved())))
+            let response_guard = in_flight.begin_response();
+            Ok::<_, Infallible>(
+                response.map(|body| body.inspect_frame(move |_| response_guard.record_progress())),
+            )
         }
     });
 
-    let protocol = protocol(&shared.limits);
+    let protocol = http_builder(&shared.limits);
     let mut connection =
-        pin!(protocol.serve_connection(TokioIo::new(counted(io, activity)), handler));
+        pin!(protocol.serve_connection(TokioIo::new(with_byte_counters(io, activity)), handler));
     let mut timeouts = Timeouts::new(Instant::now());
 
     tokio::select! {
         result = connection.as_mut() => return result.err().map(|error| one_line(error.as_ref())),
-        Some(action) = when_woken(wait_until_closable(shared, peer, slot, &mut timeouts)) => {
+        Some(action) = poll_only_when_woken(wait_until_closable(shared, peer, slot, &mut timeouts)) => {
             if let TimeoutAction::Cut(reason) = action {
                 shared.counters.cut.increment();
                 return Some(reason.to_owned());
@@ -122,21 +124,21 @@ async fn serve_http(
 
     connection.as_mut().graceful_shutdown();
     tokio::select! {
-        why = close(connection, activity, timeouts, &shared.limits) => why,
+        why = finish_closing(connection, activity, timeouts, &shared.limits) => why,
         // The connection was evicted from its slot, so a request that starts now must not keep it
         // open.
         () = async { slot.evicted().await; sleep(CLOSE_GRACE).await } => Some("evicted to make room for other connections".to_owned()),
     }
 }
 
-/// Returns once the connection is to be closed or cut.
+/// Waits until the connection must end, and returns whether to close it gracefully or to cut it.
 async fn wait_until_closable(
     shared: &Shared,
     peer: &ArcSwap<Peer>,
     slot: &ConnectionSlot,
     timeouts: &mut Timeouts,
 ) -> TimeoutAction {
-    let mut tick = interval(Timeouts::tick(&shared.limits));
+    let mut tick = interval(Timeouts::check_interval(&shared.limits));
     loop {
         tokio::select! {
             () = shared.draining.cancelled() => return TimeoutAction::Close,
@@ -152,19 +154,20 @@ async fn wait_until_closable(
 
 /// Polls `future` only when its own waker has fired. Each request wakes the connection's task four
 /// times, and a plain `select!` would poll all of the task's futures every time.
-async fn when_woken<T>(future: impl Future<Output = T>) -> Option<T> {
+async fn poll_only_when_woken<T>(future: impl Future<Output = T>) -> Option<T> {
     FuturesUnordered::from_iter([future]).next().await
 }
 
-/// Lets requests in flight finish, then waits for [`CLOSE_GRACE`].
-async fn close(
+/// Lets requests in flight finish, then waits for [`CLOSE_GRACE`]. Returns why the connection
+/// ended, unless it ended normally.
+async fn finish_closing(
     mut connection: Pin<&mut impl Future<Output = Result<(), Box<dyn Error + Send + Sync>>>>,
     activity: &Activity,
     mut timeouts: Timeouts,
     limits: &ListenerLimits,
 ) -> Option<String> {
     let mut tick = interval(CLOSE_GRACE / 10);
-    let mut quiet_since = None;
+    let mut idle_since = None;
     loop {
         tokio::select! {
             result = connection.as_mut() => return result.err().map(|error| one_line(error.as_ref())),
@@ -173,24 +176,24 @@ async fn close(
 
         let now = Instant::now();
         if activity.in_flight() > 0 {
-            quiet_since = None;
+            idle_since = None;
             if let TimeoutAction::Cut(reason) = timeouts.check(now, activity, limits) {
                 return Some(reason.to_owned());
             }
-        } else if now.duration_since(*quiet_since.get_or_insert(now)) >= CLOSE_GRACE {
+        } else if now.duration_since(*idle_since.get_or_insert(now)) >= CLOSE_GRACE {
             return None;
         }
     }
 }
 
-fn counted(io: impl Stream, activity: &Arc<Activity>) -> impl Stream {
+fn with_byte_counters(io: impl Stream, activity: &Arc<Activity>) -> impl Stream {
     let reads = activity.clone();
     let writes = activity.clone();
-    let io = InspectReader::new(io, move |bytes: &[u8]| reads.read(bytes.len()));
-    InspectWriter::new(io, move |bytes: &[u8]| writes.written(bytes.len()))
+    let io = InspectReader::new(io, move |bytes: &[u8]| reads.record_read(bytes.len()));
+    InspectWriter::new(io, move |bytes: &[u8]| writes.record_written(bytes.len()))
 }
 
-fn protocol(limits: &ListenerLimits) -> auto::Builder<TokioExecutor> {
+fn http_builder(limits: &ListenerLimits) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()

@@ -60,27 +60,27 @@ impl ListenerCounters {
         );
         gauge!(open_metric, "door" => listener).set(self.open() as f64);
 
-        let set = |name: &'static str, counter: &Counter, help: &'static str| {
+        let publish_counter = |name: &'static str, counter: &Counter, help: &'static str| {
             describe_counter!(name, help);
             counter!(name, "door" => listener).absolute(counter.get());
         };
 
-        set(
+        publish_counter(
             "consigner_door_connections_total",
             &self.accepted,
             "Connections accepted, by listener (label door)",
         );
-        set(
+        publish_counter(
             "consigner_door_handshakes_failed_total",
             &self.handshakes_failed,
             "Handshakes refused, by listener (label door)",
         );
-        set(
+        publish_counter(
             "consigner_door_refused_full_total",
             &self.refused_full,
             "Connections refused because a limit was reached, by listener (label door)",
         );
-        set(
+        publish_counter(
             "consigner_door_connections_cut_total",
             &self.cut,
             "Connections closed for being slow or stuck, by listener (label door)",

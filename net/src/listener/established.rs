@@ -45,14 +45,13 @@ impl ConnectionPool {
 
     /// Takes a slot for a new connection, evicting another if necessary. Returns `None` if the pool
     /// is full and no connection may be evicted.
-    pub(super) fn enter(self: &Arc<Self>, peer: &Peer) -> Option<ConnectionSlot> {
+    pub(super) fn acquire_slot(self: &Arc<Self>, peer: &Peer) -> Option<ConnectionSlot> {
         let owner = (source_of(peer.addr.ip()), peer.name());
         let mut table = self.table();
 
         if table.slots.len() >= self.capacity {
-            let (_, _, evicted) = table
-                .victim_for(&owner)
-                .and_then(|id| table.slots.remove(&id))?;
+            let victim_id = table.victim_for(&owner)?;
+            let (_, _, evicted) = table.slots.remove(&victim_id)?;
             evicted.cancel();
         }
 
@@ -103,7 +102,7 @@ impl Slots {
                 (
                     counts[owner],
                     activity.is_idle(),
-                    activity.quiet(),
+                    activity.idle_time(),
                     // On a tie, evict the oldest connection, which has the lowest id.
                     u64::MAX - **id,
                 )
@@ -139,38 +138,42 @@ mod tests {
     #[test]
     fn slow_requests_on_every_connection_keep_no_other_client_out() {
         let pool = ConnectionPool::new(4);
-        let busy: Vec<ConnectionSlot> = (0..4).map(|_| pool.enter(&peer(1)).unwrap()).collect();
+        let busy: Vec<ConnectionSlot> = (0..4)
+            .map(|_| pool.acquire_slot(&peer(1)).unwrap())
+            .collect();
         for slot in &busy {
             slot.activity.request_began();
         }
 
-        assert!(pool.enter(&peer(1)).is_none());
-        assert!(pool.enter(&peer(2)).is_some());
+        assert!(pool.acquire_slot(&peer(1)).is_none());
+        assert!(pool.acquire_slot(&peer(2)).is_some());
     }
 
     #[test]
     fn who_holds_most_makes_room_with_what_it_does_not_use() {
         let pool = ConnectionPool::new(5);
-        let greedy: Vec<ConnectionSlot> = (0..4).map(|_| pool.enter(&peer(1)).unwrap()).collect();
-        let modest = pool.enter(&peer(2)).unwrap();
+        let greedy: Vec<ConnectionSlot> = (0..4)
+            .map(|_| pool.acquire_slot(&peer(1)).unwrap())
+            .collect();
+        let modest = pool.acquire_slot(&peer(2)).unwrap();
 
         greedy[0].activity.request_began();
         greedy[2]
             .activity
             .set_idle_time(std::time::Duration::from_secs(9));
-        let newcomer = pool.enter(&peer(3)).unwrap();
+        let newcomer = pool.acquire_slot(&peer(3)).unwrap();
         assert!(greedy[2].evicted.is_cancelled(), "the longest idle");
 
-        let again = pool.enter(&peer(1)).unwrap();
+        let again = pool.acquire_slot(&peer(1)).unwrap();
         assert!(
             greedy[1].evicted.is_cancelled(),
             "also for itself, the oldest first"
         );
 
-        let second = pool.enter(&peer(3)).unwrap();
+        let second = pool.acquire_slot(&peer(3)).unwrap();
         assert!(greedy[3].evicted.is_cancelled());
 
-        let _moved = pool.enter(&peer(2)).unwrap();
+        let _moved = pool.acquire_slot(&peer(2)).unwrap();
         assert!(modest.evicted.is_cancelled(), "2, 2 and 1: only its own");
         assert!(
             ![&greedy[0], &newcomer, &again, &second]
@@ -179,9 +182,12 @@ mod tests {
         );
 
         drop((greedy, again, second));
-        let _fourth = pool.enter(&peer(4)).unwrap();
-        let _fifth = pool.enter(&peer(5)).unwrap();
-        let _first = pool.enter(&peer(1)).unwrap();
-        assert!(pool.enter(&peer(6)).is_none(), "nobody has one to spare");
+        let _fourth = pool.acquire_slot(&peer(4)).unwrap();
+        let _fifth = pool.acquire_slot(&peer(5)).unwrap();
+        let _first = pool.acquire_slot(&peer(1)).unwrap();
+        assert!(
+            pool.acquire_slot(&peer(6)).is_none(),
+            "nobody has one to spare"
+        );
     }
 }

@@ -47,23 +47,28 @@ pub(super) async fn over_tcp(
     shared: &Shared,
     mut stream: TcpStream,
     addr: &mut SocketAddr,
-    waiting: PendingSlot,
+    waiting_slot: PendingSlot,
 ) -> Result<Established, Refused> {
     let refuse_as_full = |reason| Err(Refused::new(RefusalKind::Full, reason));
-    let limit = shared.limits.handshake_timeout;
+    let handshake_timeout = shared.limits.handshake_timeout;
 
-    let arriving = async {
+    let check_and_await_first_byte = async {
         if shared.is_balancer(*addr) {
-            *addr = proxy::client_of(&mut stream, *addr, proxy::HEADER_TIMEOUT.min(limit)).await?;
+            *addr = proxy::read_client_address(
+                &mut stream,
+                *addr,
+                proxy::HEADER_TIMEOUT.min(handshake_timeout),
+            )
+            .await?;
         }
         shared.check_source(*addr)?;
-        first_byte(&stream, shared.limits.first_byte_timeout).await
+        wait_for_first_byte(&stream, shared.limits.first_byte_timeout).await
     };
     tokio::select! {
-        arrived = arriving => arrived?,
-        () = waiting.evicted() => return refuse_as_full("evicted before its first byte: other connections were waiting"),
+        result = check_and_await_first_byte => result?,
+        () = waiting_slot.evicted() => return refuse_as_full("evicted before its first byte: other connections were waiting"),
     }
-    waiting.mark_active();
+    waiting_slot.mark_active();
 
     let Some(tls) = &shared.tls else {
         let peer = Peer {
@@ -78,17 +83,17 @@ pub(super) async fn over_tcp(
         });
     };
 
-    let deadline = Instant::now() + limit;
-    let handshaking = tokio::select! {
-        slot = shared.handshaking.enter(addr.ip()) => slot,
-        () = waiting.evicted() => return refuse_as_full("evicted while queued for a handshake: other connections were waiting"),
+    let deadline = Instant::now() + handshake_timeout;
+    let handshake_slot = tokio::select! {
+        slot = shared.handshaking.acquire_slot(addr.ip()) => slot,
+        () = waiting_slot.evicted() => return refuse_as_full("evicted while queued for a handshake: other connections were waiting"),
         () = sleep_until(deadline) => return refuse_as_full("too many handshakes"),
     };
-    drop(waiting);
+    drop(waiting_slot);
 
     tokio::select! {
-        established = handshake(stream, *addr, tls, deadline, limit) => established,
-        () = handshaking.evicted() => refuse_as_full("evicted during a slow handshake: other connections were waiting"),
+        established = handshake(stream, *addr, tls, deadline, handshake_timeout) => established,
+        () = handshake_slot.evicted() => refuse_as_full("evicted during a slow handshake: other connections were waiting"),
     }
 }
 
@@ -98,27 +103,37 @@ pub(super) async fn over_tunnel(
     shared: &Shared,
     tunnel: Tunnel,
     addr: SocketAddr,
-    limit: Duration,
+    handshake_timeout: Duration,
 ) -> Result<Established, Refused> {
     let tls = shared
         .tls
         .as_ref()
-        .ok_or_else(|| Refused::because("no TLS here"))?;
+        .ok_or_else(|| Refused::handshake_failed("no TLS here"))?;
     shared.check_source(addr)?;
-    handshake(tunnel, addr, tls, Instant::now() + limit, limit).await
+    handshake(
+        tunnel,
+        addr,
+        tls,
+        Instant::now() + handshake_timeout,
+        handshake_timeout,
+    )
+    .await
 }
 
 /// Waits for the caller's first byte, which stays unread.
-async fn first_byte(stream: &TcpStream, limit: Duration) -> Result<(), Refused> {
+async fn wait_for_first_byte(
+    stream: &TcpStream,
+    first_byte_timeout: Duration,
+) -> Result<(), Refused> {
     let mut first = [0];
-    match timeout(limit, stream.peek(&mut first)).await {
-        Err(_elapsed) => Err(Refused::because(format!(
-            "the client sent no data within {limit:?}"
+    match timeout(first_byte_timeout, stream.peek(&mut first)).await {
+        Err(_elapsed) => Err(Refused::handshake_failed(format!(
+            "the client sent no data within {first_byte_timeout:?}"
         ))),
         // The caller closed the connection, or reset it, which is how load balancers end TCP health
         // checks.
-        Ok(Ok(0) | Err(_)) => Err(Refused::probe("closed before the first byte")),
-        Ok(Ok(_)) if first == [proxy::FIRST_BYTE] => Err(Refused::because(
+        Ok(Ok(0) | Err(_)) => Err(Refused::closed_early("closed before the first byte")),
+        Ok(Ok(_)) if first == [proxy::FIRST_BYTE] => Err(Refused::handshake_failed(
             "unexpected PROXY header: the sender is not a configured load balancer, or it sent a \
              second header",
         )),
@@ -126,13 +141,13 @@ async fn first_byte(stream: &TcpStream, limit: Duration) -> Result<(), Refused> 
     }
 }
 
-/// `limit` is the timeout from which `deadline` was computed; it is used only in the error message.
+/// Runs the TLS handshake until `deadline`. `handshake_timeout` is used only in the error message.
 async fn handshake(
     stream: impl Stream,
     addr: SocketAddr,
     tls: &ReloadableTls,
     deadline: Instant,
-    limit: Duration,
+    handshake_timeout: Duration,
 ) -> Result<Established, Refused> {
     // Subscribe before reading the configuration, so that no later reload is missed.
     let reloads = tls.generation.subscribe();
@@ -140,19 +155,23 @@ async fn handshake(
     let accept = TlsAcceptor::from(tls.current())
         .accept(stream)
         .into_fallible();
-    let (accepted, leaf) = capture::during(&PRESENTED_LEAF, timeout_at(deadline, accept)).await;
-    let refused = |reason: String| Refused {
+    let (accept_result, leaf) =
+        capture::run_and_capture(&PRESENTED_LEAF, timeout_at(deadline, accept)).await;
+    let refusal = |reason: String| Refused {
         certificate: leaf.as_ref().map(peer::describe),
-        ..Refused::because(reason)
+        ..Refused::handshake_failed(reason)
     };
 
-    let stream = match accepted
-        .map_err(|_elapsed| refused(format!("handshake not finished within {limit:?}")))?
-    {
+    let Ok(accept_result) = accept_result else {
+        return Err(refusal(format!(
+            "handshake not finished within {handshake_timeout:?}"
+        )));
+    };
+    let stream = match accept_result {
         Ok(stream) => stream,
         Err((error, stream)) => {
             linger(stream).await;
-            return Err(refused(explain(&error)));
+            return Err(refusal(describe_handshake_error(&error)));
         }
     };
 
@@ -163,8 +182,8 @@ async fn handshake(
     let certificate = match (chain.first(), tls.settings().client_auth) {
         (Some(leaf), _) => {
             let mut certificate = PeerCertificate::parse(leaf)
-                .map_err(|parse_error| refused(parse_error.to_string()))?;
-            let verifier = &tls.in_use().side.clients;
+                .map_err(|parse_error| refusal(parse_error.to_string()))?;
+            let verifier = &tls.current_generation().side.clients;
             certificate.from_admin_ca = verifier.is_admin(&chain);
             // A pinned certificate never expires, unless it is an administrator's: those rights
             // come from the CA and end with the certificate.
@@ -175,7 +194,7 @@ async fn handshake(
         }
         (None, ClientAuth::Optional) => None,
         // The verifier already requires a certificate; this is a second line of defence.
-        (None, ClientAuth::Required) => return Err(refused("no client certificate".to_owned())),
+        (None, ClientAuth::Required) => return Err(refusal("no client certificate".to_owned())),
     };
 
     let proof = Some(ClientProof { chain, reloads });
@@ -187,16 +206,16 @@ async fn handshake(
     })
 }
 
-fn explain(error: &io::Error) -> String {
-    let tls = error
+fn describe_handshake_error(error: &io::Error) -> String {
+    let tls_error = error
         .get_ref()
         .and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    match tls {
+    match tls_error {
         Some(rustls::Error::NoCertificatesPresented) => "no client certificate".to_owned(),
         Some(rustls::Error::InvalidMessage(_)) => {
             format!("not a TLS handshake (plain HTTP on a TLS port?): {error}")
         }
-        Some(tls) => tls.to_string(),
+        Some(tls_error) => tls_error.to_string(),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
             "closed during the handshake".to_owned()
         }

@@ -103,7 +103,9 @@ impl ListenerLimits {
             .and_then(|limit| usize::try_from(limit).ok());
         let open_files = open_files.unwrap_or(usize::MAX);
 
-        if !Self::fit(listeners, open_files.saturating_sub(RESERVED_DESCRIPTORS)) {
+        let available_descriptors = open_files.saturating_sub(RESERVED_DESCRIPTORS);
+        let kept_connection_limits = Self::fit(listeners, available_descriptors);
+        if !kept_connection_limits {
             tracing::warn!(
                 open_files,
                 "the connection limits were reduced below their configured values: raise the \
@@ -115,23 +117,27 @@ impl ListenerLimits {
     /// Scales the limits down to fit `descriptors`, giving established connections priority over
     /// pending ones. Returns whether the limits on established connections stayed unchanged.
     fn fit(listeners: &mut [&mut Self], descriptors: usize) -> bool {
-        let wanted: usize = listeners.iter().map(|limits| limits.connections_max).sum();
-        let granted = wanted.min(descriptors / 4 * 3);
+        let wanted_established: usize = listeners.iter().map(|limits| limits.connections_max).sum();
+        let granted_established = wanted_established.min(descriptors / 4 * 3);
         let wanted_pending: usize = listeners
             .iter()
             .map(|limits| limits.waiting_max + limits.handshakes_max)
             .sum();
-        let granted_pending = wanted_pending.min(descriptors - granted);
+        let granted_pending = wanted_pending.min(descriptors - granted_established);
 
-        let scale = |pool: usize, granted: usize, wanted: usize| {
-            (pool * granted / wanted).max(POOL_MIN.min(pool))
+        let scale = |limit: usize, granted: usize, wanted: usize| {
+            (limit * granted / wanted).max(POOL_MIN.min(limit))
         };
         for limits in listeners {
-            limits.connections_max = scale(limits.connections_max, granted, wanted);
+            limits.connections_max = scale(
+                limits.connections_max,
+                granted_established,
+                wanted_established,
+            );
             limits.waiting_max = scale(limits.waiting_max, granted_pending, wanted_pending);
             limits.handshakes_max = scale(limits.handshakes_max, granted_pending, wanted_pending);
         }
-        granted == wanted
+        granted_established == wanted_established
     }
 
     /// Limits between nodes: few connections, many concurrent requests on each, bodies of 1 MiB.

@@ -119,14 +119,14 @@ impl HttpListener {
             tls,
             limits,
         } = config;
-        let failed = |source| BindError {
+        let bind_error = |source| BindError {
             name: name.clone(),
             addr,
             source,
         };
 
-        let socket = TcpListener::bind(addr).await.map_err(failed)?;
-        let addr = socket.local_addr().map_err(failed)?;
+        let socket = TcpListener::bind(addr).await.map_err(bind_error)?;
+        let addr = socket.local_addr().map_err(bind_error)?;
 
         let (sender, tunnels) = mpsc::channel(TUNNELS_MAX);
         Ok(Self {
@@ -197,7 +197,7 @@ impl HttpListener {
             let (stream, addr) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    accept_failed(&shared, &error).await;
+                    handle_accept_error(&shared, &error).await;
                     continue;
                 }
             };
@@ -205,20 +205,20 @@ impl HttpListener {
             // Convert IPv4-mapped addresses, so that allowlists, logs and the audit log all see
             // plain IPv4.
             let addr = SocketAddr::new(addr.ip().to_canonical(), addr.port());
-            let open = OpenGuard::new(shared.counters.clone());
+            let open_guard = OpenGuard::new(shared.counters.clone());
             if let Err(refused) = shared.check_source(addr) {
-                shared.report(addr, &refused);
+                shared.report_refusal(addr, &refused);
                 continue;
             }
 
             // This pool has no grace period, so it never waits.
-            let waiting = shared.waiting.enter(addr.ip()).await;
+            let waiting_slot = shared.waiting.acquire_slot(addr.ip()).await;
             tasks.spawn(serve_tcp(
                 shared.clone(),
                 stream,
                 addr,
-                waiting,
-                open,
+                waiting_slot,
+                open_guard,
                 service.clone(),
             ));
         }
@@ -232,19 +232,23 @@ async fn serve_tcp(
     shared: Arc<Shared>,
     stream: TcpStream,
     mut addr: SocketAddr,
-    waiting: PendingSlot,
+    waiting_slot: PendingSlot,
     _open: OpenGuard,
     service: impl HttpService,
 ) {
     // Fails only on a socket that is already gone, which the wait for a byte will notice.
-    let _gone = stream.set_nodelay(true);
-    let handshake = handshake::over_tcp(&shared, stream, &mut addr, waiting);
+    let _nodelay_result = stream.set_nodelay(true);
+    let handshake = handshake::over_tcp(&shared, stream, &mut addr, waiting_slot);
     let Some(established) = shared.draining.run_until_cancelled(handshake).await else {
         return;
     };
 
-    if let Err(refused) = async { connection::serve(&shared, established?, service).await }.await {
-        shared.report(addr, &refused);
+    let result = match established {
+        Ok(established) => connection::serve(&shared, established, service).await,
+        Err(refused) => Err(refused),
+    };
+    if let Err(refused) = result {
+        shared.report_refusal(addr, &refused);
     }
 }
 
@@ -259,8 +263,11 @@ async fn serve_tunnel(shared: Arc<Shared>, tunnelled: Tunnelled, service: impl H
         return;
     };
 
-    let Err(refused) = async { connection::serve(&shared, established?, service).await }.await
-    else {
+    let result = match established {
+        Ok(established) => connection::serve(&shared, established, service).await,
+        Err(refused) => Err(refused),
+    };
+    let Err(refused) = result else {
         return;
     };
 
@@ -268,11 +275,11 @@ async fn serve_tunnel(shared: Arc<Shared>, tunnelled: Tunnelled, service: impl H
         // A tunnel that was opened and never used is not a failed login.
         tracing::debug!(door = %shared.name, %addr, reason = refused.reason, "a tunnel ended");
     } else {
-        shared.report(addr, &refused);
+        shared.report_refusal(addr, &refused);
     }
 }
 
-async fn accept_failed(shared: &Shared, error: &io::Error) {
+async fn handle_accept_error(shared: &Shared, error: &io::Error) {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
     if matches!(
         error.kind(),

@@ -62,11 +62,11 @@ impl PendingPool {
 
     /// Takes a free slot, or evicts a connection. Waits only while that connection is within its
     /// grace period.
-    pub(super) async fn enter(self: &Arc<Self>, addr: IpAddr) -> PendingSlot {
+    pub(super) async fn acquire_slot(self: &Arc<Self>, addr: IpAddr) -> PendingSlot {
         loop {
             // Subscribe before the check, so that a slot freed in between is not missed.
             let slot_freed = self.slot_freed.notified();
-            match self.try_enter(addr, Instant::now()) {
+            match self.try_acquire_slot(addr, Instant::now()) {
                 Ok(slot) => return slot,
                 Err(retry_at) => tokio::select! {
                     () = slot_freed => {}
@@ -77,7 +77,7 @@ impl PendingPool {
     }
 
     /// Fails with the time at which an eviction becomes possible.
-    pub(super) fn try_enter(
+    pub(super) fn try_acquire_slot(
         self: &Arc<Self>,
         addr: IpAddr,
         now: Instant,
@@ -156,10 +156,10 @@ impl Entries {
     fn largest_source(&self) -> Option<IpAddr> {
         let mut counts = std::collections::HashMap::new();
         for entry in &self.all {
-            counts
+            let (count, _first_id) = counts
                 .entry(entry.source)
-                .or_insert((0_usize, std::cmp::Reverse(entry.id)))
-                .0 += 1;
+                .or_insert((0_usize, std::cmp::Reverse(entry.id)));
+            *count += 1;
         }
 
         counts
@@ -177,13 +177,8 @@ impl PendingSlot {
 
     /// Records that the caller sent a byte, so that silent connections are evicted before this one.
     pub(super) fn mark_active(&self) {
-        if let Some(entry) = self
-            .pool
-            .entries()
-            .all
-            .iter_mut()
-            .find(|entry| entry.id == self.id)
-        {
+        let mut entries = self.pool.entries();
+        if let Some(entry) = entries.all.iter_mut().find(|entry| entry.id == self.id) {
             entry.is_active = true;
         }
     }

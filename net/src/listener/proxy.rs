@@ -62,39 +62,46 @@ enum HeaderError {
 
 /// Reads exactly the header from a balancer's connection. Returns the client's address, or the
 /// balancer's own if it connects for itself.
-pub(super) async fn client_of(
+pub(super) async fn read_client_address(
     stream: &mut TcpStream,
     balancer: SocketAddr,
     timeout: Duration,
 ) -> Result<SocketAddr, Refused> {
-    let origin = tokio::time::timeout(timeout, read(stream)).await;
-    match origin.unwrap_or_else(|_| {
-        Err(Refused::because(format!(
+    let Ok(origin) = tokio::time::timeout(timeout, read_header(stream)).await else {
+        return Err(Refused::handshake_failed(format!(
             "no complete PROXY header within {timeout:?}"
-        )))
-    })? {
+        )));
+    };
+
+    match origin? {
         Origin::Local => Ok(balancer),
         Origin::Client(client) => Ok(client),
     }
 }
 
-async fn read(stream: &mut TcpStream) -> Result<Origin, Refused> {
+async fn read_header(stream: &mut TcpStream) -> Result<Origin, Refused> {
     let mut head = [0; HEAD_BYTES];
     if matches!(stream.read(&mut head[..1]).await, Ok(0) | Err(_)) {
-        return Err(Refused::probe("closed before the PROXY header"));
+        return Err(Refused::closed_early("closed before the PROXY header"));
     }
 
     // Fail now: this is not a PROXY header, and waiting for 16 bytes might block.
     if head[0] != FIRST_BYTE {
-        return Err(refuse(HeaderError::Missing));
+        return Err(invalid_header(HeaderError::Missing));
     }
 
-    stream.read_exact(&mut head[1..]).await.map_err(broken)?;
-    let length = body_length(&head).map_err(refuse)?;
+    stream
+        .read_exact(&mut head[1..])
+        .await
+        .map_err(incomplete_header)?;
+    let length = body_length(&head).map_err(invalid_header)?;
 
     let mut body = vec![0; length];
-    stream.read_exact(&mut body).await.map_err(broken)?;
-    origin(&head, &body).map_err(refuse)
+    stream
+        .read_exact(&mut body)
+        .await
+        .map_err(incomplete_header)?;
+    parse_origin(&head, &body).map_err(invalid_header)
 }
 
 fn body_length(head: &[u8; HEAD_BYTES]) -> Result<usize, HeaderError> {
@@ -110,7 +117,7 @@ fn body_length(head: &[u8; HEAD_BYTES]) -> Result<usize, HeaderError> {
     }
 }
 
-fn origin(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Origin, HeaderError> {
+fn parse_origin(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Origin, HeaderError> {
     match head[12] {
         // "the receiver must [...] discard the protocol block" of a LOCAL connection.
         0x20 => return Ok(Origin::Local),
@@ -135,13 +142,13 @@ fn origin(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Origin, HeaderError> {
             let (addresses, rest) = body
                 .split_first_chunk::<36>()
                 .ok_or(HeaderError::TooShort)?;
-            let (source, others) = addresses
+            let (source, destination_and_ports) = addresses
                 .split_first_chunk::<16>()
                 .ok_or(HeaderError::TooShort)?;
             (
                 SocketAddr::from((
                     Ipv6Addr::from(*source),
-                    u16::from_be_bytes([others[16], others[17]]),
+                    u16::from_be_bytes([destination_and_ports[16], destination_and_ports[17]]),
                 )),
                 rest,
             )
@@ -176,12 +183,12 @@ fn may_be_a_client(addr: IpAddr) -> bool {
     !addr.is_unspecified() && !addr.is_multicast() && !is_broadcast
 }
 
-fn refuse(error: HeaderError) -> Refused {
-    Refused::because(error.to_string())
+fn invalid_header(error: HeaderError) -> Refused {
+    Refused::handshake_failed(error.to_string())
 }
 
-fn broken(error: io::Error) -> Refused {
-    Refused::because(format!("incomplete PROXY header: {error}"))
+fn incomplete_header(error: io::Error) -> Refused {
+    Refused::handshake_failed(format!("incomplete PROXY header: {error}"))
 }
 
 /// Whether a header with these bytes would be accepted.
@@ -192,7 +199,7 @@ pub(crate) fn is_valid(bytes: &[u8]) -> bool {
     };
     body_length(head).is_ok_and(|length| {
         body.get(..length)
-            .is_some_and(|body| origin(head, body).is_ok())
+            .is_some_and(|body| parse_origin(head, body).is_ok())
     })
 }
 

@@ -25,15 +25,15 @@ pub(super) struct ClientProof {
 }
 
 /// Waits until `peer` is no longer accepted, reports that, and returns the reason.
-pub(super) async fn revoked(
+pub(super) async fn wait_until_revoked(
     shared: &Shared,
     peer: &ArcSwap<Peer>,
     proof: Option<ClientProof>,
 ) -> String {
     let addr = peer.load().addr;
     let reason = tokio::select! {
-        () = shared.addresses.denied(addr.ip()), if !shared.is_balancer(addr) => "address no longer allowed".to_owned(),
-        Some(reason) = async { proof?.lost(peer).await } => reason,
+        () = shared.addresses.wait_until_denied(addr.ip()), if !shared.is_balancer(addr) => "address no longer allowed".to_owned(),
+        Some(reason) = async { proof?.wait_until_untrusted(peer).await } => reason,
         else => std::future::pending().await,
     };
 
@@ -45,7 +45,7 @@ pub(super) async fn revoked(
         )
     };
     let certificate = peer.load().certificate.as_deref().map(describe);
-    shared.report(
+    shared.report_refusal(
         addr,
         &Refused {
             certificate,
@@ -57,7 +57,7 @@ pub(super) async fn revoked(
 }
 
 impl ClientProof {
-    async fn lost(mut self, peer: &ArcSwap<Peer>) -> Option<String> {
+    async fn wait_until_untrusted(mut self, peer: &ArcSwap<Peer>) -> Option<String> {
         loop {
             self.reloads.changed().await.ok()?;
             if let Err(reason) = self.verify_again(peer) {
@@ -67,8 +67,8 @@ impl ClientProof {
     }
 
     fn verify_again(&self, peer: &ArcSwap<Peer>) -> Result<(), String> {
-        let clients = self.reloads.borrow().side.clients.clone();
-        clients
+        let verifier = self.reloads.borrow().side.clients.clone();
+        verifier
             .verify_chain(&self.chain)
             .map_err(|error| format!("certificate no longer accepted: {error}"))?;
 
@@ -80,7 +80,7 @@ impl ClientProof {
             return Ok(());
         };
 
-        let from_admin_ca = clients.is_admin(&self.chain);
+        let from_admin_ca = verifier.is_admin(&self.chain);
         if certificate.from_admin_ca && !from_admin_ca {
             return Err("certificate no longer issued by an admin CA".to_owned());
         }

@@ -52,14 +52,14 @@ impl Refused {
         }
     }
 
-    pub(super) fn because(reason: impl Into<String>) -> Self {
+    pub(super) fn handshake_failed(reason: impl Into<String>) -> Self {
         Self::new(RefusalKind::Unproved, reason)
     }
 
-    pub(super) fn probe(reason: &str) -> Self {
+    pub(super) fn closed_early(reason: &str) -> Self {
         Self {
             kind: None,
-            ..Self::because(reason)
+            ..Self::handshake_failed(reason)
         }
     }
 }

@@ -76,7 +76,7 @@ impl Shared {
         Err(Refused::new(RefusalKind::Address, "address not allowed"))
     }
 
-    pub(super) fn report(&self, addr: SocketAddr, refused: &Refused) {
+    pub(super) fn report_refusal(&self, addr: SocketAddr, refused: &Refused) {
         let Refused {
             reason,
             certificate,
@@ -87,8 +87,8 @@ impl Shared {
             return;
         };
 
-        self.count(kind);
-        self.log(addr, reason, certificate.as_deref().unwrap_or("none"), kind);
+        self.count_refusal(kind);
+        self.log_refusal(addr, reason, certificate.as_deref().unwrap_or("none"), kind);
 
         if let Some(on_refusal) = &self.on_refusal {
             on_refusal(&RefusedConnection {
@@ -100,7 +100,7 @@ impl Shared {
         }
     }
 
-    fn count(&self, kind: RefusalKind) {
+    fn count_refusal(&self, kind: RefusalKind) {
         match kind {
             RefusalKind::Full => self.counters.refused_full.increment(),
             RefusalKind::Unproved => self.counters.handshakes_failed.increment(),
@@ -116,7 +116,7 @@ impl Shared {
         }
     }
 
-    fn log(&self, addr: SocketAddr, reason: &str, certificate: &str, kind: RefusalKind) {
+    fn log_refusal(&self, addr: SocketAddr, reason: &str, certificate: &str, kind: RefusalKind) {
         if kind == RefusalKind::Full {
             if self.overflow_log.may_write() {
                 let ListenerLimits {

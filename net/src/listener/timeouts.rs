@@ -28,20 +28,20 @@ pub(super) struct Activity {
     requests: AtomicU64,
     in_flight: AtomicUsize,
     /// Responses whose body has not been fully sent.
-    answers: AtomicUsize,
+    unfinished_responses: AtomicUsize,
     /// Incremented whenever a frame of a response is sent or a response ends.
-    answer_steps: AtomicU64,
+    response_progress: AtomicU64,
     http2: AtomicBool,
     /// How long no request had been in flight at the last check, in milliseconds.
-    quiet_ms: AtomicU64,
+    idle_ms: AtomicU64,
 }
 
 impl Activity {
-    pub(super) fn read(&self, bytes: usize) {
+    pub(super) fn record_read(&self, bytes: usize) {
         self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    pub(super) fn written(&self, bytes: usize) {
+    pub(super) fn record_written(&self, bytes: usize) {
         self.bytes_written
             .fetch_add(bytes as u64, Ordering::Relaxed);
     }
@@ -63,17 +63,17 @@ impl Activity {
         self.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 
-    pub(super) fn answer_began(&self) {
-        self.answers.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn response_began(&self) {
+        self.unfinished_responses.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(super) fn answer_moved(&self) {
-        self.answer_steps.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn response_progressed(&self) {
+        self.response_progress.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(super) fn answer_ended(&self) {
-        self.answer_moved();
-        self.answers.fetch_sub(1, Ordering::Relaxed);
+    pub(super) fn response_ended(&self) {
+        self.response_progressed();
+        self.unfinished_responses.fetch_sub(1, Ordering::Relaxed);
     }
 
     pub(super) fn in_flight(&self) -> usize {
@@ -86,18 +86,18 @@ impl Activity {
     }
 
     /// How long it was idle at the last check.
-    pub(super) fn quiet(&self) -> Duration {
-        Duration::from_millis(self.quiet_ms.load(Ordering::Relaxed))
+    pub(super) fn idle_time(&self) -> Duration {
+        Duration::from_millis(self.idle_ms.load(Ordering::Relaxed))
     }
 
-    pub(super) fn set_idle_time(&self, quiet: Duration) {
-        self.quiet_ms.store(
-            u64::try_from(quiet.as_millis()).unwrap_or(u64::MAX),
+    pub(super) fn set_idle_time(&self, idle_time: Duration) {
+        self.idle_ms.store(
+            u64::try_from(idle_time.as_millis()).unwrap_or(u64::MAX),
             Ordering::Relaxed,
         );
     }
 
-    fn moved(&self) -> u64 {
+    fn bytes_transferred(&self) -> u64 {
         self.bytes_read.load(Ordering::Relaxed) + self.bytes_written.load(Ordering::Relaxed)
     }
 
@@ -117,9 +117,9 @@ impl InFlight {
         Self(activity)
     }
 
-    pub(super) fn answer(self) -> Answering {
-        self.0.answer_began();
-        Answering(self)
+    pub(super) fn begin_response(self) -> ResponseGuard {
+        self.0.response_began();
+        ResponseGuard(self)
     }
 }
 
@@ -130,17 +130,17 @@ impl Drop for InFlight {
 }
 
 /// Lives in a response body, and keeps its request in flight until the body is gone.
-pub(super) struct Answering(InFlight);
+pub(super) struct ResponseGuard(InFlight);
 
-impl Answering {
-    pub(super) fn moved(&self) {
-        self.0.0.answer_moved();
+impl ResponseGuard {
+    pub(super) fn record_progress(&self) {
+        self.0.0.response_progressed();
     }
 }
 
-impl Drop for Answering {
+impl Drop for ResponseGuard {
     fn drop(&mut self) {
-        self.0.0.answer_ended();
+        self.0.0.response_ended();
     }
 }
 
@@ -161,9 +161,9 @@ pub(super) struct Timeouts {
     requests: u64,
     idle_since: Instant,
     head_since: Option<Instant>,
-    moved: u64,
+    bytes_transferred: u64,
     last_byte_at: Instant,
-    answer_steps: u64,
+    response_progress: u64,
     last_response_progress_at: Instant,
 }
 
@@ -173,15 +173,15 @@ impl Timeouts {
             requests: 0,
             idle_since: now,
             head_since: None,
-            moved: 0,
+            bytes_transferred: 0,
             last_byte_at: now,
-            answer_steps: 0,
+            response_progress: 0,
             last_response_progress_at: now,
         }
     }
 
     /// How often to check.
-    pub(super) fn tick(limits: &ListenerLimits) -> Duration {
+    pub(super) fn check_interval(limits: &ListenerLimits) -> Duration {
         let shortest = limits
             .head_timeout
             .min(limits.idle_timeout)
@@ -196,14 +196,15 @@ impl Timeouts {
         activity: &Activity,
         limits: &ListenerLimits,
     ) -> TimeoutAction {
-        let bytes_moved = activity.moved();
+        let bytes_transferred = activity.bytes_transferred();
         let requests = activity.requests.load(Ordering::Relaxed);
-        if bytes_moved != self.moved {
-            self.moved = bytes_moved;
+        if bytes_transferred != self.bytes_transferred {
+            self.bytes_transferred = bytes_transferred;
             self.last_byte_at = now;
         }
 
-        if !self.consumes_responses(now, activity, limits) {
+        self.record_response_progress(now, activity);
+        if now.duration_since(self.last_response_progress_at) >= limits.stall_timeout {
             return TimeoutAction::Cut("the client stopped reading responses");
         }
 
@@ -242,21 +243,16 @@ impl Timeouts {
         }
     }
 
-    /// Whether the client is still reading its responses. Counting bytes is not enough: an HTTP/2
-    /// client can close its flow-control window and keep sending pings.
-    fn consumes_responses(
-        &mut self,
-        now: Instant,
-        activity: &Activity,
-        limits: &ListenerLimits,
-    ) -> bool {
-        let steps = activity.answer_steps.load(Ordering::Relaxed);
-        if steps != self.answer_steps || activity.answers.load(Ordering::Relaxed) == 0 {
-            self.answer_steps = steps;
+    /// Records `now` if a response has advanced or none is waiting to be read. Counting bytes is
+    /// not enough: an HTTP/2 client can close its flow-control window and keep sending pings.
+    fn record_response_progress(&mut self, now: Instant, activity: &Activity) {
+        let steps = activity.response_progress.load(Ordering::Relaxed);
+        if steps != self.response_progress
+            || activity.unfinished_responses.load(Ordering::Relaxed) == 0
+        {
+            self.response_progress = steps;
             self.last_response_progress_at = now;
         }
-
-        now.duration_since(self.last_response_progress_at) < limits.stall_timeout
     }
 }
 

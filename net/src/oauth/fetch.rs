@@ -25,7 +25,7 @@ const KEY_SET_BYTES_MAX: usize = 256 << 10;
 /// Reads or fetches, and parses. The CA bundle is read each time, so that a renewed one counts.
 pub(super) async fn fetch(source: KeySet) -> Result<Keys, Error> {
     let (url, ca) = match source {
-        KeySet::File(path) => return Ok(spawn_blocking(move || read(&path)).await??),
+        KeySet::File(path) => return Ok(spawn_blocking(move || read_key_file(&path)).await??),
         KeySet::Url { url, ca } => (url, ca),
     };
 
@@ -57,10 +57,8 @@ pub(super) async fn fetch(source: KeySet) -> Result<Keys, Error> {
 }
 
 /// The key set in a file.
-pub(super) fn read(path: &Path) -> Result<Keys, OAuthError> {
-    let text = text::read(path, KEY_SET_BYTES_MAX as u64);
-    Keys::parse(
-        text.map_err(|error| OAuthError::Read(path.into(), error))?
-            .as_bytes(),
-    )
+pub(super) fn read_key_file(path: &Path) -> Result<Keys, OAuthError> {
+    let text = text::read(path, KEY_SET_BYTES_MAX as u64)
+        .map_err(|error| OAuthError::Read(path.into(), error))?;
+    Keys::parse(text.as_bytes())
 }

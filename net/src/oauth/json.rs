@@ -12,7 +12,7 @@ use serde_json::Value;
 pub(super) type Object = serde_json::Map<String, Value>;
 
 /// Parses exactly one object. Nesting is bounded by serde_json (128 levels).
-pub(super) fn object(bytes: &[u8]) -> Result<Object, &'static str> {
+pub(super) fn parse_object(bytes: &[u8]) -> Result<Object, &'static str> {
     match serde_json::from_slice(bytes) {
         Ok(Unique(Value::Object(object))) => Ok(object),
         Ok(_) => Err("not a JSON object"),
@@ -94,12 +94,12 @@ mod tests {
             r#"{"a":1,"\u0061":2}"#,
         ] {
             assert_eq!(
-                object(text.as_bytes()),
+                parse_object(text.as_bytes()),
                 Err("a name occurs twice"),
                 "{text}"
             );
         }
-        assert!(object(br#"{"a":{"a":1},"b":[{"a":1},{"a":1}]}"#).is_ok());
+        assert!(parse_object(br#"{"a":{"a":1},"b":[{"a":1},{"a":1}]}"#).is_ok());
     }
 
     #[test]
@@ -116,21 +116,25 @@ mod tests {
             "{'a':1}",
             "\u{feff}{}",
         ] {
-            assert_eq!(object(text.as_bytes()), Err("not JSON"), "{text}");
+            assert_eq!(parse_object(text.as_bytes()), Err("not JSON"), "{text}");
         }
 
         for text in ["[]", "1", "null", r#""{}""#] {
-            assert_eq!(object(text.as_bytes()), Err("not a JSON object"), "{text}");
+            assert_eq!(
+                parse_object(text.as_bytes()),
+                Err("not a JSON object"),
+                "{text}"
+            );
         }
 
         let deep = "[".repeat(100_000);
-        assert_eq!(object(deep.as_bytes()), Err("not JSON"));
+        assert_eq!(parse_object(deep.as_bytes()), Err("not JSON"));
     }
 
     #[test]
     fn numbers_keep_their_value_or_say_that_they_cannot() {
         let number = |text: &str| {
-            object(format!("{{\"n\":{text}}}").as_bytes()).map(|mut all| all.remove("n"))
+            parse_object(format!("{{\"n\":{text}}}").as_bytes()).map(|mut all| all.remove("n"))
         };
         assert_eq!(number("-7"), Ok(Some(Value::from(-7))));
         assert_eq!(

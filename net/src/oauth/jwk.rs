@@ -35,7 +35,7 @@ pub(crate) enum Algorithm {
 
 impl Algorithm {
     /// By the name in a header or a key; anything else is refused.
-    pub(super) fn named(name: &str) -> Option<Self> {
+    pub(super) fn from_name(name: &str) -> Option<Self> {
         match name {
             "RS256" => Some(Self::Rs256),
             "ES256" => Some(Self::Es256),
@@ -62,22 +62,24 @@ struct Key {
 impl Keys {
     /// Parses a set. One without a usable key is valid: its issuer currently signs nothing.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, OAuthError> {
-        let refuse = |reason: &str| OAuthError::KeySet(reason.to_owned());
-        let set = json::object(bytes).map_err(refuse)?;
+        let key_set_error = |reason: &str| OAuthError::KeySet(reason.to_owned());
+        let set = json::parse_object(bytes).map_err(key_set_error)?;
         let Some(Value::Array(entries)) = set.get("keys") else {
-            return Err(refuse("no list of keys"));
+            return Err(key_set_error("no list of keys"));
         };
         if entries.len() > KEYS_MAX {
-            return Err(refuse(&format!("more than {KEYS_MAX} keys")));
+            return Err(key_set_error(&format!("more than {KEYS_MAX} keys")));
         }
 
         let mut keys = Vec::new();
         for key in entries {
             let Value::Object(key) = key else {
-                return Err(refuse("an entry in the list of keys is not an object"));
+                return Err(key_set_error(
+                    "an entry in the list of keys is not an object",
+                ));
             };
             if key.contains_key("d") {
-                return Err(refuse(
+                return Err(key_set_error(
                     "it contains a private key: anyone who can read the set can forge tokens",
                 ));
             }
@@ -134,23 +136,31 @@ impl Key {
             return None;
         }
 
-        let text = |name: &str| key.get(name).and_then(Value::as_str);
-        let (algorithm, public) = match (text("kty")?, text("crv")) {
-            ("RSA", _) => (Algorithm::Rs256, rsa(text("n")?, text("e")?)?),
-            ("EC", Some("P-256")) => (Algorithm::Es256, p256(text("x")?, text("y")?)?),
-            ("OKP", Some("Ed25519")) => (Algorithm::EdDsa, ed25519(text("x")?)?),
+        let string_field = |name: &str| key.get(name).and_then(Value::as_str);
+        let (algorithm, public) = match (string_field("kty")?, string_field("crv")) {
+            ("RSA", _) => (
+                Algorithm::Rs256,
+                rsa_key(string_field("n")?, string_field("e")?)?,
+            ),
+            ("EC", Some("P-256")) => (
+                Algorithm::Es256,
+                p256_key(string_field("x")?, string_field("y")?)?,
+            ),
+            ("OKP", Some("Ed25519")) => (Algorithm::EdDsa, ed25519_key(string_field("x")?)?),
             _other => return None,
         };
 
-        if key.contains_key("alg") && text("alg").and_then(Algorithm::named) != Some(algorithm) {
+        if key.contains_key("alg")
+            && string_field("alg").and_then(Algorithm::from_name) != Some(algorithm)
+        {
             return None;
         }
-        if key.contains_key("kid") && text("kid").is_none() {
+        if key.contains_key("kid") && string_field("kid").is_none() {
             return None;
         }
 
         Some(Self {
-            id: text("kid").map(str::to_owned),
+            id: string_field("kid").map(str::to_owned),
             algorithm,
             public,
         })
@@ -166,9 +176,9 @@ fn includes_verify(operations: &Value) -> bool {
     })
 }
 
-fn rsa(modulus: &str, exponent: &str) -> Option<ParsedPublicKey> {
-    let modulus = number(modulus)?;
-    let exponent = number(exponent)?;
+fn rsa_key(modulus: &str, exponent: &str) -> Option<ParsedPublicKey> {
+    let modulus = decode_integer(modulus)?;
+    let exponent = decode_integer(exponent)?;
     if !RSA_MODULUS_BYTES.contains(&modulus.len()) || exponent.len() > RSA_EXPONENT_BYTES_MAX {
         return None;
     }
@@ -182,29 +192,29 @@ fn rsa(modulus: &str, exponent: &str) -> Option<ParsedPublicKey> {
         .ok()
 }
 
-fn p256(x: &str, y: &str) -> Option<ParsedPublicKey> {
+fn p256_key(x: &str, y: &str) -> Option<ParsedPublicKey> {
     const UNCOMPRESSED: u8 = 4;
-    let x: [u8; 32] = bytes(x)?.try_into().ok()?;
-    let y: [u8; 32] = bytes(y)?.try_into().ok()?;
+    let x: [u8; 32] = decode_base64url(x)?.try_into().ok()?;
+    let y: [u8; 32] = decode_base64url(y)?.try_into().ok()?;
     let point = [&[UNCOMPRESSED][..], &x, &y].concat();
     ParsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).ok()
 }
 
-fn ed25519(x: &str) -> Option<ParsedPublicKey> {
-    let x: [u8; 32] = bytes(x)?.try_into().ok()?;
+fn ed25519_key(x: &str) -> Option<ParsedPublicKey> {
+    let x: [u8; 32] = decode_base64url(x)?.try_into().ok()?;
     ParsedPublicKey::new(&ED25519, x).ok()
 }
 
 /// Decodes a big-endian integer and strips leading zeros, which some issuers write but the crypto
 /// library rejects.
-fn number(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = bytes(text)?;
+fn decode_integer(text: &str) -> Option<Vec<u8>> {
+    let mut bytes = decode_base64url(text)?;
     let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
     bytes.drain(..zeros);
     (!bytes.is_empty()).then_some(bytes)
 }
 
-fn bytes(text: &str) -> Option<Vec<u8>> {
+fn decode_base64url(text: &str) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text).ok()
 }
 

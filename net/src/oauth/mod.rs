@@ -30,4 +30,4 @@ pub use verifier::{KEYS_AGE_MAX, OAuthStatus, TokenVerifier};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use jwk::Keys;
 #[cfg(any(test, feature = "fuzzing"))]
-pub(crate) use token::{claims, verify};
+pub(crate) use token::{check_claims, verify};

@@ -52,7 +52,7 @@ pub enum KeySet {
 impl OAuth {
     /// Validates the settings without reading anything. The error names the setting.
     pub fn check(&self) -> Result<(), OAuthError> {
-        let refuse = |setting, reason: &str| {
+        let reject_setting = |setting, reason: &str| {
             Err(OAuthError::Setting {
                 setting,
                 reason: reason.to_owned(),
@@ -60,19 +60,19 @@ impl OAuth {
         };
 
         if self.issuer.is_empty() {
-            return refuse("issuer", "it is empty");
+            return reject_setting("issuer", "it is empty");
         }
         if self.audiences.is_empty() || self.audiences.iter().any(String::is_empty) {
-            return refuse(
+            return reject_setting(
                 "audience",
                 "at least one is required, and none may be empty",
             );
         }
         if self.leeway > LEEWAY_MAX {
-            return refuse("leeway", &format!("more than {LEEWAY_MAX:?}"));
+            return reject_setting("leeway", &format!("more than {LEEWAY_MAX:?}"));
         }
         if !(REFRESH_MIN..=REFRESH_MAX).contains(&self.refresh) {
-            return refuse(
+            return reject_setting(
                 "refresh",
                 &format!("not between {REFRESH_MIN:?} and {REFRESH_MAX:?}"),
             );
@@ -80,7 +80,9 @@ impl OAuth {
 
         match &self.keys {
             KeySet::File(_) => Ok(()),
-            KeySet::Url { url, .. } => check_url(url).or_else(|reason| refuse("jwks-url", reason)),
+            KeySet::Url { url, .. } => {
+                check_url(url).or_else(|reason| reject_setting("jwks-url", reason))
+            }
         }
     }
 }

@@ -49,23 +49,23 @@ pub(crate) fn verify(
         return Err(JwtError::Malformed("it does not have three parts"));
     };
 
-    let (algorithm, key_id) = read_header(&decode(header)?)?;
-    let signature = decode(signature)?;
+    let (algorithm, key_id) = read_header(&decode_base64url(header)?)?;
+    let signature = decode_base64url(signature)?;
     let message = &token.as_bytes()[..header.len() + 1 + payload.len()];
     keys.verify(algorithm, key_id.as_deref(), message, &signature)?;
 
     // The payload is parsed only after its signature has been verified.
-    claims(&decode(payload)?, expected, now)
+    check_claims(&decode_base64url(payload)?, expected, now)
 }
 
 /// The algorithm and the key id.
 fn read_header(bytes: &[u8]) -> Result<(Algorithm, Option<String>), JwtError> {
-    let header = json::object(bytes).map_err(JwtError::Malformed)?;
+    let header = json::parse_object(bytes).map_err(JwtError::Malformed)?;
     let algorithm = header
         .get("alg")
         .and_then(Value::as_str)
         .ok_or(JwtError::Malformed("no algorithm"))?;
-    let algorithm = Algorithm::named(algorithm).ok_or(JwtError::Algorithm)?;
+    let algorithm = Algorithm::from_name(algorithm).ok_or(JwtError::Algorithm)?;
 
     // RFC 7515, 4.1.11: "If any of the listed extension Header Parameters are not understood and
     // supported by the recipient, then the JWS is invalid." None is supported here.
@@ -88,17 +88,17 @@ fn read_header(bytes: &[u8]) -> Result<(Algorithm, Option<String>), JwtError> {
 
 /// Accepts the token types of RFC 9068 (2.1 and 4), and plain `JWT`, which most issuers still
 /// write. This excludes logout tokens and DPoP proofs.
-fn is_access_token(kind: &Value) -> bool {
-    kind.as_str().is_some_and(|kind| {
+fn is_access_token(token_type: &Value) -> bool {
+    token_type.as_str().is_some_and(|token_type| {
         ["JWT", "at+jwt", "application/at+jwt"]
             .into_iter()
-            .any(|good| good.eq_ignore_ascii_case(kind))
+            .any(|accepted| accepted.eq_ignore_ascii_case(token_type))
     })
 }
 
 /// Reads the claims of a token whose signature was verified.
-pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claims, JwtError> {
-    let claims = &json::object(payload).map_err(JwtError::Malformed)?;
+pub(crate) fn check_claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claims, JwtError> {
+    let claims = &json::parse_object(payload).map_err(JwtError::Malformed)?;
     let leeway = expected.leeway.as_secs().cast_signed();
 
     let issuer = claims
@@ -116,7 +116,7 @@ pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claim
     )?;
 
     let expires_unix =
-        date(claims, "exp", f64::floor, "expiry")?.ok_or(JwtError::Missing("expiry"))?;
+        read_date(claims, "exp", f64::floor, "expiry")?.ok_or(JwtError::Missing("expiry"))?;
     // RFC 7519, 4.1.4: "on or after which the JWT MUST NOT be accepted".
     if now >= expires_unix + leeway {
         return Err(JwtError::Expired {
@@ -124,7 +124,7 @@ pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claim
         });
     }
 
-    if let Some(not_before) = date(claims, "nbf", f64::ceil, "begin")?
+    if let Some(not_before) = read_date(claims, "nbf", f64::ceil, "begin")?
         && now < not_before - leeway
     {
         return Err(JwtError::NotYetValid {
@@ -132,15 +132,15 @@ pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claim
         });
     }
     // `iat` is not used, but must be well-formed if present.
-    date(claims, "iat", f64::floor, "date of issue")?;
+    read_date(claims, "iat", f64::floor, "date of issue")?;
 
     let values = claims
         .iter()
-        .filter_map(|(name, value)| Some((name.clone(), values(name, value)?)))
+        .filter_map(|(name, value)| Some((name.clone(), claim_values(name, value)?)))
         .collect();
     Ok(Claims {
         issuer: issuer.to_owned(),
-        subject: subject(claims)?,
+        subject: read_subject(claims)?,
         expires_unix,
         values,
     })
@@ -149,11 +149,8 @@ pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claim
 fn check_audience(audience: &Value, expected: &[String]) -> Result<(), JwtError> {
     let audiences: Option<Vec<&str>> = one_or_many(audience).iter().map(Value::as_str).collect();
     let is_ours = |name: &&str| expected.iter().any(|ours| ours == name);
-    if audiences
-        .ok_or(JwtError::BadClaim("audience"))?
-        .iter()
-        .any(is_ours)
-    {
+    let audiences = audiences.ok_or(JwtError::BadClaim("audience"))?;
+    if audiences.iter().any(is_ours) {
         Ok(())
     } else {
         Err(JwtError::Audience)
@@ -166,12 +163,13 @@ fn one_or_many(value: &Value) -> &[Value] {
         .map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
-/// RFC 7519, 2: a number of seconds, fractions allowed. `round` rounds in the stricter direction.
+/// Reads a date claim, if present. RFC 7519, 2 defines it as a number of seconds, with fractions
+/// allowed. `round` must round in the stricter direction, and `what` names the claim in an error.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "checked to be in range before"
 )]
-fn date(
+fn read_date(
     claims: &Object,
     name: &str,
     round: fn(f64) -> f64,
@@ -184,14 +182,15 @@ fn date(
     let seconds = value
         .as_f64()
         .filter(|seconds| (0.0..=NUMERIC_DATE_MAX).contains(seconds));
-    Ok(Some(round(seconds.ok_or(JwtError::BadClaim(what))?) as i64))
+    let seconds = seconds.ok_or(JwtError::BadClaim(what))?;
+    Ok(Some(round(seconds) as i64))
 }
 
-fn subject(claims: &Object) -> Result<String, JwtError> {
-    let named = ["sub", "client_id", "azp"]
+fn read_subject(claims: &Object) -> Result<String, JwtError> {
+    let claim = ["sub", "client_id", "azp"]
         .into_iter()
         .find_map(|name| claims.get(name));
-    let subject = named
+    let subject = claim
         .ok_or(JwtError::Missing("subject"))?
         .as_str()
         .ok_or(JwtError::BadClaim("subject"))?;
@@ -203,7 +202,7 @@ fn subject(claims: &Object) -> Result<String, JwtError> {
     Ok(subject.to_owned())
 }
 
-fn values(name: &str, value: &Value) -> Option<Vec<String>> {
+fn claim_values(name: &str, value: &Value) -> Option<Vec<String>> {
     match (name, value.as_str()) {
         // RFC 8693, 4.2: "a space-separated list of scopes".
         ("scope", Some(scopes)) => {
@@ -218,11 +217,11 @@ fn values(name: &str, value: &Value) -> Option<Vec<String>> {
                 .map(str::to_owned)
                 .collect(),
         ),
-        _ => one_or_many(value).iter().map(scalar).collect(),
+        _ => one_or_many(value).iter().map(scalar_to_string).collect(),
     }
 }
 
-fn scalar(value: &Value) -> Option<String> {
+fn scalar_to_string(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Bool(value) => Some(value.to_string()),
@@ -232,7 +231,7 @@ fn scalar(value: &Value) -> Option<String> {
     }
 }
 
-fn decode(part: &str) -> Result<Vec<u8>, JwtError> {
+fn decode_base64url(part: &str) -> Result<Vec<u8>, JwtError> {
     URL_SAFE_NO_PAD
         .decode(part)
         .map_err(|_| JwtError::Malformed("a part is not base64url"))

@@ -37,7 +37,7 @@ const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Verifies tokens. [`Self::run`] must be running concurrently, because it fetches the keys.
 pub struct TokenVerifier {
     settings: OAuth,
-    current: ArcSwapOption<Current>,
+    current: ArcSwapOption<LoadedKeys>,
     /// The number of finished fetches, failed ones included.
     fetches: watch::Sender<u64>,
     fetch_requested: Notify,
@@ -47,7 +47,7 @@ pub struct TokenVerifier {
 }
 
 /// The keys in use.
-struct Current {
+struct LoadedKeys {
     keys: Keys,
     fetched: Instant,
     fetched_unix: i64,
@@ -73,8 +73,11 @@ impl TokenVerifier {
         settings.check()?;
 
         let current = match &settings.keys {
-            KeySet::File(path) => Some(Arc::new(Current::now(fetch::read(path)?))),
+            KeySet::File(path) => Some(Arc::new(LoadedKeys::fetched_now(fetch::read_key_file(
+                path,
+            )?))),
             KeySet::Url { ca, .. } => {
+                // Only check that the CAs can be loaded; each fetch builds its own client.
                 anonymous_client(ca.as_deref())?;
                 None
             }
@@ -91,10 +94,10 @@ impl TokenVerifier {
     }
 
     /// Fetches the keys and keeps them fresh until cancelled.
-    pub async fn run(self: Arc<Self>, until: CancellationToken) {
+    pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         match &self.settings.keys {
-            KeySet::File(path) => until.run_until_cancelled(self.watch(path)).await,
-            KeySet::Url { .. } => until.run_until_cancelled(self.refresh()).await,
+            KeySet::File(path) => shutdown.run_until_cancelled(self.watch_file(path)).await,
+            KeySet::Url { .. } => shutdown.run_until_cancelled(self.refresh_loop()).await,
         };
     }
 
@@ -107,12 +110,13 @@ impl TokenVerifier {
         // Read the error flag before the keys. A successful fetch stores the keys and then clears
         // the flag, so this order never reports an unknown key on the basis of outdated keys.
         let mut is_outdated = self.error.lock().is_some();
-        let mut result = self.verify_now(token);
+        let mut result = self.verify_with_current_keys(token);
 
-        if matches!(result, Err(JwtError::UnknownKey | JwtError::NoKeys)) && self.may_refetch() {
+        if matches!(result, Err(JwtError::UnknownKey | JwtError::NoKeys)) && self.request_refetch()
+        {
             let timed_out = timeout(REFETCH_WAIT, fetches.changed()).await.is_err();
             is_outdated = timed_out || self.error.lock().is_some();
-            result = self.verify_now(token);
+            result = self.verify_with_current_keys(token);
         }
 
         if is_outdated && result == Err(JwtError::UnknownKey) {
@@ -139,42 +143,44 @@ impl TokenVerifier {
         }
     }
 
-    fn verify_now(&self, token: &str) -> Result<Claims, JwtError> {
+    fn verify_with_current_keys(&self, token: &str) -> Result<Claims, JwtError> {
         let current = self.current.load();
         let current = current
             .as_ref()
-            .filter(|current| self.is_fresh(current, Instant::now()));
+            .filter(|current| self.is_fresh(current, Instant::now()))
+            .ok_or(JwtError::NoKeys)?;
         token::verify(
             token,
-            &current.ok_or(JwtError::NoKeys)?.keys,
+            &current.keys,
             &self.settings,
             now_secs().cast_signed(),
         )
     }
 
     /// Keys from a file never expire.
-    fn is_fresh(&self, current: &Current, now: Instant) -> bool {
+    fn is_fresh(&self, current: &LoadedKeys, now: Instant) -> bool {
         matches!(self.settings.keys, KeySet::File(_))
             || now.duration_since(current.fetched) < KEYS_AGE_MAX
     }
 
-    /// Whether a fetch triggered by a token is running, or may start now.
-    fn may_refetch(&self) -> bool {
-        let mut last = self.last_fetch_request.lock();
+    /// Requests a fetch, unless one was requested within [`REFETCH_INTERVAL`]. Returns whether a
+    /// requested fetch is still to finish, so that the caller should wait for it.
+    fn request_refetch(&self) -> bool {
+        let mut last_request = self.last_fetch_request.lock();
         let now = Instant::now();
-        let finished = *self.fetches.borrow();
-        if let Some((at, finished_then)) = *last
-            && now.duration_since(at) < REFETCH_INTERVAL
+        let fetches_finished = *self.fetches.borrow();
+        if let Some((requested_at, fetches_finished_at_request)) = *last_request
+            && now.duration_since(requested_at) < REFETCH_INTERVAL
         {
-            return finished == finished_then;
+            return fetches_finished == fetches_finished_at_request;
         }
 
-        *last = Some((now, finished));
+        *last_request = Some((now, fetches_finished));
         self.fetch_requested.notify_one();
         true
     }
 
-    async fn refresh(&self) {
+    async fn refresh_loop(&self) {
         let mut backoff = RETRY_BACKOFF;
         loop {
             let mut pause = self.settings.refresh;
@@ -184,20 +190,20 @@ impl TokenVerifier {
                 pause = pause.min(backoff.next_pause());
             }
 
-            let _wanted_or_due = timeout(pause, self.fetch_requested.notified()).await;
+            let _requested_or_due = timeout(pause, self.fetch_requested.notified()).await;
         }
     }
 
-    async fn watch(&self, path: &Path) {
-        let mut file = FileWatch::new(vec![path.to_owned()]);
+    async fn watch_file(&self, path: &Path) {
+        let mut file_watch = FileWatch::new(vec![path.to_owned()]);
         loop {
-            let is_wanted = timeout(FILE_POLL_INTERVAL, self.fetch_requested.notified())
+            let is_requested = timeout(FILE_POLL_INTERVAL, self.fetch_requested.notified())
                 .await
                 .is_ok();
-            if file.poll() || is_wanted {
-                file.reading();
+            if file_watch.poll_should_reload() || is_requested {
+                file_watch.record_read_attempt();
                 if !self.fetch().await {
-                    file.failed();
+                    file_watch.record_failure();
                 }
             }
         }
@@ -211,11 +217,12 @@ impl TokenVerifier {
         metrics::counter!("consigner_oauth_fetches_total", "outcome" => outcome).increment(1);
 
         match fetched {
-            Ok(keys) => self.use_keys(Current::now(keys)),
-            Err(error) => self.failed(error.to_string(), Instant::now()),
+            Ok(keys) => self.install_keys(LoadedKeys::fetched_now(keys)),
+            Err(error) => self.record_fetch_failure(error.to_string(), Instant::now()),
         }
 
-        self.fetches.send_modify(|ended| *ended += 1);
+        self.fetches
+            .send_modify(|finished_count| *finished_count += 1);
         is_ok
     }
 
@@ -223,7 +230,7 @@ impl TokenVerifier {
         clippy::cast_precision_loss,
         reason = "seconds since 1970 are far below 2^52"
     )]
-    fn use_keys(&self, current: Current) {
+    fn install_keys(&self, current: LoadedKeys) {
         let keys = current.keys.len();
         let left_out = current.keys.left_out;
         metrics::gauge!("consigner_oauth_keys").set(keys as f64);
@@ -245,9 +252,9 @@ impl TokenVerifier {
     }
 
     /// Records a failed fetch, and logs it unless the previous one failed for the same reason.
-    fn failed(&self, reason: String, now: Instant) {
-        let mut last = self.error.lock();
-        if last.as_ref() != Some(&reason) {
+    fn record_fetch_failure(&self, reason: String, now: Instant) {
+        let mut last_error = self.error.lock();
+        if last_error.as_ref() != Some(&reason) {
             let issuer = &self.settings.issuer;
             let current = self.current.load();
             let is_usable = current
@@ -265,12 +272,12 @@ impl TokenVerifier {
                 "could not refresh the issuer's keys; {consequence}"
             );
         }
-        *last = Some(reason);
+        *last_error = Some(reason);
     }
 }
 
-impl Current {
-    fn now(keys: Keys) -> Self {
+impl LoadedKeys {
+    fn fetched_now(keys: Keys) -> Self {
         Self {
             keys,
             fetched: Instant::now(),
@@ -332,7 +339,9 @@ mod tests {
             .with_ansi(false)
             .with_writer(log.reopen().unwrap())
             .finish();
-        tracing::subscriber::with_default(subscriber, || verifier.failed(reason.to_owned(), now));
+        tracing::subscriber::with_default(subscriber, || {
+            verifier.record_fetch_failure(reason.to_owned(), now)
+        });
         std::fs::read_to_string(log.path()).unwrap()
     }
 

@@ -70,14 +70,16 @@ pub fn service(
     before_scrape: impl Fn() -> String + Send + Sync + 'static,
 ) -> impl HttpService {
     let handler = Arc::new(move |request: Request<Incoming>| {
-        let is_allowed = hosts.allows(host(&request));
+        let is_host_allowed = hosts.allows(request_host(&request));
         match request.uri().path() {
-            "/upcheck" => get(&request, || {
+            "/upcheck" => respond_to_get(&request, || {
                 response(StatusCode::OK, "text/plain; charset=utf-8", "OK".to_owned())
             }),
-            "/ready" => get(&request, || ready_response(readiness(), is_allowed)),
-            _ if !is_allowed => error_response(StatusCode::FORBIDDEN, "Host not authorized."),
-            "/metrics" => get(&request, || render(&before_scrape(), log_lines_dropped())),
+            "/ready" => respond_to_get(&request, || ready_response(readiness(), is_host_allowed)),
+            _ if !is_host_allowed => error_response(StatusCode::FORBIDDEN, "Host not authorized."),
+            "/metrics" => {
+                respond_to_get(&request, || render(&before_scrape(), log_lines_dropped()))
+            }
             _ => error_response(
                 StatusCode::NOT_FOUND,
                 "metrics are at /metrics, probes at /ready and /upcheck",
@@ -92,12 +94,12 @@ pub fn service(
 /// `reason`.
 pub fn unavailable(hosts: HostAllowlist, reason: fn() -> String) -> impl HttpService {
     let handler = Arc::new(move |request: Request<Incoming>| {
-        ready_response(Err(reason()), hosts.allows(host(&request)))
+        ready_response(Err(reason()), hosts.allows(request_host(&request)))
     });
     tower::service_fn(move |request| ready(Ok(handler(request))))
 }
 
-fn host(request: &Request<Incoming>) -> &str {
+fn request_host(request: &Request<Incoming>) -> &str {
     let header = request
         .headers()
         .get(HOST)
@@ -107,7 +109,7 @@ fn host(request: &Request<Incoming>) -> &str {
         .unwrap_or_default()
 }
 
-fn get(
+fn respond_to_get(
     request: &Request<Incoming>,
     respond: impl FnOnce() -> Response<Full<Bytes>>,
 ) -> Response<Full<Bytes>> {
@@ -123,7 +125,7 @@ fn get(
 }
 
 /// A reason may name members and key services, so only an allowed host gets it.
-fn ready_response(readiness: Result<(), String>, is_allowed: bool) -> Response<Full<Bytes>> {
+fn ready_response(readiness: Result<(), String>, is_host_allowed: bool) -> Response<Full<Bytes>> {
     let Err(reason) = readiness else {
         return response(
             StatusCode::OK,
@@ -132,7 +134,7 @@ fn ready_response(readiness: Result<(), String>, is_allowed: bool) -> Response<F
         );
     };
 
-    let reason = if is_allowed {
+    let reason = if is_host_allowed {
         &reason
     } else {
         "the reason is shown only to hosts in metrics.host-allowlist"

@@ -21,7 +21,7 @@ pub(super) fn record_start_time() {
 pub(super) fn render() -> String {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let bytes = |field| number(&status, field).map(|kib| kib * 1024.0);
+    let memory_bytes = |field| status_field(&status, field).map(|kib| kib * 1024.0);
 
     let open_fds = std::fs::read_dir("/proc/self/fd")
         .ok()
@@ -39,7 +39,7 @@ pub(super) fn render() -> String {
         "\"}"
     );
 
-    let all = [
+    let all_series = [
         (
             "process_cpu_seconds_total",
             "counter",
@@ -50,19 +50,19 @@ pub(super) fn render() -> String {
             "process_resident_memory_bytes",
             "gauge",
             "Resident memory",
-            bytes("VmRSS:"),
+            memory_bytes("VmRSS:"),
         ),
         (
             "process_virtual_memory_bytes",
             "gauge",
             "Virtual memory",
-            bytes("VmSize:"),
+            memory_bytes("VmSize:"),
         ),
         (
             "process_threads",
             "gauge",
             "Threads",
-            number(&status, "Threads:"),
+            status_field(&status, "Threads:"),
         ),
         (
             "process_open_fds",
@@ -90,7 +90,8 @@ pub(super) fn render() -> String {
         ),
     ];
 
-    all.into_iter()
+    all_series
+        .into_iter()
         .filter_map(|(series, kind, help, value)| render_series(series, kind, help, value?))
         .collect()
 }
@@ -104,8 +105,8 @@ fn render_series(series: &str, kind: &str, help: &str, value: f64) -> Option<Str
 
 /// Fields 14 and 15 of `stat`. Field 2, the program's name in parentheses, may hold any character.
 fn cpu_seconds(stat: &str) -> Option<f64> {
-    let (_, from_third) = stat.rsplit_once(')')?;
-    let mut ticks = from_third
+    let (_, fields_after_name) = stat.rsplit_once(')')?;
+    let mut ticks = fields_after_name
         .split_whitespace()
         .skip(11)
         .map(|field| field.parse::<f64>().ok());
@@ -114,7 +115,7 @@ fn cpu_seconds(stat: &str) -> Option<f64> {
     Some((user + system) / TICKS_PER_SECOND)
 }
 
-fn number(status: &str, field: &str) -> Option<f64> {
+fn status_field(status: &str, field: &str) -> Option<f64> {
     status
         .lines()
         .find_map(|line| line.strip_prefix(field))?

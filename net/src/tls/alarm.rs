@@ -18,7 +18,7 @@ const ALARM_DAYS: i64 = 1;
 
 /// Revocation lists are valid for only a day or a week, so warn only when fewer than this many
 /// seconds are left.
-const LIST_LATE_S: i64 = 3600;
+const CRL_WARNING_S: i64 = 3600;
 
 /// How close an expiry is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +27,7 @@ enum Urgency {
     Week,
     Day,
     Hour,
-    Over,
+    Expired,
 }
 
 /// Remembers when each expiry was logged, and how urgently.
@@ -43,26 +43,26 @@ impl ExpiryAlarm {
         reason = "seconds since 1970 are far below 2^52"
     )]
     pub(super) fn check(&mut self, door: &str, expiries: &[Expiry], now: i64) {
-        for what in ExpiryKind::ALL {
-            if let Some(first) = expiries
+        for kind in ExpiryKind::ALL {
+            if let Some(earliest) = expiries
                 .iter()
-                .filter(|expiry| expiry.what == what)
+                .filter(|expiry| expiry.what == kind)
                 .map(|expiry| expiry.unix)
                 .min()
             {
-                let labels = [("door", door.to_owned()), ("what", what.label().to_owned())];
+                let labels = [("door", door.to_owned()), ("what", kind.label().to_owned())];
                 metrics::gauge!("consigner_tls_certificate_expiry_seconds", &labels)
-                    .set(first as f64);
+                    .set(earliest as f64);
             }
         }
 
-        for (expiry, urgency) in self.due(expiries, now) {
+        for (expiry, urgency) in self.take_due(expiries, now) {
             log_expiry(door, expiry, urgency, (expiry.unix - now) / DAY);
         }
     }
 
     /// The expiries to log now: each once a day, and at once when it becomes more urgent.
-    fn due<'e>(&mut self, expiries: &'e [Expiry], now: i64) -> Vec<(&'e Expiry, Urgency)> {
+    fn take_due<'e>(&mut self, expiries: &'e [Expiry], now: i64) -> Vec<(&'e Expiry, Urgency)> {
         self.logged.retain(|expiry, _| expiries.contains(expiry));
 
         let mut due = Vec::new();
@@ -73,7 +73,9 @@ impl ExpiryAlarm {
             let is_logged = self
                 .logged
                 .get(expiry)
-                .is_some_and(|(at, logged)| now - at < DAY && *logged >= urgency);
+                .is_some_and(|(logged_at, logged_urgency)| {
+                    now - logged_at < DAY && *logged_urgency >= urgency
+                });
             if !is_logged {
                 self.logged.insert(expiry.clone(), (now, urgency));
                 due.push((expiry, urgency));
@@ -84,13 +86,15 @@ impl ExpiryAlarm {
     }
 }
 
-fn urgency(what: ExpiryKind, remaining: i64) -> Option<Urgency> {
-    match remaining {
-        i64::MIN..0 => Some(Urgency::Over),
-        remaining if what == ExpiryKind::Crl => (remaining < LIST_LATE_S).then_some(Urgency::Hour),
-        remaining if remaining <= ALARM_DAYS * DAY => Some(Urgency::Day),
-        remaining if remaining <= WARNING_DAYS * DAY => Some(Urgency::Week),
-        remaining if remaining <= NOTICE_DAYS * DAY => Some(Urgency::Month),
+fn urgency(kind: ExpiryKind, remaining_secs: i64) -> Option<Urgency> {
+    match remaining_secs {
+        i64::MIN..0 => Some(Urgency::Expired),
+        remaining_secs if kind == ExpiryKind::Crl => {
+            (remaining_secs < CRL_WARNING_S).then_some(Urgency::Hour)
+        }
+        remaining_secs if remaining_secs <= ALARM_DAYS * DAY => Some(Urgency::Day),
+        remaining_secs if remaining_secs <= WARNING_DAYS * DAY => Some(Urgency::Week),
+        remaining_secs if remaining_secs <= NOTICE_DAYS * DAY => Some(Urgency::Month),
         _far => None,
     }
 }
@@ -99,7 +103,9 @@ fn log_expiry(door: &str, expiry: &Expiry, urgency: Urgency, days: i64) {
     let what = expiry.what.label();
     let subject = &expiry.subject;
     match urgency {
-        Urgency::Over => tracing::error!(door = %door, what, subject, "has expired: renew it now"),
+        Urgency::Expired => {
+            tracing::error!(door = %door, what, subject, "has expired: renew it now")
+        }
         Urgency::Hour => {
             tracing::warn!(door = %door, what, subject, "expires within an hour: fetch the next list")
         }
@@ -137,7 +143,7 @@ mod tests {
         let mut alarm = ExpiryAlarm::default();
         let mut at = |seconds: i64| {
             alarm
-                .due(&ends, NOW + seconds)
+                .take_due(&ends, NOW + seconds)
                 .into_iter()
                 .map(|(end, near)| (end.clone(), near))
                 .collect::<Vec<_>>()
@@ -153,7 +159,7 @@ mod tests {
         assert_eq!(at(2 * DAY - 1), []);
         assert_eq!(at(7 * DAY)[1], (near.clone(), Urgency::Day));
         assert_eq!(at(8 * DAY)[1], (near.clone(), Urgency::Day));
-        assert_eq!(at(8 * DAY + 1), [(near, Urgency::Over)]);
+        assert_eq!(at(8 * DAY + 1), [(near, Urgency::Expired)]);
     }
 
     #[test]
@@ -165,22 +171,22 @@ mod tests {
         let mut alarm = ExpiryAlarm::default();
         let mut at = |seconds: i64| {
             alarm
-                .due(&daily, NOW + seconds)
+                .take_due(&daily, NOW + seconds)
                 .first()
                 .map(|(_, near)| *near)
         };
-        assert_eq!([at(0), at(DAY - LIST_LATE_S)], [None, None]);
+        assert_eq!([at(0), at(DAY - CRL_WARNING_S)], [None, None]);
         assert_eq!(
             [at(DAY - 60), at(DAY + 1)],
-            [Some(Urgency::Hour), Some(Urgency::Over)]
+            [Some(Urgency::Hour), Some(Urgency::Expired)]
         );
     }
 
     #[test]
     fn a_renewed_certificate_is_forgotten() {
         let mut alarm = ExpiryAlarm::default();
-        assert_eq!(alarm.due(&[end(3)], NOW).len(), 1);
-        assert_eq!(alarm.due(&[end(300)], NOW).len(), 0);
+        assert_eq!(alarm.take_due(&[end(3)], NOW).len(), 1);
+        assert_eq!(alarm.take_due(&[end(300)], NOW).len(), 0);
         assert_eq!(alarm.logged.len(), 0);
     }
 }

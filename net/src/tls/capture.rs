@@ -9,7 +9,7 @@ use tokio::task::LocalKey;
 pub(crate) type Capture<T> = LocalKey<Cell<Option<T>>>;
 
 /// Runs a handshake, and also returns what its verifier [`put`] into the slot.
-pub(crate) async fn during<T, F: Future>(
+pub(crate) async fn run_and_capture<T, F: Future>(
     slot: &'static Capture<T>,
     handshake: F,
 ) -> (F::Output, Option<T>) {
@@ -19,7 +19,7 @@ pub(crate) async fn during<T, F: Future>(
     .await
 }
 
-/// Does nothing outside of [`during`].
+/// Does nothing outside of [`run_and_capture`].
 pub(super) fn put<T>(slot: &'static Capture<T>, value: impl FnOnce() -> T) {
     let _no_handshake = slot.try_with(|slot| slot.set(Some(value())));
 }

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::TlsError;
 use super::expiry::{Expiry, ExpiryKind};
-use super::flaws::{GOOD_KEYS, has_good_key};
+use super::flaws::{SUPPORTED_KEYS, has_supported_key};
 
 /// The trust anchors of a bundle.
 #[derive(Clone)]
@@ -28,7 +28,7 @@ pub(crate) struct Authorities {
 
 impl Authorities {
     /// Merges the trust anchors of another bundle into this one.
-    pub(super) fn and(mut self, other: &Self) -> Self {
+    pub(super) fn merged_with(mut self, other: &Self) -> Self {
         Arc::make_mut(&mut self.store)
             .roots
             .extend(other.store.roots.iter().cloned());
@@ -40,12 +40,12 @@ impl Authorities {
 
 /// Loads a certificate chain and its key, and checks that they match and that the leaf is valid
 /// now.
-pub(super) fn certified_key(
+pub(super) fn load_certified_key(
     cert: &Path,
     key: &Path,
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, TlsError> {
-    checked_key(
+    build_certified_key(
         cert,
         key,
         pem::certificates(cert)?,
@@ -55,7 +55,7 @@ pub(super) fn certified_key(
 }
 
 /// The same checks for a chain and key that are already loaded; the paths are for error messages.
-pub(super) fn checked_key(
+pub(super) fn build_certified_key(
     cert: &Path,
     key: &Path,
     chain: Vec<CertificateDer<'static>>,
@@ -68,13 +68,13 @@ pub(super) fn checked_key(
         TlsError::unusable(
             "the private key",
             key,
-            format!("it must be {GOOD_KEYS}: {reason}"),
+            format!("it must be {SUPPORTED_KEYS}: {reason}"),
         )
     })?;
 
-    let public = signer.public_key();
+    let public_key = signer.public_key();
     let matches_key = |der| {
-        parse(cert, der).is_ok_and(|parsed| Some(parsed.public_key().raw) == public.as_deref())
+        parse(cert, der).is_ok_and(|parsed| Some(parsed.public_key().raw) == public_key.as_deref())
     };
     if let Some(position @ 1..) = chain.iter().position(matches_key) {
         let reason = format!(
@@ -100,17 +100,17 @@ pub(super) fn checked_key(
 
 /// Loads the trust anchors of a bundle. Expired ones are left out with a warning (webpki does not
 /// check the dates of an anchor), and a bundle with no others is refused.
-pub(super) fn authorities(path: &Path) -> Result<Authorities, TlsError> {
-    authorities_in(path, pem::certificates(path)?)
+pub(super) fn load_authorities(path: &Path) -> Result<Authorities, TlsError> {
+    authorities_from(path, pem::certificates(path)?)
 }
 
-/// Like [`authorities`], for certificates that are already loaded.
-pub(crate) fn authorities_in(
+/// Like [`load_authorities`], for certificates that are already loaded.
+pub(crate) fn authorities_from(
     path: &Path,
     certificates: Vec<CertificateDer<'static>>,
 ) -> Result<Authorities, TlsError> {
     let mut store = RootCertStore::empty();
-    let mut kept = Vec::new();
+    let mut valid_certificates = Vec::new();
     let mut expiries = Vec::new();
     let bundle = path.display();
 
@@ -124,12 +124,12 @@ pub(crate) fn authorities_in(
             return Err(TlsError::Unusable(reason));
         }
         if !parsed.validity().is_valid() {
-            let until = parsed.validity().not_after.to_string();
-            tracing::warn!(%bundle, subject, until, "ignoring a CA certificate that is expired or not yet valid");
+            let not_after = parsed.validity().not_after.to_string();
+            tracing::warn!(%bundle, subject, until = not_after, "ignoring a CA certificate that is expired or not yet valid");
             continue;
         }
-        if !has_good_key(&parsed) {
-            tracing::warn!(%bundle, subject, "this CA's key is weak or unsupported, so its certificates are refused: use {GOOD_KEYS}");
+        if !has_supported_key(&parsed) {
+            tracing::warn!(%bundle, subject, "this CA's key is weak or unsupported, so its certificates are refused: use {SUPPORTED_KEYS}");
         }
 
         expiries.push(Expiry {
@@ -140,7 +140,7 @@ pub(crate) fn authorities_in(
         store
             .add(der.clone())
             .map_err(|reason| bad_certificate(path, &reason))?;
-        kept.push(der);
+        valid_certificates.push(der);
     }
 
     if store.is_empty() {
@@ -151,7 +151,7 @@ pub(crate) fn authorities_in(
 
     Ok(Authorities {
         store: Arc::new(store),
-        certificates: kept,
+        certificates: valid_certificates,
         expiries,
     })
 }

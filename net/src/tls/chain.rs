@@ -7,9 +7,9 @@ use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls_pki_types::UnixTime;
 
-use super::certificates::{authorities, bad_certificate};
+use super::certificates::{bad_certificate, load_authorities};
 use super::error::TlsError;
-use super::protocol::{CipherSuites, TlsVersions, provider};
+use super::protocol::{CipherSuites, TlsVersions, crypto_provider};
 
 /// The side of a connection that presents a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,8 +22,8 @@ pub enum Side {
 
 /// Checks the issuers, dates and key usage of a chain (leaf first). Host names are not checked.
 pub fn verify_chain(chain: &Path, ca: &Path, side: Side) -> Result<(), TlsError> {
-    let provider = provider(TlsVersions::default(), &CipherSuites::default())?;
-    let roots = authorities(ca)?.store;
+    let provider = crypto_provider(TlsVersions::default(), &CipherSuites::default())?;
+    let roots = load_authorities(ca)?.store;
     let certificates = pem::certificates(chain)?;
     let (leaf, intermediates) = certificates
         .split_first()
@@ -44,12 +44,12 @@ pub fn verify_chain(chain: &Path, ca: &Path, side: Side) -> Result<(), TlsError>
         }
     };
 
-    let refused = |error| {
+    let describe_refusal = |error| {
         format!(
             "a peer that trusts the CA bundle {} refuses {} ({error})",
             ca.display(),
             chain.display()
         )
     };
-    result.map_err(|error| TlsError::Unusable(refused(error)))
+    result.map_err(|error| TlsError::Unusable(describe_refusal(error)))
 }

@@ -10,7 +10,7 @@ use rustls::{ClientConfig, RootCertStore};
 use super::certificates;
 use super::error::TlsError;
 use super::expiry::Expiry;
-use super::protocol::{CipherSuites, TlsVersions, provider};
+use super::protocol::{CipherSuites, TlsVersions, crypto_provider};
 use super::settings::ClientTls;
 
 /// A client's configuration, and when the certificates in it expire.
@@ -23,28 +23,31 @@ pub struct LoadedClient {
 impl LoadedClient {
     /// See [`client_config`]. Each file is read once, so it may be a pipe.
     pub fn with_certificate(tls: &ClientTls, alpn: &[&[u8]]) -> Result<Self, TlsError> {
-        let provider = provider(TlsVersions::default(), &CipherSuites::default())?;
-        let own = certificates::certified_key(&tls.cert, &tls.key, &provider)?;
-        let authorities = certificates::authorities(&tls.ca)?;
+        let provider = crypto_provider(TlsVersions::default(), &CipherSuites::default())?;
+        let certified_key = certificates::load_certified_key(&tls.cert, &tls.key, &provider)?;
+        let authorities = certificates::load_authorities(&tls.ca)?;
 
         let mut expiries = authorities.expiries;
-        expiries.extend(certificates::chain_expiries(&tls.cert, &own.cert)?);
+        expiries.extend(certificates::chain_expiries(
+            &tls.cert,
+            &certified_key.cert,
+        )?);
 
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(TlsVersions::default().supported())?
             .with_root_certificates(authorities.store)
-            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
+            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified_key)));
         Ok(Self {
-            config: finish_client(config, alpn),
+            config: finish_client_config(config, alpn),
             expiries,
         })
     }
 
     /// See [`anonymous_client`].
     pub fn anonymous(ca: &Path) -> Result<Self, TlsError> {
-        let authorities = certificates::authorities(ca)?;
+        let authorities = certificates::load_authorities(ca)?;
         Ok(Self {
-            config: trusting(authorities.store)?,
+            config: anonymous_config(authorities.store)?,
             expiries: authorities.expiries,
         })
     }
@@ -60,25 +63,23 @@ pub fn client_config(tls: &ClientTls, alpn: &[&[u8]]) -> Result<Arc<ClientConfig
 pub fn anonymous_client(ca: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError> {
     match ca {
         Some(ca) => Ok(LoadedClient::anonymous(ca)?.config),
-        None => trusting(system_roots()?),
+        None => anonymous_config(system_roots()?),
     }
 }
 
 /// Presents no certificate and trusts these roots.
-pub(crate) fn trusting(roots: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsError> {
-    let config = ClientConfig::builder_with_provider(provider(
-        TlsVersions::default(),
-        &CipherSuites::default(),
-    )?)
-    .with_protocol_versions(TlsVersions::default().supported())?
-    .with_root_certificates(roots)
-    .with_no_client_auth();
-    Ok(finish_client(config, &[b"http/1.1"]))
+pub(crate) fn anonymous_config(roots: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsError> {
+    let provider = crypto_provider(TlsVersions::default(), &CipherSuites::default())?;
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(TlsVersions::default().supported())?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    Ok(finish_client_config(config, &[b"http/1.1"]))
 }
 
 fn system_roots() -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
-    let (_usable, _exotic) =
+    let (_added, _ignored) =
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
 
     if roots.is_empty() {
@@ -90,7 +91,7 @@ fn system_roots() -> Result<Arc<RootCertStore>, TlsError> {
 }
 
 /// The last steps of every client configuration.
-pub(super) fn finish_client(
+pub(super) fn finish_client_config(
     mut config: ClientConfig,
     alpn: &[impl AsRef<[u8]>],
 ) -> Arc<ClientConfig> {

@@ -35,8 +35,9 @@ const CLOCK_SKEW_MAX_S: i64 = 300;
 /// The effective lists of all files.
 #[derive(Default)]
 pub(super) struct Crls {
-    /// One set of lists per verifier; see [`choices`]. Without any file there is one empty set.
-    pub(super) choices: Vec<Vec<CertificateRevocationListDer<'static>>>,
+    /// One set of lists per verifier; see [`verifier_sets`]. Without any file there is one empty
+    /// set.
+    pub(super) verifier_sets: Vec<Vec<CertificateRevocationListDer<'static>>>,
     pub(super) expiries: Vec<Expiry>,
 }
 
@@ -51,10 +52,10 @@ pub(crate) struct Crl {
     /// The issue time and the CRL number, which together order the lists.
     version: (i64, Option<BigUint>),
     /// Whether the issue time is in the future. If so, the previous list stays in effect too.
-    is_early: bool,
+    is_future_dated: bool,
     /// The list's expiry, or why the list is unusable. The error matters only if no newer list
     /// replaces this one.
-    end: Result<Option<Expiry>, TlsError>,
+    expiry: Result<Option<Expiry>, TlsError>,
 }
 
 /// The key that signed a list.
@@ -71,9 +72,9 @@ enum Signer {
 
 impl Crls {
     /// The certificates that any of the lists revokes.
-    pub(super) fn named(&self) -> RevokedSerials {
+    pub(super) fn revoked_serials(&self) -> RevokedSerials {
         let mut revoked_serials = HashSet::new();
-        for der in self.choices.iter().flatten() {
+        for der in self.verifier_sets.iter().flatten() {
             // `load` has rejected every list that fails to parse.
             let Ok((_, list)) = CertificateRevocationList::from_der(der) else {
                 continue;
@@ -101,7 +102,7 @@ pub(super) struct RevokedSerials(HashSet<IssuerAndSerial>);
 
 impl RevokedSerials {
     /// Whether a list names this certificate. One that cannot be parsed is on no list.
-    pub(super) fn has(&self, leaf: &CertificateDer<'_>) -> bool {
+    pub(super) fn contains(&self, leaf: &CertificateDer<'_>) -> bool {
         X509Certificate::from_der(leaf).is_ok_and(|(_, parsed)| {
             let serial = strip_leading_zeros(parsed.tbs_certificate.raw_serial());
             self.0
@@ -125,7 +126,7 @@ pub(super) fn load(
     let mut lists = Vec::new();
     for path in files {
         for der in pem::revocation_lists(path)? {
-            lists.push(check(path, &der, stale, authorities, provider)?);
+            lists.push(parse_and_check(path, &der, stale, authorities, provider)?);
         }
     }
 
@@ -133,13 +134,13 @@ pub(super) fn load(
         warn_about_cas_without_list(authorities, &lists);
     }
 
-    let effective = newest(without_replaced_keys(lists));
-    let choices = choices(&effective);
+    let effective = keep_newest(without_replaced_keys(lists));
+    let verifier_sets = verifier_sets(&effective);
     let expiries = effective
         .into_iter()
-        .filter_map(|list| list.end.transpose());
+        .filter_map(|list| list.expiry.transpose());
     Ok(Crls {
-        choices,
+        verifier_sets,
         expiries: expiries.collect::<Result<_, _>>()?,
     })
 }
@@ -148,14 +149,14 @@ pub(super) fn load(
 /// remove a key from the bundle before removing its list.
 fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
     let is_trusted = |list: &&Crl| matches!(list.signer, Signer::Trusted(_));
-    let trusted: HashSet<Vec<u8>> = lists
+    let trusted_issuers: HashSet<Vec<u8>> = lists
         .iter()
         .filter(is_trusted)
         .map(|list| list.issuer.clone())
         .collect();
 
-    lists.retain(|list| match &list.end {
-        Err(error) if list.signer == Signer::UnknownKey && trusted.contains(&list.issuer) => {
+    lists.retain(|list| match &list.expiry {
+        Err(error) if list.signer == Signer::UnknownKey && trusted_issuers.contains(&list.issuer) => {
             tracing::warn!(why = %error, "revocation list ignored: it was not signed by the key of a trusted CA, and the \
                  trusted CA with the same name has another list");
             false
@@ -167,26 +168,26 @@ fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
 
 /// Keeps the newest list of each key and scope; on a tie, the one that was loaded last. The result
 /// is sorted newest first, because webpki uses the first match.
-fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
+fn keep_newest(mut lists: Vec<Crl>) -> Vec<Crl> {
     lists.reverse();
     lists.sort_by_key(|list| Reverse(list.version.clone()));
 
-    let mut newest: Vec<Crl> = Vec::new();
+    let mut kept: Vec<Crl> = Vec::new();
     for list in lists {
-        let replaces = |newer: &Crl| {
-            let is_alike = newer.issuer == list.issuer
+        let replaces_list = |newer: &Crl| {
+            let has_same_key_and_scope = newer.issuer == list.issuer
                 && newer.signer == list.signer
                 && newer.scope == list.scope;
-            // `false < true`: a future-dated list replaces a current one only if the current one is
-            // unusable.
-            is_alike && (newer.is_early <= list.is_early || list.end.is_err())
+            // A future-dated list replaces a current one only if the current one is unusable.
+            let is_premature = newer.is_future_dated && !list.is_future_dated;
+            has_same_key_and_scope && (!is_premature || list.expiry.is_err())
         };
-        if !newest.iter().any(replaces) {
-            newest.push(list);
+        if !kept.iter().any(replaces_list) {
+            kept.push(list);
         }
     }
 
-    newest
+    kept
 }
 
 /// Splits the lists into sets, one per verifier.
@@ -196,18 +197,18 @@ fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
 /// verifier. Full and partial lists, and lists dated in the future, are separated too: the first
 /// match may omit a certificate that another list revokes. Lists of trusted and of intermediate CAs
 /// are combined in every pairing, because a chain may need one of each.
-fn choices(lists: &[Crl]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
+fn verifier_sets(lists: &[Crl]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
     let trusted_groups = max_group_count(lists, Crl::is_from_trusted_ca);
     let intermediate_groups = max_group_count(lists, |list| !list.is_from_trusted_ca());
 
-    let mut choices = Vec::new();
+    let mut verifier_sets = Vec::new();
     for trusted in 0..trusted_groups {
         for intermediate in 0..intermediate_groups {
-            choices.push(select_groups(lists, trusted, intermediate));
+            verifier_sets.push(select_groups(lists, trusted, intermediate));
         }
     }
 
-    choices
+    verifier_sets
 }
 
 /// The largest number of groups of any issuer whose lists pass `filter`; 1 if there is none.
@@ -215,7 +216,7 @@ fn max_group_count(lists: &[Crl], filter: impl Fn(&Crl) -> bool) -> usize {
     lists
         .iter()
         .filter(|&list| filter(list))
-        .map(|list| groups(lists, &list.issuer).len())
+        .map(|list| groups_of_issuer(lists, &list.issuer).len())
         .max()
         .unwrap_or(1)
 }
@@ -229,7 +230,7 @@ fn select_groups(
 ) -> Vec<CertificateRevocationListDer<'static>> {
     let mut selected = Vec::new();
     for list in lists {
-        let groups = groups(lists, &list.issuer);
+        let groups = groups_of_issuer(lists, &list.issuer);
         let group_index = if list.is_from_trusted_ca() {
             trusted
         } else {
@@ -249,12 +250,12 @@ impl Crl {
 
     /// Lists with different values of this key need separate verifiers.
     const fn group(&self) -> (&Signer, bool, bool) {
-        (&self.signer, self.scope.is_some(), self.is_early)
+        (&self.signer, self.scope.is_some(), self.is_future_dated)
     }
 }
 
 /// The different groups of this issuer's lists.
-fn groups<'l>(lists: &'l [Crl], issuer: &[u8]) -> Vec<(&'l Signer, bool, bool)> {
+fn groups_of_issuer<'l>(lists: &'l [Crl], issuer: &[u8]) -> Vec<(&'l Signer, bool, bool)> {
     let mut groups = Vec::new();
     for group in lists
         .iter()
@@ -269,7 +270,7 @@ fn groups<'l>(lists: &'l [Crl], issuer: &[u8]) -> Vec<(&'l Signer, bool, bool)> 
 }
 
 /// Parses and validates one list. Whether a newer list replaces it is decided later.
-pub(crate) fn check(
+pub(crate) fn parse_and_check(
     path: &Path,
     der: &CertificateRevocationListDer<'static>,
     stale: StaleCrl,
@@ -291,11 +292,11 @@ pub(crate) fn check(
         .map_err(|error| unusable(error.to_string()))?;
 
     let bad_signature = || unusable(format!("the signature is not that of {}", parsed.issuer()));
-    let signer = signer(&parsed, authorities, provider).ok_or_else(bad_signature)?;
-    let end = if signer == Signer::UnknownKey {
+    let signer = identify_signer(&parsed, authorities, provider).ok_or_else(bad_signature)?;
+    let expiry = if signer == Signer::UnknownKey {
         Err(bad_signature())
     } else {
-        end(path, &parsed, stale)
+        list_expiry(path, &parsed, stale)
     };
 
     let issued = parsed.last_update().timestamp();
@@ -308,18 +309,18 @@ pub(crate) fn check(
         signer,
         scope: scope.map(|extension| extension.value.to_vec()),
         version: (issued, parsed.crl_number().cloned()),
-        is_early: issued > x509_parser::time::ASN1Time::now().timestamp() + CLOCK_SKEW_MAX_S,
-        end,
+        is_future_dated: issued > x509_parser::time::ASN1Time::now().timestamp() + CLOCK_SKEW_MAX_S,
+        expiry,
     })
 }
 
-fn end(
+fn list_expiry(
     path: &Path,
     list: &CertificateRevocationList<'_>,
     stale: StaleCrl,
 ) -> Result<Option<Expiry>, TlsError> {
     let issuer = list.issuer().to_string();
-    let Some(until) = list.next_update() else {
+    let Some(next_update) = list.next_update() else {
         if stale == StaleCrl::Refuse {
             let reason = format!("the list of {issuer} does not say when it expires");
             return Err(TlsError::unusable("revocation list", path, reason));
@@ -327,9 +328,9 @@ fn end(
         return Ok(None);
     };
 
-    if stale == StaleCrl::Refuse && x509_parser::time::ASN1Time::now() > until {
+    if stale == StaleCrl::Refuse && x509_parser::time::ASN1Time::now() > next_update {
         let message = format!(
-            "the revocation list of {issuer} in {} expired on {until}",
+            "the revocation list of {issuer} in {} expired on {next_update}",
             path.display()
         );
         return Err(TlsError::OutsideValidity(message));
@@ -338,7 +339,7 @@ fn end(
     Ok(Some(Expiry {
         what: ExpiryKind::Crl,
         subject: issuer,
-        unix: until.timestamp(),
+        unix: next_update.timestamp(),
     }))
 }
 
@@ -347,23 +348,23 @@ fn end(
 /// Returns `None` if the list has a trusted CA's name and names either no key or that CA's key, yet
 /// no trusted CA signed it. Such a list is damaged and must be an error, so that an older list does
 /// not silently take its place.
-fn signer(
+fn identify_signer(
     list: &CertificateRevocationList<'_>,
     authorities: &Authorities,
     provider: &CryptoProvider,
 ) -> Option<Signer> {
-    let trusted = authorities
+    let trusted_cas = authorities
         .certificates
         .iter()
         .filter_map(|ca| X509Certificate::from_der(ca).ok());
-    let of_this_name = trusted
+    let of_this_name = trusted_cas
         .map(|(_, ca)| ca)
         .filter(|ca| ca.subject().as_raw() == list.issuer().as_raw());
     let same_name_cas: Vec<_> = of_this_name.collect();
-    let key = list.extensions().iter().find_map(issuer_key);
+    let issuer_key_id = list.extensions().iter().find_map(authority_key_id);
 
     if same_name_cas.is_empty() {
-        return Some(Signer::Intermediate(key.map(<[u8]>::to_vec)));
+        return Some(Signer::Intermediate(issuer_key_id.map(<[u8]>::to_vec)));
     }
     if let Some(ca) = same_name_cas
         .iter()
@@ -374,12 +375,12 @@ fn signer(
 
     let names_trusted_key = same_name_cas
         .iter()
-        .any(|ca| ca.extensions().iter().find_map(own_key) == key);
-    (key.is_some() && !names_trusted_key).then_some(Signer::UnknownKey)
+        .any(|ca| ca.extensions().iter().find_map(subject_key_id) == issuer_key_id);
+    (issuer_key_id.is_some() && !names_trusted_key).then_some(Signer::UnknownKey)
 }
 
 /// The authority key identifier, if this is that extension.
-fn issuer_key<'d>(extension: &X509Extension<'d>) -> Option<&'d [u8]> {
+fn authority_key_id<'d>(extension: &X509Extension<'d>) -> Option<&'d [u8]> {
     let ParsedExtension::AuthorityKeyIdentifier(issuer) = extension.parsed_extension() else {
         return None;
     };
@@ -387,7 +388,7 @@ fn issuer_key<'d>(extension: &X509Extension<'d>) -> Option<&'d [u8]> {
 }
 
 /// The subject key identifier, if this is that extension.
-pub(super) fn own_key<'d>(extension: &X509Extension<'d>) -> Option<&'d [u8]> {
+pub(super) fn subject_key_id<'d>(extension: &X509Extension<'d>) -> Option<&'d [u8]> {
     let ParsedExtension::SubjectKeyIdentifier(key) = extension.parsed_extension() else {
         return None;
     };
@@ -420,10 +421,10 @@ fn warn_about_cas_without_list(authorities: &Authorities, lists: &[Crl]) {
             continue;
         };
         let signer = Signer::Trusted(public_key(&parsed));
-        if !lists
+        let has_list = lists
             .iter()
-            .any(|list| list.signer == signer && list.issuer == parsed.subject().as_raw())
-        {
+            .any(|list| list.signer == signer && list.issuer == parsed.subject().as_raw());
+        if !has_list {
             let subject = parsed.subject().to_string();
             tracing::warn!(
                 subject,
@@ -445,8 +446,10 @@ pub(super) fn name_missing_lists<'c>(
         return error;
     }
 
-    let mut issuers =
-        chain.filter_map(|der| Some(X509Certificate::from_der(der).ok()?.1.issuer().to_string()));
+    let mut issuers = chain.filter_map(|der| {
+        let (_, parsed) = X509Certificate::from_der(der).ok()?;
+        Some(parsed.issuer().to_string())
+    });
     issuers
         .find(|issuer| !list_issuers.contains(issuer))
         .map_or(error, |issuer| {

@@ -26,27 +26,27 @@ const ML_DSA: &[&str] = &[
 const CURVES: &[&str] = &["1.2.840.10045.3.1.7", "1.3.132.0.34", "1.3.132.0.35"];
 
 /// The keys that work, for messages.
-pub(super) const GOOD_KEYS: &str =
+pub(super) const SUPPORTED_KEYS: &str =
     "RSA of 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519";
 
 /// Returns one sentence for each flaw in a listener's certificate chain (leaf first).
-pub(super) fn of_chain(chain: &[X509Certificate<'_>]) -> Vec<String> {
+pub(super) fn chain_flaws(chain: &[X509Certificate<'_>]) -> Vec<String> {
     let mut flaws = Vec::new();
     for (position, certificate) in chain.iter().enumerate() {
-        let mut found = match position {
-            0 => of_leaf(certificate),
+        let mut certificate_flaws = match position {
+            0 => leaf_flaws(certificate),
             // Clients use their own copy of a root.
             _ if is_self_issued(certificate) => continue,
-            _ => of_intermediate(certificate),
+            _ => intermediate_flaws(certificate),
         };
 
         if !is_self_issued(certificate) {
-            found.extend(of_signature(certificate));
-            found.extend(of_order(chain, position));
+            certificate_flaws.extend(signature_flaw(certificate));
+            certificate_flaws.extend(order_flaw(chain, position));
         }
 
         flaws.extend(
-            found
+            certificate_flaws
                 .iter()
                 .map(|flaw| format!("the certificate {} {flaw}", subject(certificate))),
         );
@@ -60,7 +60,7 @@ pub(super) fn is_self_issued(certificate: &X509Certificate<'_>) -> bool {
 }
 
 /// Whether signatures of its key can be verified.
-pub(super) fn has_good_key(certificate: &X509Certificate<'_>) -> bool {
+pub(super) fn has_supported_key(certificate: &X509Certificate<'_>) -> bool {
     let key = certificate.public_key();
     let curve = key
         .algorithm
@@ -82,7 +82,7 @@ fn subject(certificate: &X509Certificate<'_>) -> String {
     certificate.subject().to_string().escape_debug().to_string()
 }
 
-fn of_leaf(leaf: &X509Certificate<'_>) -> Vec<String> {
+fn leaf_flaws(leaf: &X509Certificate<'_>) -> Vec<String> {
     let mut flaws = Vec::new();
     if leaf.is_ca() {
         flaws.push(
@@ -106,7 +106,7 @@ fn of_leaf(leaf: &X509Certificate<'_>) -> Vec<String> {
     flaws.into_iter().map(str::to_owned).collect()
 }
 
-fn of_intermediate(ca: &X509Certificate<'_>) -> Vec<String> {
+fn intermediate_flaws(ca: &X509Certificate<'_>) -> Vec<String> {
     let mut flaws = Vec::new();
     if !ca.is_ca() {
         flaws.push(
@@ -135,27 +135,31 @@ fn of_intermediate(ca: &X509Certificate<'_>) -> Vec<String> {
         );
     }
 
-    if !has_good_key(ca) {
+    if !has_supported_key(ca) {
         flaws.push(format!(
-            "in the chain has a weak or unsupported key: use a CA with {GOOD_KEYS}"
+            "in the chain has a weak or unsupported key: use a CA with {SUPPORTED_KEYS}"
         ));
     }
 
     flaws
 }
 
-fn of_signature(certificate: &X509Certificate<'_>) -> Option<String> {
+fn signature_flaw(certificate: &X509Certificate<'_>) -> Option<String> {
     let algorithm = certificate.signature_algorithm.algorithm.to_id_string();
-    (!SIGNATURES.iter().chain(ML_DSA).any(|good| *good == algorithm)).then(|| {
+    let is_supported = SIGNATURES
+        .iter()
+        .chain(ML_DSA)
+        .any(|supported| *supported == algorithm);
+    (!is_supported).then(|| {
         format!("has a weak or unsupported signature ({algorithm}), such as SHA-1: have it signed with SHA-256")
     })
 }
 
-fn of_order(chain: &[X509Certificate<'_>], position: usize) -> Option<String> {
+fn order_flaw(chain: &[X509Certificate<'_>], position: usize) -> Option<String> {
     let issuer = chain[position].issuer();
     let is_issuer = |other: &X509Certificate<'_>| other.subject().as_raw() == issuer.as_raw();
     let next = chain.get(position + 1);
-    let name = issuer.to_string().escape_debug().to_string();
+    let issuer_name = issuer.to_string().escape_debug().to_string();
 
     if next.is_some_and(is_issuer) {
         None
@@ -164,12 +168,12 @@ fn of_order(chain: &[X509Certificate<'_>], position: usize) -> Option<String> {
         .any(|other| is_issuer(other) && !is_self_issued(other))
     {
         Some(format!(
-            "is not followed by its issuer {name}, and strict clients refuse a chain in the \
+            "is not followed by its issuer {issuer_name}, and strict clients refuse a chain in the \
              wrong order: put each certificate directly before its issuer"
         ))
     } else if next.is_some() && !chain.iter().any(is_issuer) {
         Some(format!(
-            "is followed by a certificate other than its issuer {name}: put the missing \
+            "is followed by a certificate other than its issuer {issuer_name}: put the missing \
              intermediate CA there"
         ))
     } else {

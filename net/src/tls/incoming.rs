@@ -9,8 +9,8 @@ use rustls::sign::SingleCertAndKey;
 
 use super::error::TlsError;
 use super::own::OwnCertificate;
-use super::protocol::provider;
-use super::reload::{Generation, Reloadable, TlsSettings, usage_lost};
+use super::protocol::crypto_provider;
+use super::reload::{Generation, Reloadable, TlsSettings, missing_usage_error};
 use super::settings::{ListenerTls, ServerIdentity};
 use super::trust::ClientVerifier;
 use super::{certificates, pkcs12};
@@ -50,15 +50,19 @@ impl TlsSettings for ListenerTls {
     }
 
     fn read(&self, alpn: &[Vec<u8>]) -> Result<Generation<ServerSide>, TlsError> {
-        let provider = provider(self.versions, &self.suites)?;
+        let provider = crypto_provider(self.versions, &self.suites)?;
         let (key, path) = match &self.identity {
-            ServerIdentity::Pem { cert, key } => {
-                (certificates::certified_key(cert, key, &provider)?, cert)
-            }
+            ServerIdentity::Pem { cert, key } => (
+                certificates::load_certified_key(cert, key, &provider)?,
+                cert,
+            ),
             ServerIdentity::Pkcs12 {
                 file,
                 password_file,
-            } => (pkcs12::certified_key(file, password_file, &provider)?, file),
+            } => (
+                pkcs12::load_certified_key(file, password_file, &provider)?,
+                file,
+            ),
         };
 
         let certificate = OwnCertificate::of(path, &key, &provider.cipher_suites)?;
@@ -76,7 +80,7 @@ impl TlsSettings for ListenerTls {
         config.send_tls13_tickets = 0;
         config.alpn_protocols = alpn.to_vec();
         // An explicit list of suites also sets their order.
-        config.ignore_client_order = self.suites.are_chosen();
+        config.ignore_client_order = self.suites.is_explicit();
 
         Ok(Generation {
             side: ServerSide {
@@ -90,7 +94,7 @@ impl TlsSettings for ListenerTls {
 
     fn check_renewal(old: &OwnCertificate, new: &OwnCertificate) -> Result<(), TlsError> {
         if old.may_serve && !new.may_serve {
-            return Err(usage_lost(new, "serverAuth"));
+            return Err(missing_usage_error(new, "serverAuth"));
         }
 
         for flaw in &new.flaws {
@@ -103,17 +107,17 @@ impl TlsSettings for ListenerTls {
 impl ReloadableTls {
     /// The configuration for the next connection.
     pub fn current(&self) -> Arc<ServerConfig> {
-        self.in_use().side.config.clone()
+        self.current_generation().side.config.clone()
     }
 
     /// Why this listener would refuse its own certificate if a client presented it; `None` if it
     /// would accept it. This matters because nodes are clients of each other.
     pub fn rejection_of_own_certificate(&self) -> Option<String> {
-        let in_use = self.in_use();
-        let message = in_use
+        let generation = self.current_generation();
+        let message = generation
             .side
             .clients
-            .verify_chain(&in_use.certificate.chain)
+            .verify_chain(&generation.certificate.chain)
             .err()?
             .to_string();
 
@@ -129,9 +133,12 @@ impl ReloadableTls {
 
     /// Whether a revocation list of this listener names the certificate.
     pub fn revokes(&self, certificate: &OwnCertificate) -> bool {
-        certificate
-            .chain
-            .first()
-            .is_some_and(|leaf| self.in_use().side.clients.revoked.has(leaf))
+        certificate.chain.first().is_some_and(|leaf| {
+            self.current_generation()
+                .side
+                .clients
+                .revoked
+                .contains(leaf)
+        })
     }
 }

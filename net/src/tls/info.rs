@@ -1,6 +1,6 @@
 //! Certificate details for operators. Nothing here verifies the certificate.
 
-use super::crl::own_key;
+use super::crl::subject_key_id;
 use rustls::client::verify_server_name;
 use rustls::server::ParsedCertificate;
 use rustls_pki_types::{CertificateDer, ServerName};
@@ -60,7 +60,7 @@ impl CertificateInfo {
             key_id: parsed
                 .extensions()
                 .iter()
-                .find_map(own_key)
+                .find_map(subject_key_id)
                 .map(<[u8]>::to_vec),
             der: der.to_vec(),
         })
@@ -92,11 +92,9 @@ pub(super) fn hosts(certificate: &X509Certificate<'_>) -> Vec<String> {
             return None;
         };
         let ipv4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-        Some(
-            ipv4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from))
-                .ok()?
-                .to_string(),
-        )
+        let ipv6 = <[u8; 16]>::try_from(*bytes).map(IpAddr::from);
+        let address = ipv4.or(ipv6).ok()?;
+        Some(address.to_string())
     };
 
     let names = certificate.subject_alternative_name().ok().flatten();

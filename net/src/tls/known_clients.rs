@@ -62,7 +62,7 @@ impl KnownClients {
             .map_err(|error| line_error(error.line - 1, "not text: save the file as UTF-8"))?;
 
         let mut pinned = Vec::new();
-        for (number, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
+        for (line_index, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
             // Concatenated files have byte-order marks in the middle.
             let line = line.trim_start_matches('\u{feff}').trim();
             if line.is_empty() || line.starts_with('#') {
@@ -70,7 +70,8 @@ impl KnownClients {
             }
 
             pinned.push(
-                Pinned::parse_with_comment(line).map_err(|reason| line_error(number, reason))?,
+                Pinned::parse_with_comment(line)
+                    .map_err(|reason| line_error(line_index, reason))?,
             );
         }
 
@@ -97,8 +98,9 @@ impl KnownClients {
         let (_, parsed) =
             X509Certificate::from_der(leaf).map_err(|_| CertificateError::BadEncoding)?;
         let name = common_name(&parsed).ok().flatten();
-        if !name.is_some_and(|name| matching.any(|pinned| pinned.common_name == comparable(&name)))
-        {
+        let is_name_pinned = name
+            .is_some_and(|name| matching.any(|pinned| pinned.common_name == normalize_name(&name)));
+        if !is_name_pinned {
             return Err(unusable("listed under another common name"));
         }
         Ok(())
@@ -122,26 +124,27 @@ impl Pinned {
             .ok_or("a common name and a fingerprint are needed")?;
 
         // A second fingerprint inside the name means that two lines were joined.
-        if name.split_whitespace().skip(1).any(|word| {
-            digits(word)
+        let starts_with_fingerprint = |word: &str| {
+            hex_digits(word)
                 .get(..64)
                 .is_some_and(|start| hex::decode(start).is_ok())
-        }) {
+        };
+        if name.split_whitespace().skip(1).any(starts_with_fingerprint) {
             return Err("two clients on one line");
         }
 
-        let fingerprint: [u8; 32] = hex::decode(digits(fingerprint))
+        let fingerprint: [u8; 32] = hex::decode(hex_digits(fingerprint))
             .map_err(|_| "the fingerprint is not hexadecimal")?
             .try_into()
             .map_err(|_| "the fingerprint is not SHA-256 (32 bytes)")?;
         Ok(Self {
-            common_name: comparable(name),
+            common_name: normalize_name(name),
             fingerprint,
         })
     }
 }
 
-fn digits(fingerprint: &str) -> String {
+fn hex_digits(fingerprint: &str) -> String {
     fingerprint
         .strip_prefix("0x")
         .unwrap_or(fingerprint)
@@ -150,7 +153,7 @@ fn digits(fingerprint: &str) -> String {
 
 /// Normalises a name for comparison. Quotes are stripped because people put them around names with
 /// spaces.
-fn comparable(name: &str) -> String {
+fn normalize_name(name: &str) -> String {
     name.trim().trim_matches(['"', '\'']).to_lowercase()
 }
 

@@ -19,13 +19,13 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::sync::watch;
 
-use super::config::finish_client;
+use super::config::finish_client_config;
 use super::error::TlsError;
 use super::own::OwnCertificate;
-use super::protocol::provider;
-use super::reload::{Generation, Reloadable, TlsSettings, usage_lost};
+use super::protocol::crypto_provider;
+use super::reload::{Generation, Reloadable, TlsSettings, missing_usage_error};
 use super::settings::{ClientTls, OutgoingTls, StaleCrl};
-use super::trust::combine_verdicts;
+use super::trust::combine_results;
 use super::{capture, certificates, crl};
 
 /// Certificates expire without a reload, so an open connection verifies its server again this
@@ -62,17 +62,17 @@ impl TlsSettings for OutgoingTls {
     }
 
     fn read(&self, _alpn: &[Vec<u8>]) -> Result<Generation<ClientSide>, TlsError> {
-        let provider = provider(self.versions, &self.suites)?;
+        let provider = crypto_provider(self.versions, &self.suites)?;
         let ClientTls { cert, key, ca } = &self.files;
-        let key = Arc::new(certificates::certified_key(cert, key, &provider)?);
+        let key = Arc::new(certificates::load_certified_key(cert, key, &provider)?);
         let certificate = OwnCertificate::of(cert, &key, &provider.cipher_suites)?;
         let mut expiries = certificates::chain_expiries(cert, &key.cert)?;
 
-        let authorities = certificates::authorities(ca)?;
+        let authorities = certificates::load_authorities(ca)?;
         let crls = crl::load(&self.crls, self.stale_crl, &authorities, &provider)?;
 
-        let mut verifiers = Vec::with_capacity(crls.choices.len());
-        for lists in crls.choices {
+        let mut verifiers = Vec::with_capacity(crls.verifier_sets.len());
+        for lists in crls.verifier_sets {
             let mut verifier = WebPkiServerVerifier::builder_with_provider(
                 authorities.store.clone(),
                 provider.clone(),
@@ -102,7 +102,7 @@ impl TlsSettings for OutgoingTls {
 
     fn check_renewal(old: &OwnCertificate, new: &OwnCertificate) -> Result<(), TlsError> {
         if old.may_call && !new.may_call {
-            Err(usage_lost(new, "clientAuth"))
+            Err(missing_usage_error(new, "clientAuth"))
         } else {
             Ok(())
         }
@@ -113,11 +113,11 @@ impl ReloadableClientTls {
     /// A configuration that follows every reload.
     pub fn config(&self) -> Arc<ClientConfig> {
         let in_use = Arc::new(InUse(self.generation.clone()));
-        let builder = self.in_use().side.builder.clone();
+        let builder = self.current_generation().side.builder.clone();
         let builder = builder
             .dangerous()
             .with_custom_certificate_verifier(in_use.clone());
-        finish_client(builder.with_client_cert_resolver(in_use), &self.alpn)
+        finish_client_config(builder.with_client_cert_resolver(in_use), &self.alpn)
     }
 }
 
@@ -132,7 +132,7 @@ pub(crate) struct ServerProof {
 
 impl ServerProof {
     /// Waits until the server's certificate is no longer accepted, and returns the reason.
-    pub(crate) async fn lost(mut self) -> Error {
+    pub(crate) async fn wait_until_untrusted(mut self) -> Error {
         loop {
             // `in_use` holds the sender, so the channel cannot close.
             let _reloaded_or_due =
@@ -150,9 +150,9 @@ impl ServerProof {
             name,
             ..
         } = self;
-        let generation = self.in_use.now();
+        let generation = self.in_use.current_generation();
         let verifiers = generation.side.verifiers.iter();
-        combine_verdicts(
+        combine_results(
             verifiers.map(|verifier| {
                 verifier.verify_server_cert(end_entity, intermediates, name, &[], now)
             }),
@@ -165,7 +165,7 @@ impl ServerProof {
 struct InUse(watch::Sender<Arc<Generation<ClientSide>>>);
 
 impl InUse {
-    fn now(&self) -> Arc<Generation<ClientSide>> {
+    fn current_generation(&self) -> Arc<Generation<ClientSide>> {
         self.0.borrow().clone()
     }
 }
@@ -178,7 +178,7 @@ impl fmt::Debug for InUse {
 
 impl ResolvesClientCert for InUse {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        Some(self.now().side.key.clone())
+        Some(self.current_generation().side.key.clone())
     }
 
     fn has_certs(&self) -> bool {
@@ -218,7 +218,12 @@ impl ServerCertVerifier for InUse {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, cert, dss, &self.now().side.algorithms)
+        verify_tls12_signature(
+            message,
+            cert,
+            dss,
+            &self.current_generation().side.algorithms,
+        )
     }
 
     fn verify_tls13_signature(
@@ -227,10 +232,18 @@ impl ServerCertVerifier for InUse {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &self.now().side.algorithms)
+        verify_tls13_signature(
+            message,
+            cert,
+            dss,
+            &self.current_generation().side.algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.now().side.algorithms.supported_schemes()
+        self.current_generation()
+            .side
+            .algorithms
+            .supported_schemes()
     }
 }

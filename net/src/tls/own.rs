@@ -73,7 +73,7 @@ impl OwnCertificate {
             may_serve: usage.is_none_or(|usage| usage.server_auth),
             may_call: usage.is_none_or(|usage| usage.client_auth),
             lacks_tls12_suite: !tls12_suites.is_empty() && !key_has_tls12_suite,
-            flaws: flaws::of_chain(&chain),
+            flaws: flaws::chain_flaws(&chain),
             absent_issuer: lacks_issuer.then(|| parsed.issuer().to_string()),
             not_after_unix: as_peer.not_after_unix,
             chain: key.cert.clone(),

@@ -22,7 +22,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const PASSWORD_FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Chain and key, checked as those from PEM files are.
-pub(super) fn certified_key(
+pub(super) fn load_certified_key(
     file: &Path,
     password_file: &Path,
     provider: &CryptoProvider,
@@ -33,7 +33,7 @@ pub(super) fn certified_key(
         .map_err(|error| TlsError::Read(password_file.into(), error.into()))?;
 
     let password = text.split(['\r', '\n']).next().unwrap_or_default();
-    let result = certified_key_in(file, &bytes, password, provider);
+    let result = parse_certified_key(file, &bytes, password, provider);
     if !matches!(result, Err(TlsError::Pkcs12(..))) {
         return result;
     }
@@ -41,21 +41,21 @@ pub(super) fn certified_key(
     // Try variants of the password. A tool such as openssl that read the same password file treats
     // a byte-order mark or carriage return as part of the password, and `echo` on Windows adds a
     // space.
-    let raw = std::str::from_utf8(&password_bytes).unwrap_or(password);
-    let keep_mark_advice = "the byte-order mark or carriage return of this file is part of the password: keep that \
+    let raw_text = std::str::from_utf8(&password_bytes).unwrap_or(password);
+    let keep_character_advice = "the byte-order mark or carriage return of this file is part of the password: keep that \
          character";
     let remove_spaces_advice =
         "the spaces around the password in this file are not part of the password: remove them";
 
     for (candidate, advice) in [
-        (raw.lines().next(), keep_mark_advice),
-        (raw.split('\n').next(), keep_mark_advice),
+        (raw_text.lines().next(), keep_character_advice),
+        (raw_text.split('\n').next(), keep_character_advice),
         (Some(password.trim()), remove_spaces_advice),
     ] {
         let Some(candidate) = candidate.filter(|candidate| *candidate != password) else {
             continue;
         };
-        let result = certified_key_in(file, &bytes, candidate, provider);
+        let result = parse_certified_key(file, &bytes, candidate, provider);
         if !matches!(result, Err(TlsError::Pkcs12(..))) {
             tracing::warn!(file = %password_file.display(), "{advice}");
             return result;
@@ -65,8 +65,8 @@ pub(super) fn certified_key(
     result
 }
 
-/// Like [`certified_key`], for bytes that are already loaded.
-pub(crate) fn certified_key_in(
+/// Like [`load_certified_key`], for bytes that are already loaded.
+pub(crate) fn parse_certified_key(
     file: &Path,
     bytes: &[u8],
     password: &str,
@@ -90,18 +90,18 @@ pub(crate) fn certified_key_in(
         .map(|certificate| certificate.as_der().to_vec().into())
         .collect();
     let key = PrivatePkcs8KeyDer::from(chain.key().as_der().to_vec());
-    certificates::checked_key(file, file, certificates, key.into(), provider)
+    certificates::build_certified_key(file, file, certificates, key.into(), provider)
 }
 
 fn only_key(store: &KeyStore) -> Result<&PrivateKeyChain, &'static str> {
-    let mut only = None;
+    let mut found_key = None;
     for (_alias, entry) in store.entries() {
         if let KeyStoreEntry::PrivateKeyChain(chain) = entry {
-            if only.is_some() {
+            if found_key.is_some() {
                 return Err("more than one private key: the file must hold exactly one");
             }
-            only = Some(chain);
+            found_key = Some(chain);
         }
     }
-    only.ok_or("no private key with its certificate")
+    found_key.ok_or("no private key with its certificate")
 }

@@ -87,7 +87,7 @@ impl CipherSuites {
     }
 
     /// Whether the suites were configured explicitly, so that our order counts.
-    pub(super) const fn are_chosen(&self) -> bool {
+    pub(super) const fn is_explicit(&self) -> bool {
         self.chosen.is_some()
     }
 
@@ -102,7 +102,7 @@ impl CipherSuites {
 }
 
 /// The crypto provider, limited to the configured suites.
-pub(super) fn provider(
+pub(super) fn crypto_provider(
     versions: TlsVersions,
     suites: &CipherSuites,
 ) -> Result<Arc<CryptoProvider>, Invalid> {
@@ -217,21 +217,22 @@ mod tests {
         let suites = |names: &[&str]| CipherSuites::named(names).unwrap();
 
         assert_eq!(
-            provider(both, &suites(&[NEW, OLD]))
+            crypto_provider(both, &suites(&[NEW, OLD]))
                 .unwrap()
                 .cipher_suites
                 .len(),
             2
         );
         assert_eq!(
-            provider(new_only, &suites(&[NEW]))
+            crypto_provider(new_only, &suites(&[NEW]))
                 .unwrap()
                 .cipher_suites
                 .len(),
             1
         );
 
-        let refused = |versions, names: &[&str]| provider(versions, &suites(names)).unwrap_err().0;
+        let refused =
+            |versions, names: &[&str]| crypto_provider(versions, &suites(names)).unwrap_err().0;
         assert_eq!(
             refused(both, &[NEW]),
             "TLS 1.2 is allowed, but no cipher suite for it is listed"

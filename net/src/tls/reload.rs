@@ -57,7 +57,7 @@ impl<S: TlsSettings> Reloadable<S> {
         let alpn: Vec<Vec<u8>> = alpn.iter().map(|protocol| protocol.to_vec()).collect();
 
         let mut files = FileWatch::new(settings.files());
-        files.reading();
+        files.record_read_attempt();
         let generation = watch::Sender::new(Arc::new(settings.read(&alpn)?));
 
         Ok(Arc::new(Self {
@@ -74,7 +74,7 @@ impl<S: TlsSettings> Reloadable<S> {
         let _one_at_a_time = self.reloading.lock();
 
         let next = self.settings.read(&self.alpn)?;
-        S::check_renewal(&self.in_use().certificate, &next.certificate)?;
+        S::check_renewal(&self.current_generation().certificate, &next.certificate)?;
         self.generation.send_replace(Arc::new(next));
         Ok(())
     }
@@ -86,15 +86,15 @@ impl<S: TlsSettings> Reloadable<S> {
 
     /// Our certificate in use.
     pub fn certificate(&self) -> OwnCertificate {
-        self.in_use().certificate.clone()
+        self.current_generation().certificate.clone()
     }
 
     /// When each certificate and revocation list in use expires.
     pub fn expiries(&self) -> Vec<Expiry> {
-        self.in_use().expiries.clone()
+        self.current_generation().expiries.clone()
     }
 
-    pub(crate) fn in_use(&self) -> Arc<Generation<S::Side>> {
+    pub(crate) fn current_generation(&self) -> Arc<Generation<S::Side>> {
         self.generation.borrow().clone()
     }
 }
@@ -105,7 +105,7 @@ impl<S: TlsSettings> fmt::Debug for Reloadable<S> {
     }
 }
 
-pub(super) fn usage_lost(new: &OwnCertificate, usage: &str) -> TlsError {
+pub(super) fn missing_usage_error(new: &OwnCertificate, usage: &str) -> TlsError {
     let name = &new.name;
     TlsError::Unusable(format!(
         "the new certificate of {name} lacks {usage} in its extended key usage: have it issued with {usage}"

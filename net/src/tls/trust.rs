@@ -65,21 +65,21 @@ impl ClientVerifier {
         provider: &Arc<CryptoProvider>,
         expiries: &mut Vec<Expiry>,
     ) -> Result<Self, TlsError> {
-        let clients = tls
+        let client_cas = tls
             .trust
             .ca()
-            .map(|ca| certificates::authorities(ca))
+            .map(|ca| certificates::load_authorities(ca))
             .transpose()?;
-        let admins = tls
+        let admin_cas = tls
             .admin_ca
             .as_deref()
-            .map(certificates::authorities)
+            .map(certificates::load_authorities)
             .transpose()?;
 
-        let all_cas = match (&clients, &admins) {
-            (Some(clients), Some(admins)) => {
-                warn_about_shared_cas(clients, admins);
-                Some(clients.clone().and(admins))
+        let all_cas = match (&client_cas, &admin_cas) {
+            (Some(client_cas), Some(admin_cas)) => {
+                warn_about_shared_cas(client_cas, admin_cas);
+                Some(client_cas.clone().merged_with(admin_cas))
             }
             (one, other) => one.as_ref().or(other.as_ref()).cloned(),
         };
@@ -101,15 +101,22 @@ impl ClientVerifier {
                 .cloned(),
         );
 
-        let verifiers = |bundle: Authorities| ca_verifiers(&bundle, &crls, tls.stale_crl, provider);
+        let build_verifiers =
+            |bundle: Authorities| ca_verifiers(&bundle, &crls, tls.stale_crl, provider);
         let known_clients = tls.trust.known_clients();
         Ok(Self {
-            clients: clients.map(verifiers).transpose()?.unwrap_or_default(),
-            admins: admins.map(verifiers).transpose()?.unwrap_or_default(),
+            clients: client_cas
+                .map(build_verifiers)
+                .transpose()?
+                .unwrap_or_default(),
+            admins: admin_cas
+                .map(build_verifiers)
+                .transpose()?
+                .unwrap_or_default(),
             known: known_clients
                 .map(|path| KnownClients::load(path))
                 .transpose()?,
-            revoked: crls.named(),
+            revoked: crls.revoked_serials(),
             list_issuers: crls
                 .expiries
                 .iter()
@@ -153,12 +160,11 @@ impl ClientVerifier {
             return false;
         };
 
-        combine_verdicts(
-            self.admins
-                .iter()
-                .map(|ca| ca.verify_client_cert(leaf, intermediates, UnixTime::now())),
-        )
-        .is_ok()
+        let results = self
+            .admins
+            .iter()
+            .map(|ca| ca.verify_client_cert(leaf, intermediates, UnixTime::now()));
+        combine_results(results).is_ok()
     }
 }
 
@@ -169,8 +175,8 @@ fn ca_verifiers(
     stale: StaleCrl,
     provider: &Arc<CryptoProvider>,
 ) -> Result<Vec<Arc<dyn ClientCertVerifier>>, TlsError> {
-    let mut verifiers = Vec::with_capacity(crls.choices.len());
-    for lists in &crls.choices {
+    let mut verifiers = Vec::with_capacity(crls.verifier_sets.len());
+    for lists in &crls.verifier_sets {
         let mut verifier = WebPkiClientVerifier::builder_with_provider(
             authorities.store.clone(),
             provider.clone(),
@@ -218,7 +224,7 @@ impl ClientCertVerifier for ClientVerifier {
         capture::put(&PRESENTED_LEAF, || end_entity.clone().into_owned());
 
         let all_verifiers = self.clients.iter().chain(&self.admins);
-        let ca_result = combine_verdicts(
+        let ca_result = combine_results(
             all_verifiers.map(|ca| ca.verify_client_cert(end_entity, intermediates, now)),
         );
         let Err(ca_error) = ca_result else {
@@ -235,10 +241,11 @@ impl ClientCertVerifier for ClientVerifier {
             return Err(ca_error);
         };
 
-        // The client can influence which error the CAs report: an expired junk intermediate would
-        // hide a revocation. So look up the revocation directly. Do this only after the CAs have
-        // refused, because the lookup goes by issuer name and two CAs may share a name.
-        if is_revoked(&ca_error) || self.revoked.has(end_entity) {
+        // Before accepting a pinned certificate, look up its revocation directly. The CAs' error is
+        // not enough, because a client could hide a revocation behind the error for an expired
+        // intermediate that it adds to its chain. The lookup comes only after the CAs have refused,
+        // because it goes by issuer name and two CAs may share a name.
+        if is_revoked(&ca_error) || self.revoked.contains(end_entity) {
             return Err(CertificateError::Revoked.into());
         }
 
@@ -298,7 +305,7 @@ impl ClientCertVerifier for ClientVerifier {
 
 /// Combines the verdicts of several verifiers. A revocation wins, even if another verifier accepts
 /// the certificate or it is still in the known-clients file.
-pub(super) fn combine_verdicts<V>(
+pub(super) fn combine_results<V>(
     results: impl Iterator<Item = Result<V, Error>>,
 ) -> Result<V, Error> {
     let mut accepted = None;
@@ -311,7 +318,7 @@ pub(super) fn combine_verdicts<V>(
         }
     }
 
-    accepted.ok_or_else(|| most_specific(errors.into_iter()))
+    accepted.ok_or_else(|| most_specific_error(errors.into_iter()))
 }
 
 fn is_revoked(error: &Error) -> bool {
@@ -320,8 +327,8 @@ fn is_revoked(error: &Error) -> bool {
 
 /// Prefers an error from the issuing CA to one that only says that another CA did not issue the
 /// certificate, or that a list was signed by another key.
-fn most_specific(errors: impl Iterator<Item = Error>) -> Error {
-    let is_foreign = |error: &Error| {
+fn most_specific_error(errors: impl Iterator<Item = Error>) -> Error {
+    let is_about_other_issuer = |error: &Error| {
         matches!(
             error,
             Error::InvalidCertificate(
@@ -330,7 +337,7 @@ fn most_specific(errors: impl Iterator<Item = Error>) -> Error {
         )
     };
     errors
-        .min_by_key(is_foreign)
+        .min_by_key(is_about_other_issuer)
         .unwrap_or(Error::InvalidCertificate(
             CertificateError::ApplicationVerificationFailure,
         ))

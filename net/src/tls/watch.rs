@@ -37,17 +37,17 @@ impl TlsHandle {
         load: impl Fn() -> Result<(T, Vec<Expiry>), Error> + Send + 'static,
     ) -> Result<(Self, watch::Receiver<T>), Error> {
         let mut files = FileWatch::new(files);
-        files.reading();
+        files.record_read_attempt();
 
         let (loaded, expiries) = load()?;
         let (sender, receiver) = watch::channel(loaded);
         let expiries = Arc::new(ArcSwap::from_pointee(expiries));
 
-        let renewed = Arc::clone(&expiries);
+        let shared_expiries = Arc::clone(&expiries);
         let reload = Box::new(move || {
             let (loaded, expiries) = load().map_err(|error| error.to_string())?;
             sender.send_replace(loaded);
-            renewed.store(expiries.into());
+            shared_expiries.store(expiries.into());
             Ok(())
         });
 
@@ -64,10 +64,10 @@ impl TlsHandle {
 
 impl<S: TlsSettings> From<Arc<Reloadable<S>>> for TlsHandle {
     fn from(tls: Arc<Reloadable<S>>) -> Self {
-        let reloaded = tls.clone();
+        let tls_for_reload = tls.clone();
         Self {
             files: tls.files.clone(),
-            reload: Box::new(move || reloaded.reload().map_err(|error| one_line(&error))),
+            reload: Box::new(move || tls_for_reload.reload().map_err(|error| one_line(&error))),
             expiries: Box::new(move || tls.expiries()),
         }
     }
@@ -118,9 +118,9 @@ impl TlsWatcher {
     }
 
     /// Polls the files and their expiry dates until cancelled.
-    pub async fn run(self: Arc<Self>, until: CancellationToken) {
+    pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         let mut ticks = Ticker::new(TLS_POLL_INTERVAL);
-        while until.run_until_cancelled(ticks.tick()).await.is_some() {
+        while shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
             self.clone().check_all(false).await;
         }
     }
@@ -148,12 +148,13 @@ impl TlsWatcher {
     fn check(&self, watched: &Mutex<Watched>, is_forced: bool) -> Option<TlsReload> {
         let watched = &mut *watched.lock();
         let now = now_secs().cast_signed();
-        let reload = (is_forced || watched.is_due(now)).then(|| self.reload(watched, is_forced));
+        let reload =
+            (is_forced || watched.poll_is_reload_due(now)).then(|| self.reload(watched, is_forced));
 
         watched
             .alarm
             .check(&watched.name, &(watched.tls.expiries)(), now);
-        record_failure(&watched.name, watched.error.is_some());
+        set_failure_gauge(&watched.name, watched.error.is_some());
         reload
     }
 
@@ -163,7 +164,7 @@ impl TlsWatcher {
         } = watched;
         let is_retry = !is_forced && !tls.files.has_changed();
 
-        tls.files.reading();
+        tls.files.record_read_attempt();
         let reload = TlsReload {
             listener: name.clone(),
             result: (tls.reload)(),
@@ -175,12 +176,12 @@ impl TlsWatcher {
             "failed"
         };
         metrics::counter!("consigner_tls_reloads_total", "door" => name.clone(), "outcome" => outcome).increment(1);
-        record_failure(name, reload.result.is_err());
+        set_failure_gauge(name, reload.result.is_err());
 
-        let previous = std::mem::replace(error, reload.result.clone().err());
+        let previous_error = std::mem::replace(error, reload.result.clone().err());
         if let Some(reason) = error.as_ref() {
-            tls.files.failed();
-            if is_retry && previous.as_ref() == Some(reason) {
+            tls.files.record_failure();
+            if is_retry && previous_error.as_ref() == Some(reason) {
                 return reload;
             }
             tracing::error!(door = %name, reason, "TLS files not reloaded: the old ones stay in use");
@@ -193,19 +194,19 @@ impl TlsWatcher {
     }
 }
 
-fn record_failure(name: &str, has_failed: bool) {
+fn set_failure_gauge(name: &str, has_failed: bool) {
     metrics::gauge!("consigner_tls_reload_failed", "door" => name.to_owned())
         .set(f64::from(has_failed));
 }
 
 impl Watched {
-    fn is_due(&mut self, now: i64) -> bool {
+    fn poll_is_reload_due(&mut self, now: i64) -> bool {
         // webpki does not check the validity dates of a CA, so force a reload, which drops the
         // expired CA.
         let has_expired_ca = (self.tls.expiries)()
             .iter()
-            .any(|end| end.what == ExpiryKind::Ca && end.unix < now);
-        self.tls.files.poll()
+            .any(|expiry| expiry.what == ExpiryKind::Ca && expiry.unix < now);
+        self.tls.files.poll_should_reload()
             || (has_expired_ca && self.error.is_none() && !self.tls.files.has_changed())
     }
 }

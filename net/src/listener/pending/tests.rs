@@ -8,7 +8,7 @@ fn source(number: u8) -> IpAddr {
 
 /// Takes a slot, which must be available without waiting.
 fn enter(pool: &Arc<PendingPool>, number: u8) -> PendingSlot {
-    pool.try_enter(source(number), Instant::now())
+    pool.try_acquire_slot(source(number), Instant::now())
         .unwrap_or_else(|_| panic!("no place for {number}"))
 }
 
@@ -88,26 +88,26 @@ fn a_pool_of_silly_size_has_room_for_one() {
 fn within_grace_nobody_is_displaced() {
     let (pool, start) = (PendingPool::new(4, GRACE), Instant::now());
     let first = pool
-        .try_enter(source(1), start)
+        .try_acquire_slot(source(1), start)
         .unwrap_or_else(|_| panic!("free"));
 
     let refused = pool
-        .try_enter(source(1), start + GRACE / 2)
+        .try_acquire_slot(source(1), start + GRACE / 2)
         .map(|_| ())
         .unwrap_err();
     assert_eq!(refused, start + GRACE);
     assert!(!is_out(&first));
 
-    assert!(pool.try_enter(source(1), start + GRACE).is_ok() && is_out(&first));
+    assert!(pool.try_acquire_slot(source(1), start + GRACE).is_ok() && is_out(&first));
 }
 
 #[tokio::test]
 async fn a_newcomer_waits_for_a_departure() {
     let pool = PendingPool::new(4, GRACE);
-    let first = pool.enter(source(1)).await;
+    let first = pool.acquire_slot(source(1)).await;
     let next = tokio::spawn({
         let pool = pool.clone();
-        async move { pool.enter(source(1)).await }
+        async move { pool.acquire_slot(source(1)).await }
     });
 
     tokio::task::yield_now().await;

@@ -21,7 +21,7 @@ fn v6(source: &str) -> Vec<u8> {
 fn read_of(command: u8, family: u8, body: &[u8]) -> Result<Origin, HeaderError> {
     let head = head(command, family, body.len() as u16);
     assert_eq!(body_length(&head), Ok(body.len()));
-    origin(&head, body)
+    parse_origin(&head, body)
 }
 
 fn client(addr: &str) -> Result<Origin, HeaderError> {

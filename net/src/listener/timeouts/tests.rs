@@ -27,9 +27,9 @@ impl Case {
     }
 
     fn request(&self, bytes: usize) {
-        self.activity.read(bytes);
+        self.activity.record_read(bytes);
         self.activity.request_began();
-        self.activity.written(bytes);
+        self.activity.record_written(bytes);
         self.activity.request_ended();
     }
 }
@@ -71,11 +71,11 @@ fn a_dripped_head_is_cut() {
 
         assert_eq!(case.after(1), TimeoutAction::Keep);
         for _ in 0..10 {
-            case.activity.read(1);
+            case.activity.record_read(1);
             assert_eq!(case.after(1), TimeoutAction::Keep);
         }
 
-        case.activity.read(1);
+        case.activity.record_read(1);
         assert_eq!(
             case.after(1),
             TimeoutAction::Cut("timed out reading the request headers")
@@ -89,22 +89,22 @@ fn http2_pings_are_neither_a_head_nor_a_request() {
     case.activity.set_http2();
 
     for _ in 0..9 {
-        case.activity.read(17);
+        case.activity.record_read(17);
         assert_eq!(case.after(10), TimeoutAction::Keep);
     }
 
-    case.activity.read(17);
+    case.activity.record_read(17);
     assert_eq!(case.after(10), TimeoutAction::Close);
 }
 
 #[test]
 fn a_request_in_flight_may_take_long_but_not_without_a_byte_for_ever() {
     let mut case = Case::new();
-    case.activity.read(300);
+    case.activity.record_read(300);
     case.activity.request_began();
 
     for _ in 0..50 {
-        case.activity.read(1);
+        case.activity.record_read(1);
         assert_eq!(case.after(10), TimeoutAction::Keep);
     }
 
@@ -121,19 +121,19 @@ fn an_answer_that_nobody_takes_is_cut_though_bytes_move() {
     case.activity.set_http2();
     for _ in 0..2 {
         case.activity.request_began();
-        case.activity.answer_began();
+        case.activity.response_began();
     }
 
     for _ in 0..3 {
         assert_eq!(case.after(60), TimeoutAction::Keep, "it takes some of it");
-        case.activity.read(17);
-        case.activity.answer_moved();
+        case.activity.record_read(17);
+        case.activity.response_progressed();
     }
 
     assert_eq!(case.after(1), TimeoutAction::Keep);
-    case.activity.read(17);
+    case.activity.record_read(17);
     assert_eq!(case.after(119), TimeoutAction::Keep);
-    case.activity.read(17);
+    case.activity.record_read(17);
     assert_eq!(
         case.after(1),
         TimeoutAction::Cut("the client stopped reading responses")
@@ -148,12 +148,12 @@ fn a_long_computation_is_no_answer_that_nobody_takes() {
 
     for _ in 0..20 {
         // The pings of HTTP/2.
-        case.activity.read(17);
+        case.activity.record_read(17);
         assert_eq!(case.after(60), TimeoutAction::Keep);
     }
 
-    case.activity.answer_began();
-    case.activity.answer_ended();
+    case.activity.response_began();
+    case.activity.response_ended();
     case.activity.request_ended();
     assert_eq!(case.after(60), TimeoutAction::Keep);
 }

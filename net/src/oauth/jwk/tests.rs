@@ -20,7 +20,7 @@ fn verify(keys: &Keys, algorithm: Algorithm, signed: &str) -> Result<(), JwtErro
         algorithm,
         None,
         message.as_bytes(),
-        &bytes(signature).unwrap(),
+        &decode_base64url(signature).unwrap(),
     )
 }
 
