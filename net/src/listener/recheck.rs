@@ -32,7 +32,9 @@ pub(super) async fn wait_until_revoked(
 ) -> String {
     let addr = peer.load().addr;
     let reason = tokio::select! {
-        () = shared.addresses.wait_until_denied(addr.ip()), if !shared.is_balancer(addr) => "address no longer allowed".to_owned(),
+        () = shared.addresses.wait_until_denied(addr.ip()), if !shared.is_balancer(addr) => {
+            "address no longer allowed".to_owned()
+        }
         Some(reason) = async { proof?.wait_until_untrusted(peer).await } => reason,
         else => std::future::pending().await,
     };
