@@ -185,17 +185,17 @@ pub fn verify(
     nonce: Option<&[u8]>,
     now_ms: u64,
 ) -> Result<Document, AttestationError> {
-    let signed = Signed::parse(signed).ok_or(AttestationError::Malformed)?;
-    let document = signed
+    let message = CoseSign1::parse(signed).ok_or(AttestationError::Malformed)?;
+    let document = message
         .payload
-        .document()
+        .to_document()
         .ok_or(AttestationError::Malformed)?;
 
     // A certificate may be only seconds older than the document. Validate the chain at the later of
     // the two times, so that a slightly slow local clock does not reject it as not yet valid.
-    signed.authenticate(&expected.root, now_ms.max(document.timestamp_ms))?;
+    message.authenticate(&expected.root, now_ms.max(document.timestamp_ms))?;
 
-    let signed_nonce = signed.payload.nonce.as_ref().map(|nonce| nonce.as_slice());
+    let signed_nonce = message.payload.nonce.as_ref().map(|nonce| nonce.as_slice());
     if nonce.is_some() && nonce != signed_nonce {
         return Err(AttestationError::OtherNonce);
     }
@@ -208,8 +208,8 @@ pub fn verify(
 /// Parses a document without verifying it. Use this only for a document that an enclave got from
 /// its own device.
 pub fn read_unverified(signed: &[u8]) -> Result<Document, AttestationError> {
-    Signed::parse(signed)
-        .and_then(|signed| signed.payload.document())
+    CoseSign1::parse(signed)
+        .and_then(|message| message.payload.to_document())
         .ok_or(AttestationError::Malformed)
 }
 
@@ -255,7 +255,7 @@ pub(crate) struct Payload {
 }
 
 impl Payload {
-    fn document(&self) -> Option<Document> {
+    fn to_document(&self) -> Option<Document> {
         let pcr = |index| Pcr::try_from(self.pcrs.get(&index)?.as_slice()).ok();
         let bytes_or_empty = |field: &Option<ByteBuf>| field.clone().unwrap_or_default().into_vec();
 
@@ -272,14 +272,14 @@ impl Payload {
 }
 
 /// A parsed COSE_Sign1.
-struct Signed {
+struct CoseSign1 {
     payload: Payload,
     /// The payload as it was signed.
     encoded: Vec<u8>,
     signature: Vec<u8>,
 }
 
-impl Signed {
+impl CoseSign1 {
     fn parse(signed: &[u8]) -> Option<Self> {
         if signed.len() > DOCUMENT_BYTES_MAX {
             return None;

@@ -40,7 +40,7 @@ impl ConnectError {
     }
 }
 
-fn failed(error: impl Into<Error>) -> ConnectError {
+fn connection_failed(error: impl Into<Error>) -> ConnectError {
     ConnectError::Failed(error.into())
 }
 
@@ -50,24 +50,24 @@ pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
     node_key: &TlsKey,
     expected: Option<&Expected>,
 ) -> Result<(TlsStream<S>, Identity), ConnectError> {
-    let nonce = identity::nonce().map_err(failed)?;
+    let nonce = identity::nonce().map_err(connection_failed)?;
 
     let handshake = async {
         let placeholder_name = ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED));
         let mut stream = node_key
             .connector()
-            .map_err(failed)?
+            .map_err(connection_failed)?
             .connect(placeholder_name, stream)
             .await
-            .map_err(failed)?;
+            .map_err(connection_failed)?;
 
         frame::write(&mut stream, &[(0, Request::Attest(nonce))])
             .await
-            .map_err(failed)?;
-        let reply = frame::read::<Reply>(&mut stream)
-            .await?
-            .and_then(|mut replies| replies.pop());
-        let (_, reply) = reply.ok_or_else(|| failed(Error::new("the connection has ended")))?;
+            .map_err(connection_failed)?;
+        let replies = frame::read::<Reply>(&mut stream).await?;
+        let reply = replies.and_then(|mut replies| replies.pop());
+        let (_, reply) =
+            reply.ok_or_else(|| connection_failed(Error::new("the connection has ended")))?;
         let Answer::Identity(identity) = reply? else {
             return Err(Refusal::MalformedFrame.into());
         };
@@ -75,7 +75,7 @@ pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
     };
 
     let timed_out = |_| {
-        failed(Error::new(format!(
+        connection_failed(Error::new(format!(
             "no answer within {} s",
             DEADLINE.as_secs()
         )))
@@ -89,8 +89,8 @@ pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
     }
     // The identity must name the TLS keys of both ends of this very connection, which rules out a
     // man in the middle.
-    if tls::peer_key(stream.get_ref().1) != Some(identity.tls_key)
-        || identity.node_key != node_key.name()
+    if tls::peer_fingerprint(stream.get_ref().1) != Some(identity.tls_key)
+        || identity.node_key != node_key.fingerprint()
     {
         return Err(Distrust::OtherKeys.into());
     }

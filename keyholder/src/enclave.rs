@@ -36,7 +36,7 @@ pub fn run() -> Result<()> {
         );
     }
 
-    let parts = boot().and_then(|()| open_parts());
+    let resources = boot().and_then(|()| open_resources());
     // Send the heartbeat even if booting failed: nitro-cli attaches the console, where the error
     // appears, only to an enclave that has started.
     if let Err(error) = send_heartbeat() {
@@ -45,7 +45,7 @@ pub fn run() -> Result<()> {
         ));
     }
 
-    serve(parts?)
+    serve(resources?)
 }
 
 fn boot() -> Result<()> {
@@ -61,10 +61,10 @@ fn boot() -> Result<()> {
     }
 
     load_modules()?;
-    seed(Path::new("/"), cpu_has_generator())
+    seed_kernel_rng(Path::new("/"), cpu_has_generator())
 }
 
-fn open_parts() -> Result<Parts> {
+fn open_resources() -> Result<Parts> {
     let nsm = Nsm::open(Path::new("/dev/nsm"))
         .context("cannot open /dev/nsm; add the kernel's nsm.ko to the image")?;
 
@@ -111,7 +111,7 @@ fn load_modules() -> Result<()> {
     for path in paths {
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
         let name = stem.split_once('-').map_or(&*stem, |(_, name)| name);
-        let options = CString::new(options_of(name, &command_line))?;
+        let options = CString::new(module_options(name, &command_line))?;
         match rustix::system::finit_module(File::open(&path)?, &options, 0) {
             Ok(()) | Err(Errno::EXIST) => {}
             Err(error) => bail!(
@@ -126,7 +126,7 @@ fn load_modules() -> Result<()> {
 
 /// Extracts a module's options from the kernel command line, where the hypervisor names the
 /// devices. The kernel does not pass them to the module itself.
-fn options_of(module: &str, command_line: &str) -> String {
+fn module_options(module: &str, command_line: &str) -> String {
     let options = command_line
         .split_whitespace()
         .filter_map(|word| word.strip_prefix(module)?.strip_prefix('.'));
@@ -147,7 +147,7 @@ fn cpu_has_generator() -> bool {
 /// Mixes randomness from the Nitro Secure Module (NSM) into the kernel's pool. Fails if neither the
 /// NSM nor the CPU provides any, because the only entropy left would be timing, which the parent
 /// instance can influence.
-fn seed(root: &Path, cpu_has_generator: bool) -> Result<()> {
+fn seed_kernel_rng(root: &Path, cpu_has_generator: bool) -> Result<()> {
     if fs::read_to_string(root.join(CURRENT_GENERATOR))
         .is_ok_and(|name| name.trim() == NSM_GENERATOR)
     {
@@ -175,10 +175,10 @@ mod tests {
     fn a_module_gets_only_its_own_options() {
         let line = "pci=off virtio_mmio.device=4K@0xd0000000:5 virtio_mmio2.a=1 virtio_mmio.device=4K@0xd0001000:6\n";
         assert_eq!(
-            options_of("virtio_mmio", line),
+            module_options("virtio_mmio", line),
             "device=4K@0xd0000000:5 device=4K@0xd0001000:6"
         );
-        assert_eq!(options_of("nsm", line), "");
+        assert_eq!(module_options("nsm", line), "");
     }
 
     #[test]
@@ -194,21 +194,21 @@ mod tests {
         }
 
         assert!(
-            seed(root, false)
+            seed_kernel_rng(root, false)
                 .unwrap_err()
                 .to_string()
                 .starts_with("neither the CPU nor")
         );
-        seed(root, true).unwrap();
+        seed_kernel_rng(root, true).unwrap();
         assert!(!root.join("dev/urandom").exists());
 
         fs::write(root.join(CURRENT_GENERATOR), "nsm-hwrng\n").unwrap();
-        seed(root, false).unwrap();
+        seed_kernel_rng(root, false).unwrap();
         assert_eq!(fs::read(root.join("dev/urandom")).unwrap(), [7; 64]);
 
         fs::write(root.join("dev/hwrng"), []).unwrap();
         assert!(
-            seed(root, true)
+            seed_kernel_rng(root, true)
                 .unwrap_err()
                 .to_string()
                 .contains("cannot get random bytes from")

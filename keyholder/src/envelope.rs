@@ -80,13 +80,14 @@ impl RecipientKey {
         let envelope = Envelope::parse(envelope)?;
         let mut content = Zeroizing::new(<[u8; 48]>::try_from(envelope.content).ok()?);
 
-        let mut key = Zeroizing::new(vec![0; self.private.min_output_size()]);
-        let key = self
+        let mut key_buffer = Zeroizing::new(vec![0; self.private.min_output_size()]);
+        let aes_key = self
             .private
-            .decrypt(&OAEP_SHA256_MGF1SHA256, envelope.key, &mut key, None)
+            .decrypt(&OAEP_SHA256_MGF1SHA256, envelope.key, &mut key_buffer, None)
             .ok()?;
 
-        let cipher = DecryptingKey::cbc(UnboundCipherKey::new(&AES_256, key).ok()?).ok()?;
+        let aes_key = UnboundCipherKey::new(&AES_256, aes_key).ok()?;
+        let cipher = DecryptingKey::cbc(aes_key).ok()?;
         cipher
             .decrypt(
                 content.as_mut_slice(),
@@ -96,7 +97,8 @@ impl RecipientKey {
 
         let mut secret = Zeroizing::new([0; 32]);
         secret.copy_from_slice(&content[..32]);
-        bool::from(content[32..].ct_eq(&PADDING)).then_some(secret)
+        let has_valid_padding = bool::from(content[32..].ct_eq(&PADDING));
+        has_valid_padding.then_some(secret)
     }
 }
 
@@ -117,26 +119,26 @@ impl<'a> Envelope<'a> {
             .enter_with_oid(ENVELOPED_DATA)?
             .enter(CONTEXT_0_CONSTRUCTED)?
             .enter(SEQUENCE)?;
-        let _version = data.take(INTEGER)?;
+        let _version = data.read_body(INTEGER)?;
 
         let mut recipient = data.enter(SET)?.enter(SEQUENCE)?;
-        let _version = recipient.take(INTEGER)?;
-        let _key_id = recipient.element()?;
+        let _version = recipient.read_body(INTEGER)?;
+        let _key_id = recipient.read_element()?;
         // The OAEP parameters need no check: with any hash but SHA-256, decryption fails.
         recipient.enter_with_oid(RSAES_OAEP)?;
-        let key = recipient.take(OCTETS)?;
+        let key = recipient.read_body(OCTETS)?;
 
         let mut encrypted = data.enter_with_oid(DATA)?;
         let iv = encrypted
             .enter_with_oid(AES_256_CBC)?
-            .take(OCTETS)?
+            .read_body(OCTETS)?
             .try_into()
             .ok()?;
 
         // KMS sends the content whole or in pieces.
-        let content = match encrypted.element()? {
+        let content = match encrypted.read_element()? {
             (CONTEXT_0, whole) => whole.to_vec(),
-            (CONTEXT_0_CONSTRUCTED, pieces) => Reader(pieces).joined()?,
+            (CONTEXT_0_CONSTRUCTED, pieces) => Reader(pieces).concat_octet_strings()?,
             _ => return None,
         };
         Some(Self { key, iv, content })
@@ -148,56 +150,56 @@ struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
     /// The tag and body of the next element.
-    fn element(&mut self) -> Option<(u8, &'a [u8])> {
-        self.element_at_depth(0)
+    fn read_element(&mut self) -> Option<(u8, &'a [u8])> {
+        self.read_element_at_depth(0)
     }
 
-    fn take(&mut self, tag: u8) -> Option<&'a [u8]> {
-        self.element()
+    fn read_body(&mut self, tag: u8) -> Option<&'a [u8]> {
+        self.read_element()
             .filter(|(found, _)| *found == tag)
             .map(|(_, body)| body)
     }
 
     fn enter(&mut self, tag: u8) -> Option<Self> {
-        self.take(tag).map(Self)
+        self.read_body(tag).map(Self)
     }
 
     /// The rest of a sequence that begins with this object identifier.
     fn enter_with_oid(&mut self, oid: &[u8]) -> Option<Self> {
         let mut sequence = self.enter(SEQUENCE)?;
-        (sequence.take(OID)? == oid).then_some(sequence)
+        (sequence.read_body(OID)? == oid).then_some(sequence)
     }
 
     /// Concatenates the remaining octet strings.
-    fn joined(mut self) -> Option<Vec<u8>> {
+    fn concat_octet_strings(mut self) -> Option<Vec<u8>> {
         let mut whole = Vec::new();
         while !self.0.is_empty() {
-            whole.extend_from_slice(self.take(OCTETS)?);
+            whole.extend_from_slice(self.read_body(OCTETS)?);
         }
         Some(whole)
     }
 
-    fn element_at_depth(&mut self, depth: u8) -> Option<(u8, &'a [u8])> {
-        let tag = self.byte()?;
-        let length = match self.byte()? {
+    fn read_element_at_depth(&mut self, depth: u8) -> Option<(u8, &'a [u8])> {
+        let tag = self.read_byte()?;
+        let length = match self.read_byte()? {
             INDEFINITE if tag & CONSTRUCTED != 0 && depth < NESTING_MAX => {
                 let start = self.0;
                 while !self.0.starts_with(&[0, 0]) {
-                    self.element_at_depth(depth + 1)?;
+                    self.read_element_at_depth(depth + 1)?;
                 }
                 let body = &start[..start.len() - self.0.len()];
                 self.0 = &self.0[2..];
                 return Some((tag, body));
             }
             short @ 0..0x80 => short.into(),
-            0x81 => self.byte()?.into(),
-            0x82 => u16::from_be_bytes([self.byte()?, self.byte()?]).into(),
+            0x81 => self.read_byte()?.into(),
+            0x82 => u16::from_be_bytes([self.read_byte()?, self.read_byte()?]).into(),
             _ => return None,
         };
         Some((tag, self.0.split_off(..length)?))
     }
 
-    fn byte(&mut self) -> Option<u8> {
+    fn read_byte(&mut self) -> Option<u8> {
         self.0.split_off_first().copied()
     }
 }

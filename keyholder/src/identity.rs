@@ -14,7 +14,7 @@ use consigner_rules::primitives::decode_fixed;
 /// The keys that a keyholder generates at startup.
 pub(crate) struct OwnKeys {
     pub(crate) tls: TlsKey,
-    pub(crate) parcels: ParcelKey,
+    pub(crate) parcel_key: ParcelKey,
     enclave: Option<Enclave>,
     settings_digest: Root,
 }
@@ -23,7 +23,7 @@ pub(crate) struct OwnKeys {
 pub(crate) struct Enclave {
     nsm: Nsm,
     /// The key to which KMS encrypts data keys for this enclave.
-    pub(crate) kms: RecipientKey,
+    pub(crate) recipient_key: RecipientKey,
     /// The root CA certificate for verifying attestation documents, in DER.
     root: Vec<u8>,
     /// The expected PCR3, which measures the host's IAM role. If set, the enclave refuses to attest
@@ -33,12 +33,12 @@ pub(crate) struct Enclave {
 
 impl OwnKeys {
     pub(crate) fn generate(nsm: Option<Nsm>, settings: &Settings) -> Result<Self> {
-        let root = settings.root()?;
+        let root = settings.root_certificate()?;
         let host_role = settings.host_role.as_deref().map(attestation::measure_role);
         let enclave = match nsm {
             Some(nsm) => Some(Enclave {
                 nsm,
-                kms: RecipientKey::generate()?,
+                recipient_key: RecipientKey::generate()?,
                 root,
                 host_role,
             }),
@@ -47,7 +47,7 @@ impl OwnKeys {
 
         Ok(Self {
             tls: TlsKey::from_pkcs8(&TlsKey::generate_pkcs8()?)?,
-            parcels: ParcelKey::generate()?,
+            parcel_key: ParcelKey::generate()?,
             enclave,
             settings_digest: settings.digest(),
         })
@@ -66,8 +66,8 @@ impl OwnKeys {
         node_key: Root,
     ) -> std::result::Result<Identity, Refusal> {
         let mut identity = Identity {
-            tls_key: self.tls.name(),
-            recipient: self.parcels.recipient(),
+            tls_key: self.tls.fingerprint(),
+            recipient: self.parcel_key.recipient(),
             node_key,
             settings: self.settings_digest,
             document: None,
@@ -86,7 +86,7 @@ impl Enclave {
     fn attest(&self, nonce: &[u8], user_data: &[u8]) -> std::result::Result<Vec<u8>, Refusal> {
         let signed = self
             .nsm
-            .attest(nonce, user_data, self.kms.public_der())
+            .attest(nonce, user_data, self.recipient_key.public_der())
             .map_err(|_| Refusal::NoAttestation)?;
         let Some(host_role) = self.host_role else {
             return Ok(signed);
@@ -122,32 +122,33 @@ impl Enclave {
         signed: &[u8],
         settings: &Settings,
     ) -> std::result::Result<Recipient, Refusal> {
-        let own = self.own_document()?;
+        let own_document = self.own_document()?;
 
-        let signer = settings
+        let signer_pcr8 = settings
             .signer
             .as_deref()
-            .and_then(|signer| decode_fixed(signer).ok());
+            .and_then(|hex| decode_fixed(hex).ok());
         let expected = Expected {
             root: self.root.clone(),
-            pcr0: if signer.is_some() {
+            pcr0: if signer_pcr8.is_some() {
                 Vec::new()
             } else {
-                vec![own.pcr0]
+                vec![own_document.pcr0]
             },
-            pcr8: signer,
+            pcr8: signer_pcr8,
         };
-        let document =
-            attestation::verify(signed, &expected, None, own.timestamp_ms).map_err(refusal_for)?;
+        let sibling_document =
+            attestation::verify(signed, &expected, None, own_document.timestamp_ms)
+                .map_err(refusal_for)?;
 
         // Require the same IAM role. Otherwise, anyone who has the image could start it in their
         // own AWS account, receive the keys, and sign there indefinitely.
-        if document.pcr3 != own.pcr3 {
+        if sibling_document.pcr3 != own_document.pcr3 {
             return Err(Refusal::OtherRole);
         }
 
-        let sibling =
-            Identity::from_user_data(&document.user_data).ok_or(Refusal::UntrustedDocument)?;
+        let sibling = Identity::from_user_data(&sibling_document.user_data)
+            .ok_or(Refusal::UntrustedDocument)?;
         if sibling.settings == settings.digest() {
             Ok(sibling.recipient)
         } else {

@@ -40,7 +40,7 @@ pub(crate) const CALLS_MAX: usize = 128;
 /// How long a call is kept. The node abandons a call after 5 s.
 const CALL_LIFETIME: Duration = Duration::from_secs(30);
 
-/// The KMS key that the image names, and the calls under way.
+/// The KMS key that the enclave image is configured with, and the calls in progress.
 pub(crate) struct Kms {
     /// The key's ARN, in the form that all its replicas share.
     key: String,
@@ -57,11 +57,9 @@ struct Calls {
 impl Kms {
     /// Takes the ARN of the key, and the CAs of KMS's servers as PEM.
     pub(crate) fn new(key: &str, ca: &str) -> Result<Self, Error> {
-        if KeyArn::parse(key)
-            .filter(KeyArn::is_key)
-            .and_then(|arn| arn.server_name())
-            .is_none()
-        {
+        let is_key_arn =
+            KeyArn::parse(key).is_some_and(|arn| arn.is_key() && arn.server_name().is_some());
+        if !is_key_arn {
             bail!(
                 "{key:?} is not the ARN of a KMS key; write arn:aws:kms:REGION:ACCOUNT:key/ID, not an alias or id"
             );
@@ -80,15 +78,15 @@ impl Kms {
         }
 
         Ok(Self {
-            key: KeyArn::of_any_region(key),
+            key: KeyArn::region_independent_name(key),
             roots: Arc::new(roots),
             calls: Mutex::default(),
         })
     }
 
     /// Whether this is the ARN of the key, or of one of its replicas.
-    pub(crate) fn names(&self, key: &str) -> bool {
-        KeyArn::parse(key).is_some() && KeyArn::of_any_region(key) == self.key
+    pub(crate) fn is_configured_key(&self, key: &str) -> bool {
+        KeyArn::parse(key).is_some() && KeyArn::region_independent_name(key) == self.key
     }
 
     /// Begins a call. `now_ms` is used to validate certificates and must come from the keyholder's
@@ -98,14 +96,18 @@ impl Kms {
         request: &SignedDecrypt,
         now_ms: u64,
     ) -> Result<Progress<PlainDataKey>, KmsFault> {
-        let key = checked_key(request)?;
-        let server_name = KeyArn::parse(&key).and_then(|arn| arn.server_name());
-        let server_name = server_name
-            .filter(|_| self.names(&key))
+        let key = validated_key_arn(request)?;
+        if !self.is_configured_key(&key) {
+            return Err(KmsFault::OtherKey);
+        }
+        let server_name = KeyArn::parse(&key)
+            .and_then(|arn| arn.server_name())
             .ok_or(KmsFault::OtherKey)?;
 
-        let http = http_request(request, &server_name)?;
-        let mut tls = self.connect(server_name, now_ms).ok_or(KmsFault::Tls)?;
+        let http = build_http_request(request, &server_name)?;
+        let mut tls = self
+            .new_tls_client(server_name, now_ms)
+            .ok_or(KmsFault::Tls)?;
         // rustls buffers this until the server is verified.
         tls.writer()
             .write_all(http.as_bytes())
@@ -116,8 +118,8 @@ impl Kms {
             key,
             cluster_id: request.cluster_id,
             data_key: request.data_key,
-            began: Instant::now(),
-            received: 0,
+            started_at: Instant::now(),
+            received_bytes: 0,
             response: Zeroizing::new(Vec::new()),
         };
 
@@ -126,7 +128,7 @@ impl Kms {
         let id = calls.last_id;
         drop(calls);
 
-        self.park(id, call)
+        self.park_call(id, call)
     }
 
     /// Continues a call with bytes from KMS. Any result but [`Progress::Relay`] ends it.
@@ -138,13 +140,13 @@ impl Kms {
     ) -> Result<Progress<PlainDataKey>, KmsFault> {
         let call = self.calls.lock().waiting.remove(&id);
         let mut call = call
-            .filter(|call| call.began.elapsed() < CALL_LIFETIME)
+            .filter(|call| call.started_at.elapsed() < CALL_LIFETIME)
             .ok_or(KmsFault::Dropped)?;
         call.receive(bytes)?;
 
         match parse_response(&call.response)? {
-            None => self.park(id, call),
-            Some((200, body)) => call.open(body, recipient).map(Progress::Opened),
+            None => self.park_call(id, call),
+            Some((200, body)) => call.open_envelope(body, recipient).map(Progress::Opened),
             Some((status, body)) => Ok(Progress::Refused {
                 status,
                 body: error_document(body).unwrap_or_default(),
@@ -152,7 +154,7 @@ impl Kms {
         }
     }
 
-    fn connect(&self, server_name: String, now_ms: u64) -> Option<ClientConnection> {
+    fn new_tls_client(&self, server_name: String, now_ms: u64) -> Option<ClientConnection> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let clock = Arc::new(AttestedClock(UnixTime::since_unix_epoch(
             Duration::from_millis(now_ms),
@@ -170,7 +172,7 @@ impl Kms {
     }
 
     /// Parks the call until the node relays more bytes, and returns the bytes to send.
-    fn park(&self, id: u64, mut call: Call) -> Result<Progress<PlainDataKey>, KmsFault> {
+    fn park_call(&self, id: u64, mut call: Call) -> Result<Progress<PlainDataKey>, KmsFault> {
         let mut bytes = Vec::new();
         while call.tls.wants_write() {
             call.tls.write_tls(&mut bytes).map_err(|_| KmsFault::Tls)?;
@@ -179,7 +181,7 @@ impl Kms {
         let mut calls = self.calls.lock();
         calls
             .waiting
-            .retain(|_, call| call.began.elapsed() < CALL_LIFETIME);
+            .retain(|_, call| call.started_at.elapsed() < CALL_LIFETIME);
         calls.waiting.insert(id, call);
         if calls.waiting.len() > CALLS_MAX {
             calls.waiting.pop_first();
@@ -204,20 +206,25 @@ struct Call {
     key: String,
     cluster_id: ClusterId,
     data_key: [u8; 16],
-    began: Instant,
-    received: usize,
+    started_at: Instant,
+    received_bytes: usize,
     response: Zeroizing<Vec<u8>>,
 }
 
 impl Call {
     fn receive(&mut self, mut bytes: &[u8]) -> Result<(), KmsFault> {
-        self.received += bytes.len();
-        if self.received > RECEIVED_BYTES_MAX {
+        self.received_bytes += bytes.len();
+        if self.received_bytes > RECEIVED_BYTES_MAX {
             return Err(KmsFault::BadResponse);
         }
 
-        // Nothing is read after the server has closed the connection.
-        while !bytes.is_empty() && self.tls.read_tls(&mut bytes).map_err(|_| KmsFault::Tls)? > 0 {
+        while !bytes.is_empty() {
+            let consumed = self.tls.read_tls(&mut bytes).map_err(|_| KmsFault::Tls)?;
+            if consumed == 0 {
+                // The server has closed the connection, so rustls reads nothing more.
+                break;
+            }
+
             self.tls.process_new_packets().map_err(|error| {
                 if matches!(error, rustls::Error::InvalidCertificate(_)) {
                     KmsFault::Untrusted
@@ -225,12 +232,9 @@ impl Call {
                     KmsFault::Tls
                 }
             })?;
-            if self
-                .tls
-                .reader()
-                .read_to_end(&mut self.response)
-                .is_err_and(|error| error.kind() != ErrorKind::WouldBlock)
-            {
+
+            let read_result = self.tls.reader().read_to_end(&mut self.response);
+            if read_result.is_err_and(|error| error.kind() != ErrorKind::WouldBlock) {
                 return Err(KmsFault::Tls);
             }
         }
@@ -238,7 +242,11 @@ impl Call {
         Ok(())
     }
 
-    fn open(&self, body: &[u8], recipient: &RecipientKey) -> Result<PlainDataKey, KmsFault> {
+    fn open_envelope(
+        &self,
+        body: &[u8],
+        recipient: &RecipientKey,
+    ) -> Result<PlainDataKey, KmsFault> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]
         struct Decrypted {
@@ -252,21 +260,19 @@ impl Call {
             return Err(KmsFault::OtherKey);
         }
 
-        let envelope = BASE64_STANDARD.decode(
-            decrypted
-                .ciphertext_for_recipient
-                .ok_or(KmsFault::NoEnvelope)?,
-        );
-        let secret = envelope
-            .ok()
-            .and_then(|envelope| recipient.open(&envelope))
-            .ok_or(KmsFault::BadEnvelope)?;
+        let encoded = decrypted
+            .ciphertext_for_recipient
+            .ok_or(KmsFault::NoEnvelope)?;
+        let envelope = BASE64_STANDARD
+            .decode(encoded)
+            .map_err(|_| KmsFault::BadEnvelope)?;
+        let secret = recipient.open(&envelope).ok_or(KmsFault::BadEnvelope)?;
         Ok(PlainDataKey::new(self.data_key, self.cluster_id, &secret))
     }
 }
 
 /// Checks that the body asks only for an envelope of the named data key, and returns its KMS key.
-fn checked_key(request: &SignedDecrypt) -> Result<String, KmsFault> {
+fn validated_key_arn(request: &SignedDecrypt) -> Result<String, KmsFault> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase", deny_unknown_fields)]
     struct Body {
@@ -288,13 +294,15 @@ fn checked_key(request: &SignedDecrypt) -> Result<String, KmsFault> {
     }
 
     let context = encryption_context(&request.cluster_id, &request.data_key);
-    let body = serde_json::from_str::<Body>(&request.body)
-        .ok()
-        .filter(|body| body.encryption_context == context);
-    body.map(|body| body.key_id).ok_or(KmsFault::BadRequest)
+    let body: Body = serde_json::from_str(&request.body).map_err(|_| KmsFault::BadRequest)?;
+    if body.encryption_context != context {
+        return Err(KmsFault::BadRequest);
+    }
+
+    Ok(body.key_id)
 }
 
-fn http_request(request: &SignedDecrypt, server_name: &str) -> Result<String, KmsFault> {
+fn build_http_request(request: &SignedDecrypt, server_name: &str) -> Result<String, KmsFault> {
     let mut text = format!(
         "POST / HTTP/1.1\r\nhost: {server_name}\r\nx-amz-target: TrentService.Decrypt\r\n\
          content-type: application/x-amz-json-1.1\r\ncontent-length: {}\r\nconnection: close\r\n",
@@ -344,13 +352,8 @@ pub(crate) fn parse_response(bytes: &[u8]) -> Result<Option<(u16, &[u8])>, KmsFa
 fn parse_head(head: &[u8]) -> Option<(u16, Option<usize>)> {
     let head = String::from_utf8_lossy(head).to_ascii_lowercase();
     let mut lines = head.split("\r\n");
-    let status = lines
-        .next()?
-        .strip_prefix("http/1.1 ")?
-        .split(' ')
-        .next()?
-        .parse()
-        .ok()?;
+    let status_line = lines.next()?.strip_prefix("http/1.1 ")?;
+    let status = status_line.split(' ').next()?.parse().ok()?;
 
     let is_framing =
         |line: &&str| line.starts_with("content-length:") || line.starts_with("transfer-encoding:");
@@ -374,7 +377,8 @@ fn error_document(body: &[u8]) -> Option<String> {
         message: Option<String>,
     }
 
-    serde_json::to_string(&serde_json::from_slice::<KmsErrorBody>(body).ok()?).ok()
+    let error: KmsErrorBody = serde_json::from_slice(body).ok()?;
+    serde_json::to_string(&error).ok()
 }
 
 #[cfg(test)]

@@ -88,11 +88,11 @@ impl Nsm {
 
     /// Returns a signed document with these fields; empty ones are left out. Blocks.
     pub fn attest(&self, nonce: &[u8], user_data: &[u8], public_key: &[u8]) -> io::Result<Vec<u8>> {
-        let field = |bytes: &[u8]| (!bytes.is_empty()).then(|| ByteBuf::from(bytes));
+        let non_empty = |bytes: &[u8]| (!bytes.is_empty()).then(|| ByteBuf::from(bytes));
         let request = Request::Attestation {
-            user_data: field(user_data),
-            nonce: field(nonce),
-            public_key: field(public_key),
+            user_data: non_empty(user_data),
+            nonce: non_empty(nonce),
+            public_key: non_empty(public_key),
         };
 
         match from_cbor(&self.exchange(&to_cbor(&request))?) {

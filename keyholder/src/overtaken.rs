@@ -15,11 +15,11 @@ const STEPS_MAX: usize = 16_384;
 #[derive(Default)]
 pub(crate) struct RecentSteps(VecDeque<Step>);
 
-/// One advance of a validator's watermarks: the message that was signed, and the history `before`
-/// it. The validator signed no other message of the same kind in between.
+/// One advance of a validator's watermarks: the message that was signed, and the history that
+/// preceded it. The validator signed no other message of the same kind in between.
 pub(crate) struct Step {
     pub(crate) public_key: PublicKey,
-    pub(crate) before: History,
+    pub(crate) history_before: History,
     pub(crate) duty: AgreedDuty,
     pub(crate) root: Root,
 }
@@ -35,7 +35,7 @@ impl RecentSteps {
     /// Looks for a step that would still be valid if this message had been signed just before it.
     /// If there is one, records the message there and returns the history that precedes the
     /// message.
-    pub(crate) fn insert(
+    pub(crate) fn insert_out_of_order(
         &mut self,
         public_key: PublicKey,
         duty: AgreedDuty,
@@ -45,28 +45,31 @@ impl RecentSteps {
             step.public_key == public_key && discriminant(&step.duty) == discriminant(&duty)
         };
 
-        let before = self
+        let history_before = self
             .0
             .iter_mut()
             .rev()
             .filter(is_same_kind)
             .find_map(|step| {
-                let mut with_late_message = step.before;
+                let mut with_late_message = step.history_before;
                 with_late_message.judge(&duty, &root, None).ok()?;
 
                 let mut with_both_messages = with_late_message;
                 with_both_messages
                     .judge(&step.duty, &step.root, None)
                     .ok()?;
-                Some(std::mem::replace(&mut step.before, with_late_message))
+                Some(std::mem::replace(
+                    &mut step.history_before,
+                    with_late_message,
+                ))
             })?;
 
         self.push(Step {
             public_key,
-            before,
+            history_before,
             duty,
             root,
         });
-        Some(before)
+        Some(history_before)
     }
 }

@@ -113,8 +113,8 @@ pub fn confine() -> Result<Confinement> {
     aws_lc_rs::rand::fill(&mut [0]).context("cannot get random bytes from the kernel")?;
 
     let all_memory_locked = lock_all_memory()?;
-    let landlock = landlock().is_ok_and(|status| status != RulesetStatus::NotEnforced);
-    seccomp().context(
+    let landlock = apply_landlock().is_ok_and(|status| status != RulesetStatus::NotEnforced);
+    apply_seccomp().context(
         "the keyholder cannot filter its system calls: allow seccomp on this host, or keep the keys in the node with \
          `keys: {keyholder: {address: null}}`",
     )?;
@@ -127,37 +127,33 @@ pub fn confine() -> Result<Confinement> {
 
 /// Locks pages as they are touched, unless a limit would make later allocations fail.
 fn lock_all_memory() -> Result<bool> {
-    let lock = || {
+    let try_lock_all = || {
         mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT).is_ok()
     };
 
     let limit = getrlimit(Resource::Memlock);
     if limit.current.is_none() {
-        return Ok(lock());
+        return Ok(try_lock_all());
     }
 
     // With a limit of zero, locking succeeds only for a process that is exempt from the limit. Root
     // in a container is not exempt.
-    if setrlimit(
-        Resource::Memlock,
-        Rlimit {
-            current: Some(0),
-            ..limit
-        },
-    )
-    .is_err()
-    {
+    let zero_limit = Rlimit {
+        current: Some(0),
+        ..limit
+    };
+    if setrlimit(Resource::Memlock, zero_limit).is_err() {
         return Ok(false);
     }
 
-    let locked = lock();
+    let locked = try_lock_all();
     setrlimit(Resource::Memlock, limit).context("cannot restore the limit of locked memory")?;
     Ok(locked)
 }
 
 /// Denies access to files, TCP, abstract sockets and signals, as far as this kernel's Landlock
 /// supports it.
-fn landlock() -> std::result::Result<RulesetStatus, RulesetError> {
+fn apply_landlock() -> std::result::Result<RulesetStatus, RulesetError> {
     let ruleset = Ruleset::default()
         .handle_access(AccessFs::from_all(ABI::V6))?
         .handle_access(AccessNet::from_all(ABI::V6))?
@@ -165,7 +161,7 @@ fn landlock() -> std::result::Result<RulesetStatus, RulesetError> {
     Ok(ruleset.create()?.restrict_self()?.ruleset)
 }
 
-fn seccomp() -> Result<()> {
+fn apply_seccomp() -> Result<()> {
     for filter in filters()? {
         seccompiler::apply_filter_all_threads(&filter)?;
     }

@@ -46,14 +46,14 @@ pub struct Parts {
 
 /// Sandboxes this process, which must still be single-threaded, and serves until the connection
 /// ends.
-pub fn serve(parts: Parts) -> Result<()> {
+pub fn serve(resources: Parts) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(4)
         .build()?;
 
     let entered = runtime.enter();
-    let is_listener = parts
+    let is_listener = resources
         .socket
         .is_listener()
         .context("the keyholder was not given a usable socket")?;
@@ -64,11 +64,14 @@ pub fn serve(parts: Parts) -> Result<()> {
         SignalKind::interrupt(),
         SignalKind::hangup(),
     ];
-    let _ignored = signals
-        .into_iter()
-        .filter(|_| !is_listener)
-        .map(signal)
-        .collect::<std::io::Result<Vec<_>>>()?;
+    let _ignored_signals = if is_listener {
+        Vec::new()
+    } else {
+        signals
+            .into_iter()
+            .map(signal)
+            .collect::<std::io::Result<Vec<_>>>()?
+    };
     drop(entered);
 
     // The default options read cgroup files, so compute them before the sandbox forbids that.
@@ -76,7 +79,7 @@ pub fn serve(parts: Parts) -> Result<()> {
     let confinement = sandbox::confine()?;
 
     let result = runtime.block_on(serve_unconfined(
-        parts,
+        resources,
         keyring_options,
         confinement.landlock,
     ));
@@ -86,8 +89,8 @@ pub fn serve(parts: Parts) -> Result<()> {
 
 /// [`serve`] without its sandbox.
 pub(crate) async fn serve_unconfined(
-    parts: Parts,
-    keyring: KeyringOptions,
+    resources: Parts,
+    keyring_options: KeyringOptions,
     has_landlock: bool,
 ) -> Result<()> {
     let Parts {
@@ -96,24 +99,24 @@ pub(crate) async fn serve_unconfined(
         master_key,
         watermarks,
         nsm,
-    } = parts;
+    } = resources;
 
     let mut master_keys = MasterKeys::default();
     if let Some(key) = master_key {
         master_keys.add(key, &settings)?;
     }
 
-    let own = OwnKeys::generate(nsm, &settings)?;
-    let acceptor = own.tls.acceptor()?;
+    let own_keys = OwnKeys::generate(nsm, &settings)?;
+    let acceptor = own_keys.tls.acceptor()?;
     let master_keys = Mutex::new(master_keys);
-    let kms = settings.kms()?;
+    let kms = settings.kms_client()?;
     let shared = Shared {
         settings,
-        own,
+        own_keys,
         kms,
         watermarks,
         master_keys,
-        keyring,
+        keyring_options,
         has_landlock,
         unreported_refusals: Mutex::default(),
     };
@@ -154,7 +157,7 @@ impl Server {
             .spawn(move || while accepted_tx.blocking_send(listener.accept()).is_ok() {})?;
 
         let mut handshakes = JoinSet::new();
-        let mut current: Option<JoinHandle<()>> = None;
+        let mut serving_task: Option<JoinHandle<()>> = None;
         loop {
             tokio::select! {
                 Some(accepted) = accepted.recv(), if handshakes.len() < HANDSHAKES_MAX => match accepted {
@@ -166,37 +169,41 @@ impl Server {
                     let Ok(Some((stream, node_key))) = admitted else { continue };
                     // A new connection means that the node has abandoned its previous one, even if
                     // that still looks open here. Abort the old task and wait for it to end.
-                    if let Some(previous) = current.take() {
+                    if let Some(previous) = serving_task.take() {
                         previous.abort();
                         let _aborted = previous.await;
                     }
-                    current = Some(tokio::spawn(service::serve(Arc::clone(&self.shared), stream, node_key)));
+                    serving_task = Some(tokio::spawn(service::serve(Arc::clone(&self.shared), stream, node_key)));
                 }
             }
         }
     }
 
     async fn admit(self: Arc<Self>, socket: Socket) -> Option<(TlsStream<UnixStream>, Root)> {
-        let admitted = tokio::time::timeout(HANDSHAKE_DEADLINE, self.handshake(socket)).await;
-        admitted
-            .unwrap_or(Err(Refusal::Handshake))
-            .inspect_err(|refusal| self.shared.record_refusal(*refusal))
-            .ok()
+        let refusal = match tokio::time::timeout(HANDSHAKE_DEADLINE, self.handshake(socket)).await {
+            Ok(Ok(connection)) => return Some(connection),
+            Ok(Err(refusal)) => refusal,
+            Err(_timed_out) => Refusal::Handshake,
+        };
+
+        self.shared.record_refusal(refusal);
+        None
     }
 
     async fn handshake(
         &self,
         socket: Socket,
     ) -> std::result::Result<(TlsStream<UnixStream>, Root), Refusal> {
-        let stream = socket::stream(socket).map_err(|_| Refusal::Handshake)?;
+        let stream = socket::into_async_stream(socket).map_err(|_| Refusal::Handshake)?;
         let mut stream = self
             .acceptor
             .accept(stream)
             .await
             .map_err(|_| Refusal::Handshake)?;
-        let node_key = tls::peer_key(stream.get_ref().1).ok_or(Refusal::Handshake)?;
+        let node_key = tls::peer_fingerprint(stream.get_ref().1).ok_or(Refusal::Handshake)?;
 
-        if *self.node_key.get_or_init(|| node_key) == node_key {
+        let pinned_key = *self.node_key.get_or_init(|| node_key);
+        if node_key == pinned_key {
             return Ok((stream, node_key));
         }
 

@@ -31,11 +31,11 @@ const UNANSWERED_MAX: usize = 16_384;
 /// State that outlives a connection.
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
-    pub(crate) own: OwnKeys,
+    pub(crate) own_keys: OwnKeys,
     pub(crate) kms: Option<Kms>,
     pub(crate) watermarks: Watermarks,
     pub(crate) master_keys: Mutex<MasterKeys>,
-    pub(crate) keyring: KeyringOptions,
+    pub(crate) keyring_options: KeyringOptions,
     pub(crate) has_landlock: bool,
     /// Refusals not yet reported to the node, each with the number of times it occurred.
     pub(crate) unreported_refusals: Mutex<Vec<(Refusal, u64)>>,
@@ -47,9 +47,9 @@ impl Shared {
         let mut unreported_refusals = self.unreported_refusals.lock();
         match unreported_refusals
             .iter_mut()
-            .find(|(known, _)| *known == refusal)
+            .find(|(recorded, _)| *recorded == refusal)
         {
-            Some((_, times)) => *times += 1,
+            Some((_, count)) => *count += 1,
             None => unreported_refusals.push((refusal, 1)),
         }
     }
@@ -68,7 +68,7 @@ pub(crate) async fn serve(
     stream: impl AsyncRead + AsyncWrite,
     node_key: Root,
 ) {
-    let Ok(keyring) = Keyring::new(&shared.keyring) else {
+    let Ok(keyring) = Keyring::new(&shared.keyring_options) else {
         return shared.record_refusal(Refusal::Failed);
     };
 
@@ -81,7 +81,7 @@ pub(crate) async fn serve(
 
     let (reader, mut writer) = tokio::io::split(stream);
     let (replies, mut outbox) = mpsc::channel(UNANSWERED_MAX);
-    let send = async {
+    let write_replies = async {
         let mut items = Vec::new();
         while outbox.recv_many(&mut items, frame::ITEMS_MAX).await > 0
             && frame::write(&mut writer, &items).await.is_ok()
@@ -91,8 +91,8 @@ pub(crate) async fn serve(
     };
 
     tokio::select! {
-        () = send => {}
-        result = service.receive(reader, replies) => {
+        () = write_replies => {}
+        result = service.receive_requests(reader, replies) => {
             if let Err(refusal) = result {
                 service.shared.record_refusal(refusal);
             }
@@ -101,13 +101,14 @@ pub(crate) async fn serve(
 }
 
 impl Service {
-    async fn receive(
+    async fn receive_requests(
         self: &Arc<Self>,
         mut reader: impl AsyncRead + Unpin,
         replies: mpsc::Sender<(u64, Reply)>,
     ) -> Result<(), Refusal> {
         let mut in_flight = JoinSet::new();
         while let Some(requests) = frame::read(&mut reader).await? {
+            // Reap the tasks that have finished.
             while in_flight.try_join_next().is_some() {}
             for (id, request) in requests {
                 let Ok(reply_slot) = replies.clone().reserve_owned().await else {
@@ -142,39 +143,49 @@ impl Service {
                 self.keyring.remove(&public_key).await;
                 Ok(Answer::Done)
             }
-            Request::Attest(nonce) => blocking(move || self.attest(&nonce)).await,
-            Request::HandOver(document) => blocking(move || self.hand_over(&document)).await,
+            Request::Attest(nonce) => run_blocking(move || self.attest(&nonce)).await,
+            Request::HandOver(document) => run_blocking(move || self.hand_over(&document)).await,
             Request::Unlock(parcel) => scrubbed(|| self.unlock(&parcel)),
-            Request::NewDataKey(cluster_id, under) => {
-                scrubbed(|| self.new_data_key(&cluster_id, under))
+            Request::NewDataKey(cluster_id, requested_master) => {
+                scrubbed(|| self.new_data_key(&cluster_id, requested_master))
             }
             Request::OpenDataKey(cluster_id, id, secret) => {
                 scrubbed(|| self.open_data_key(cluster_id, id, &secret))
             }
             Request::KeepDataKeys(ids) => {
-                self.data_keys.lock().keep(&ids);
+                self.data_keys.lock().retain_only(&ids);
                 Ok(Answer::Done)
             }
-            Request::Hold(keys) => Ok(Answer::NotHeld(scrubbed(|| self.hold(&keys)))),
-            Request::MaySeal(id) => Ok(Answer::Whether(
-                self.data_keys.lock().for_sealing(&id).err() != Some(Refusal::ForeignMasterKey),
-            )),
+            Request::Hold(keys) => {
+                let not_loaded = scrubbed(|| self.load_keys(&keys));
+                Ok(Answer::NotHeld(not_loaded))
+            }
+            Request::MaySeal(id) => {
+                let refusal = self.data_keys.lock().for_sealing(&id).err();
+                Ok(Answer::Whether(refusal != Some(Refusal::ForeignMasterKey)))
+            }
             Request::Seal(data_key, public_key, parcel) => {
                 scrubbed(|| self.seal(&data_key, public_key, &parcel))
             }
             Request::Reseal(to, sealed) => scrubbed(|| self.reseal(&to, &sealed)),
             Request::NamesKmsKey(key) => Ok(Answer::Whether(
-                self.shared.kms.as_ref().is_some_and(|kms| kms.names(&key)),
+                self.shared
+                    .kms
+                    .as_ref()
+                    .is_some_and(|kms| kms.is_configured_key(&key)),
             )),
             Request::CallKms(request) => {
                 let begin = move |kms: &Kms, enclave: &Enclave| {
-                    Ok(kms.begin(&request, enclave.own_document()?.timestamp_ms)?)
+                    let attested_now_ms = enclave.own_document()?.timestamp_ms;
+                    Ok(kms.begin(&request, attested_now_ms)?)
                 };
-                blocking(move || self.with_kms(begin)).await
+                run_blocking(move || self.run_kms_step(begin)).await
             }
             Request::RelayKms(call, bytes) => {
-                blocking(move || {
-                    self.with_kms(|kms, enclave| Ok(kms.relay(call, &bytes, &enclave.kms)?))
+                run_blocking(move || {
+                    self.run_kms_step(|kms, enclave| {
+                        Ok(kms.relay(call, &bytes, &enclave.recipient_key)?)
+                    })
                 })
                 .await
             }
@@ -191,13 +202,17 @@ impl Service {
         } = *request;
 
         let needs_commit = signable.object.duty().is_some();
-        // A message that needs a commit is signed only if the node states that the cluster
-        // committed it. A message whose domain does not fit its type is always refused.
-        match (signable.fits_domain(), needs_commit) {
-            (true, true) if is_agreed => {}
-            (true, false) => {}
-            (true, true) | (false, false) => return Err(Refusal::NotAgreed(public_key)),
-            (false, true) => return Err(Refusal::WrongRoot(public_key)),
+        // A message whose domain does not fit its type is always refused.
+        if !signable.fits_domain() {
+            return Err(if needs_commit {
+                Refusal::WrongRoot(public_key)
+            } else {
+                Refusal::NotAgreed(public_key)
+            });
+        }
+        // The node must state that the cluster has committed the decision to sign.
+        if needs_commit && !is_agreed {
+            return Err(Refusal::NotAgreed(public_key));
         }
         if signable.signing_root() != signing_root {
             return Err(Refusal::WrongRoot(public_key));
@@ -237,28 +252,28 @@ impl Service {
             is_memory_locked: self.keyring.is_memory_locked(),
             has_landlock: self.shared.has_landlock,
             master_keys: master_keys.fingerprints(),
-            own_master_key: master_keys.own(),
+            own_master_key: master_keys.own_fingerprint(),
             refusals: std::mem::take(&mut self.shared.unreported_refusals.lock()),
         }
     }
 
     fn attest(&self, nonce: &Root) -> Reply {
-        let identity = self.shared.own.attest(nonce, self.node_key)?;
+        let identity = self.shared.own_keys.attest(nonce, self.node_key)?;
         Ok(Answer::Identity(identity))
     }
 
-    fn new_data_key(&self, cluster_id: &ClusterId, under: Option<Fingerprint>) -> Reply {
+    fn new_data_key(&self, cluster_id: &ClusterId, requested_master: Option<Fingerprint>) -> Reply {
         let master_keys = self.shared.master_keys.lock();
         Ok(Answer::DataKey(
-            master_keys.new_data_key(cluster_id, under)?,
+            master_keys.new_data_key(cluster_id, requested_master)?,
         ))
     }
 
     fn unlock(&self, parcel: &Parcel) -> Reply {
         let key = self
             .shared
-            .own
-            .parcels
+            .own_keys
+            .parcel_key
             .open_master_key(parcel)
             .ok_or(Refusal::OtherRecipient)?;
         self.shared
@@ -270,7 +285,7 @@ impl Service {
 
     fn open_data_key(&self, cluster_id: ClusterId, id: [u8; 16], secret: &DataKeySecret) -> Reply {
         let Shared {
-            own,
+            own_keys,
             settings,
             master_keys,
             ..
@@ -281,15 +296,18 @@ impl Service {
         // keys, not seal them.
         let trusts_node = !settings.names_master_key();
         let (key, may_seal) = match secret {
-            DataKeySecret::Wrapped(record) => master_keys.lock().unwrap(record, &cluster_id)?,
+            DataKeySecret::Wrapped(record) => {
+                master_keys.lock().unwrap_data_key(record, &cluster_id)?
+            }
             DataKeySecret::Parcel(parcel) => (
-                own.parcels
+                own_keys
+                    .parcel_key
                     .open_data_key(cluster_id, id, parcel)
                     .ok_or(Refusal::OtherRecipient)?,
                 trusts_node,
             ),
             DataKeySecret::Envelope(envelope) => {
-                let secret = own.enclave()?.kms.open(envelope);
+                let secret = own_keys.enclave()?.recipient_key.open(envelope);
                 let secret = secret.ok_or(Refusal::OtherRecipient)?;
                 (PlainDataKey::new(id, cluster_id, &secret), trusts_node)
             }
@@ -301,21 +319,21 @@ impl Service {
 
     /// Runs one step of the enclave's own call to KMS. A data key obtained this way may be used for
     /// sealing.
-    fn with_kms(
+    fn run_kms_step(
         &self,
         step: impl FnOnce(&Kms, &Enclave) -> Result<Progress<PlainDataKey>, Refusal>,
     ) -> Reply {
-        let enclave = self.shared.own.enclave()?;
+        let enclave = self.shared.own_keys.enclave()?;
         let kms = self.shared.kms.as_ref().ok_or(KmsFault::OtherKey)?;
 
         let progress = step(kms, enclave)?;
         progress
-            .keeping(|data_key| self.data_keys.lock().add(data_key, true))
+            .store_data_key_with(|data_key| self.data_keys.lock().add(data_key, true))
             .map(Answer::Kms)
     }
 
     /// Loads the keys, and returns those that could not be loaded.
-    fn hold(&self, keys: &[SealedKey]) -> Vec<PublicKey> {
+    fn load_keys(&self, keys: &[SealedKey]) -> Vec<PublicKey> {
         let data_keys = self.data_keys.lock();
 
         let mut not_loaded = Vec::new();
@@ -337,8 +355,8 @@ impl Service {
     fn seal(&self, data_key: &[u8; 16], public_key: PublicKey, parcel: &Parcel) -> Reply {
         let secret = self
             .shared
-            .own
-            .parcels
+            .own_keys
+            .parcel_key
             .open_secret(&public_key, parcel)
             .ok_or(Refusal::OtherRecipient)?;
 
@@ -353,30 +371,30 @@ impl Service {
         }
     }
 
-    fn reseal(&self, to: &[u8; 16], sealed: &SealedKey) -> Reply {
+    fn reseal(&self, target_data_key: &[u8; 16], sealed: &SealedKey) -> Reply {
         let data_keys = self.data_keys.lock();
         let resealed = reseal(
             sealed,
             data_keys.for_unsealing(&sealed.data_key)?,
-            data_keys.for_sealing(to)?,
+            data_keys.for_sealing(target_data_key)?,
         );
         resealed.map(Answer::Sealed).map_err(|_| Refusal::Damaged)
     }
 
     fn hand_over(&self, document: &[u8]) -> Reply {
-        let enclave = self.shared.own.enclave()?;
+        let enclave = self.shared.own_keys.enclave()?;
         let recipient = enclave.verify_sibling(document, &self.shared.settings)?;
 
-        let master_keys = self.shared.master_keys.lock().parcels(&recipient)?;
+        let master_keys = self.shared.master_keys.lock().to_parcels(&recipient)?;
         Ok(Answer::HandOver(HandOver {
             master_keys,
-            data_keys: self.data_keys.lock().parcels(&recipient)?,
+            data_keys: self.data_keys.lock().to_parcels(&recipient)?,
         }))
     }
 }
 
 /// Runs `work` on a blocking thread, because it may wait for the Nitro Secure Module.
-async fn blocking(work: impl FnOnce() -> Reply + Send + 'static) -> Reply {
+async fn run_blocking(work: impl FnOnce() -> Reply + Send + 'static) -> Reply {
     tokio::task::spawn_blocking(|| scrubbed(work))
         .await
         .unwrap_or(Err(Refusal::Failed))

@@ -41,7 +41,7 @@ impl Settings {
     }
 
     /// A client for the KMS key, if the settings name one.
-    pub(crate) fn kms(&self) -> Result<Option<Kms>> {
+    pub(crate) fn kms_client(&self) -> Result<Option<Kms>> {
         let ca = self.kms_ca.as_deref().unwrap_or_default();
         self.kms_key
             .as_ref()
@@ -60,7 +60,7 @@ impl Settings {
     }
 
     /// The root CA certificate for attestation documents, in DER.
-    pub(crate) fn root(&self) -> Result<Vec<u8>> {
+    pub(crate) fn root_certificate(&self) -> Result<Vec<u8>> {
         let Some(text) = &self.root_ca else {
             return Ok(attestation::aws_root());
         };

@@ -52,7 +52,7 @@ pub async fn connect_vsock(cid: u32, port: u32) -> io::Result<UnixStream> {
             .connect_timeout(&SockAddr::vsock(cid, port), CONNECT_DEADLINE)
             .map(|()| socket)
     };
-    stream(tokio::task::spawn_blocking(connect).await??)
+    into_async_stream(tokio::task::spawn_blocking(connect).await??)
 }
 
 /// Always fails: the host of an enclave runs Linux.
@@ -66,7 +66,7 @@ pub async fn connect_vsock(_cid: u32, _port: u32) -> io::Result<UnixStream> {
 
 /// Registers a socket with Tokio. Tokio has no vsock type, but all stream sockets are read and
 /// written alike, so `UnixStream` serves for both.
-pub(crate) fn stream(socket: Socket) -> io::Result<UnixStream> {
+pub(crate) fn into_async_stream(socket: Socket) -> io::Result<UnixStream> {
     socket.set_nonblocking(true)?;
     UnixStream::from_std(OwnedFd::from(socket).into())
 }

@@ -30,7 +30,7 @@ use zeroize::Zeroizing;
 /// The key of one side.
 pub struct TlsKey {
     key: Arc<CertifiedKey>,
-    name: Root,
+    fingerprint: Root,
 }
 
 impl TlsKey {
@@ -48,17 +48,17 @@ impl TlsKey {
             .public_key()
             .context("the key has no public part")?
             .to_vec();
-        let name = sha256(&public);
+        let fingerprint = sha256(&public);
         Ok(Self {
             key: Arc::new(CertifiedKey::new(vec![public.into()], private)),
-            name,
+            fingerprint,
         })
     }
 
     /// SHA-256 of the public key.
     #[must_use]
-    pub const fn name(&self) -> Root {
-        self.name
+    pub const fn fingerprint(&self) -> Root {
+        self.fingerprint
     }
 
     pub(crate) fn acceptor(&self) -> Result<TlsAcceptor> {
@@ -66,7 +66,7 @@ impl TlsKey {
             .with_protocol_versions(&[&TLS13])?;
         let key = AlwaysResolvesServerRawPublicKeys::new(Arc::clone(&self.key));
         let mut config = builder
-            .with_client_cert_verifier(AnyKey::new())
+            .with_client_cert_verifier(AnyKeyVerifier::new())
             .with_cert_resolver(Arc::new(key));
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config).into())
@@ -79,13 +79,13 @@ impl TlsKey {
         let key = AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&self.key));
         let builder = builder
             .dangerous()
-            .with_custom_certificate_verifier(AnyKey::new());
+            .with_custom_certificate_verifier(AnyKeyVerifier::new());
         Ok(Arc::new(builder.with_client_cert_resolver(Arc::new(key))).into())
     }
 }
 
-/// The [name](TlsKey::name) of the key that the peer authenticated with.
-pub(crate) fn peer_key(connection: &CommonState) -> Option<Root> {
+/// The [fingerprint](TlsKey::fingerprint) of the key that the peer authenticated with.
+pub(crate) fn peer_fingerprint(connection: &CommonState) -> Option<Root> {
     Some(sha256(connection.peer_certificates()?.first()?))
 }
 
@@ -97,11 +97,11 @@ pub(crate) fn sha256(bytes: &[u8]) -> Root {
 
 /// A verifier that accepts any key, provided that the handshake is signed with it.
 #[derive(Debug)]
-struct AnyKey(WebPkiSupportedAlgorithms);
+struct AnyKeyVerifier(WebPkiSupportedAlgorithms);
 
 type VerifyResult = std::result::Result<HandshakeSignatureValid, rustls::Error>;
 
-impl AnyKey {
+impl AnyKeyVerifier {
     fn new() -> Arc<Self> {
         Arc::new(Self(default_provider().signature_verification_algorithms))
     }
@@ -152,7 +152,7 @@ macro_rules! signature_verification_methods {
     };
 }
 
-impl ServerCertVerifier for AnyKey {
+impl ServerCertVerifier for AnyKeyVerifier {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -167,7 +167,7 @@ impl ServerCertVerifier for AnyKey {
     signature_verification_methods!();
 }
 
-impl ClientCertVerifier for AnyKey {
+impl ClientCertVerifier for AnyKeyVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

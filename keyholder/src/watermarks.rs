@@ -36,7 +36,7 @@ pub struct Watermarks {
     state: Mutex<State>,
     written: Notify,
     /// How many writes are on disk.
-    synced: watch::Sender<u64>,
+    synced_writes: watch::Sender<u64>,
 }
 
 #[derive(Default)]
@@ -47,10 +47,11 @@ struct State {
     /// They need not be persisted: any message they allow lies below the stored watermarks.
     recent: RecentSteps,
     /// How many slots the file has, the header included.
-    slots: usize,
-    /// How many writes were made; compare [`Watermarks::synced`].
+    slot_count: usize,
+    /// How many writes were made, including those that are not on disk yet.
     writes: u64,
-    /// Nothing counts as on disk after a write has failed, until all slots are rewritten.
+    /// The error of a failed write. After one, no write counts as synced until all slots have been
+    /// rewritten.
     failure: Option<io::Error>,
 }
 
@@ -74,11 +75,14 @@ impl Watermarks {
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
 
-        let header = padded(HEADER);
-        // A slot that a crash left short or empty was never synced, so nothing was signed for it.
+        let header = pad_to_slot(HEADER);
+        // A slot that a crash left truncated or empty can be skipped: it was never synced, so no
+        // signature was released for it.
         let is_empty = |slot: &[u8]| slot.iter().all(|byte| *byte == 0);
         // A new file, or one whose header write was cut short by a crash, gets a fresh header.
-        if header.starts_with(&bytes) || (bytes.len() <= SLOT_BYTES && is_empty(&bytes)) {
+        let needs_header =
+            header.starts_with(&bytes) || (bytes.len() <= SLOT_BYTES && is_empty(&bytes));
+        if needs_header {
             file.write_all_at(&header, 0)?;
         } else if !bytes.starts_with(&header) {
             bail!(
@@ -89,22 +93,22 @@ impl Watermarks {
 
         let slots = bytes.as_chunks::<SLOT_BYTES>().0;
         let mut state = State {
-            slots: slots.len().max(1),
+            slot_count: slots.len().max(1),
             ..State::default()
         };
-        for (number, slot) in slots
+        for (slot_index, slot) in slots
             .iter()
             .enumerate()
             .skip(1)
             .filter(|(_, slot)| !is_empty(*slot))
         {
-            let Some((public_key, history)) = decode(slot) else {
+            let Some((public_key, history)) = decode_slot(slot) else {
                 bail!(
-                    "slot {number} is damaged; move the file away. The cluster's slashing \
+                    "slot {slot_index} is damaged; move the file away. The cluster's slashing \
                      protection does not need this file"
                 );
             };
-            state.histories.insert(public_key, (number, history));
+            state.histories.insert(public_key, (slot_index, history));
         }
 
         // The previous keyholder may have been killed between a write and its sync.
@@ -130,27 +134,27 @@ impl Watermarks {
         signable: &Signable,
     ) -> std::result::Result<SignPermit, Violation> {
         let mut state = self.state.lock();
-        let (slot_index, before) = state
+        let (slot_index, history_before) = state
             .histories
             .get(&public_key)
             .copied()
-            .unwrap_or((state.slots, History::default()));
+            .unwrap_or((state.slot_count, History::default()));
 
-        let mut history = before;
+        let mut history = history_before;
         let verdict = SignPermit::from_watermarks(public_key, signable, &mut history);
         let Some(duty) = signable.object.duty() else {
             return verdict;
         };
 
         let permit = match verdict {
-            Ok(permit) if history == before => return Ok(permit),
+            Ok(permit) if history == history_before => return Ok(permit),
             Ok(permit) => permit,
             Err(violation) => {
                 // The message may only have arrived out of order. If it fits between the recently
                 // signed messages, check it against the history as it was at that point.
                 let mut earlier_history = state
                     .recent
-                    .insert(public_key, duty, signable.signing_root())
+                    .insert_out_of_order(public_key, duty, signable.signing_root())
                     .ok_or(violation)?;
                 return SignPermit::from_watermarks(public_key, signable, &mut earlier_history);
             }
@@ -158,12 +162,12 @@ impl Watermarks {
 
         state.recent.push(Step {
             public_key,
-            before,
+            history_before,
             duty,
             root: *permit.signing_root(),
         });
         state.histories.insert(public_key, (slot_index, history));
-        state.slots = state.slots.max(slot_index + 1);
+        state.slot_count = state.slot_count.max(slot_index + 1);
 
         if let Some(file) = &self.file {
             state.writes += 1;
@@ -179,7 +183,7 @@ impl Watermarks {
     /// Resolves once everything recorded so far is on disk.
     pub(crate) fn synced(&self) -> impl Future<Output = ()> + use<> {
         let writes = self.state.lock().writes;
-        let mut synced = self.synced.subscribe();
+        let mut synced = self.synced_writes.subscribe();
         async move {
             if synced.wait_for(|synced| *synced >= writes).await.is_err() {
                 std::future::pending::<()>().await;
@@ -197,13 +201,13 @@ impl Watermarks {
 
         // Report only once: when the keyholder is a child process, its stderr is read only after it
         // exits, so the pipe must not fill up.
-        let report = Once::new();
+        let report_once = Once::new();
         loop {
             self.written.notified().await;
 
             let mut result = self.sync(file).await;
             while let Err(error) = result {
-                report.call_once(|| {
+                report_once.call_once(|| {
                     drop(writeln!(
                         io::stderr(),
                         "the watermarks cannot be written, retrying: {error}"
@@ -211,7 +215,7 @@ impl Watermarks {
                 });
                 tokio::time::sleep(RETRY_PAUSE).await;
 
-                self.rewrite(file);
+                self.rewrite_all_slots(file);
                 result = self.sync(file).await;
             }
         }
@@ -220,45 +224,53 @@ impl Watermarks {
     async fn sync(&self, file: &Arc<File>) -> io::Result<()> {
         let writes = {
             let mut state = self.state.lock();
-            state.failure.take().map_or(Ok(state.writes), Err)?
+            if let Some(error) = state.failure.take() {
+                return Err(error);
+            }
+            state.writes
         };
 
         let file = Arc::clone(file);
         tokio::task::spawn_blocking(move || file.sync_data()).await??;
-        self.synced.send_replace(writes);
+        self.synced_writes.send_replace(writes);
         Ok(())
     }
 
     /// Writes every slot again: after a failed sync, the kernel may treat lost pages as clean.
-    fn rewrite(&self, file: &File) {
+    fn rewrite_all_slots(&self, file: &File) {
         let mut state = self.state.lock();
         let result = state
             .histories
             .iter()
-            .try_for_each(|(key, (number, history))| write_slot(file, *number, key, history));
+            .try_for_each(|(key, (slot_index, history))| {
+                write_slot(file, *slot_index, key, history)
+            });
         state.failure = result.err();
     }
 }
 
 fn write_slot(
     file: &File,
-    number: usize,
+    slot_index: usize,
     public_key: &PublicKey,
     history: &History,
 ) -> io::Result<()> {
-    file.write_all_at(&encode(public_key, history), (number * SLOT_BYTES) as u64)
+    file.write_all_at(
+        &encode_slot(public_key, history),
+        (slot_index * SLOT_BYTES) as u64,
+    )
 }
 
-fn padded(bytes: &[u8]) -> [u8; SLOT_BYTES] {
+fn pad_to_slot(bytes: &[u8]) -> [u8; SLOT_BYTES] {
     let mut slot = [0; SLOT_BYTES];
     slot[..bytes.len()].copy_from_slice(bytes);
     slot
 }
 
-fn encode(public_key: &PublicKey, history: &History) -> [u8; SLOT_BYTES] {
+fn encode_slot(public_key: &PublicKey, history: &History) -> [u8; SLOT_BYTES] {
     let record = codec::encode(&(public_key, history));
     let length = record.len().to_le_bytes()[0];
-    padded(
+    pad_to_slot(
         &[
             &crc32fast::hash(&record).to_be_bytes()[..],
             &[length],
@@ -268,13 +280,15 @@ fn encode(public_key: &PublicKey, history: &History) -> [u8; SLOT_BYTES] {
     )
 }
 
-fn decode(slot: &[u8]) -> Option<(PublicKey, History)> {
+fn decode_slot(slot: &[u8]) -> Option<(PublicKey, History)> {
     let (checksum, rest) = slot.split_first_chunk()?;
     let (length, rest) = rest.split_first()?;
     let record = rest.get(..usize::from(*length))?;
-    codec::decode(record)
-        .ok()
-        .filter(|_| crc32fast::hash(record) == u32::from_be_bytes(*checksum))
+    if crc32fast::hash(record) != u32::from_be_bytes(*checksum) {
+        return None;
+    }
+
+    codec::decode(record).ok()
 }
 
 #[cfg(test)]
@@ -457,7 +471,7 @@ mod tests {
         let writable = watermarks.file.replace(Arc::clone(&read_only));
         drop(watermarks.judge(KEY, &vote(4, 1)).unwrap());
         watermarks.sync(&read_only).await.unwrap_err();
-        watermarks.rewrite(&read_only);
+        watermarks.rewrite_all_slots(&read_only);
         watermarks.sync(&read_only).await.unwrap_err();
         assert!(watermarks.synced().now_or_never().is_none());
 

@@ -15,7 +15,7 @@ pub fn interop_secret(index: u64) -> SecretKey {
     let mut hash: [u8; 32] = Sha256::digest(preimage).into();
 
     loop {
-        if let Some(secret) = SecretKey::reduced(&hash) {
+        if let Some(secret) = SecretKey::from_bytes_mod_order(&hash) {
             return secret;
         }
         // Reached only for a hash of 0, r or 2r. None is known, but the loop keeps the function

@@ -75,7 +75,7 @@ impl Permissions {
             mode: metadata.mode() & 0o777,
             owner: metadata.uid(),
             group: metadata.gid(),
-            acl: acl(path),
+            acl: read_acl(path),
         }
     }
 
@@ -147,7 +147,7 @@ impl Permissions {
 
 /// Reads the file's POSIX ACL (see acl(5)). Returns no entries if it has none or it cannot be read.
 #[cfg(target_os = "linux")]
-fn acl(path: &Path) -> Vec<AclEntry> {
+fn read_acl(path: &Path) -> Vec<AclEntry> {
     let mut bytes = [0_u8; 4096];
     let length = rustix::fs::getxattr(path, "system.posix_acl_access", &mut bytes[..]).unwrap_or(0);
 
@@ -166,7 +166,7 @@ fn acl(path: &Path) -> Vec<AclEntry> {
 
 /// macOS has a different kind of ACL, which is not read, so only the mode is checked there.
 #[cfg(not(target_os = "linux"))]
-fn acl(_path: &Path) -> Vec<AclEntry> {
+fn read_acl(_path: &Path) -> Vec<AclEntry> {
     Vec::new()
 }
 

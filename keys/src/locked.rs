@@ -34,7 +34,7 @@ type Locker = fn(*const Words, usize) -> region::Result<LockGuard>;
 /// Allocates slots in locked memory.
 pub(crate) struct Arena {
     chunks: Mutex<Vec<Arc<Chunk>>>,
-    unlocked: AtomicBool,
+    has_unlocked_pages: AtomicBool,
     locker: Locker,
 }
 
@@ -71,7 +71,7 @@ impl Arena {
     fn with_locker(locker: Locker) -> Self {
         let arena = Self {
             chunks: Mutex::new(Vec::new()),
-            unlocked: AtomicBool::new(false),
+            has_unlocked_pages: AtomicBool::new(false),
             locker,
         };
         drop(arena.allocate_slot());
@@ -80,7 +80,7 @@ impl Arena {
 
     /// Whether all memory so far could be locked.
     pub(crate) fn is_locked(&self) -> bool {
-        !self.unlocked.load(Ordering::Relaxed)
+        !self.has_unlocked_pages.load(Ordering::Relaxed)
     }
 
     /// Copies a secret into a slot. The caller erases its own copy.
@@ -126,7 +126,7 @@ impl Arena {
                 .chunks(slots_per_page())
                 .nth(pages.locks.len())?;
             let lock = (self.locker)(page.as_ptr(), size_of_val(page)).inspect_err(|error| {
-                self.unlocked.store(true, Ordering::Relaxed);
+                self.has_unlocked_pages.store(true, Ordering::Relaxed);
                 warn_once(error);
             });
 

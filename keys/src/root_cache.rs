@@ -57,12 +57,10 @@ impl RootCache {
         let cached = self.get_or_insert(root);
         let point = cached.point.get_or_init(|| hash_to_curve(root));
 
-        if cached
+        let earlier_signatures = cached
             .signatures
-            .fetch_add(secrets.len(), Ordering::Relaxed)
-            + secrets.len()
-            < TABLE_THRESHOLD
-        {
+            .fetch_add(secrets.len(), Ordering::Relaxed);
+        if earlier_signatures + secrets.len() < TABLE_THRESHOLD {
             return secrets
                 .iter()
                 .map(|secret| sign_hashed(secret, point))

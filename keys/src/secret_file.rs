@@ -79,14 +79,18 @@ impl SecretFile {
     /// The byte strings that may have been used as the passphrase, in the order in which to try
     /// them. Each costs a key derivation, so the likeliest come first.
     ///
-    /// `plain` is the one that the caller encrypts with, if that can differ from `saved`. `saved`
-    /// is the file's bytes without the final line end.
-    pub(crate) fn passphrases(&self, plain: Option<&[u8]>, saved: &[u8]) -> Variants {
+    /// `preferred` is the one that the caller encrypts with, if that can differ from `raw_bytes`,
+    /// which are the file's bytes without the final line end.
+    pub(crate) fn passphrase_variants(
+        &self,
+        preferred: Option<&[u8]>,
+        raw_bytes: &[u8],
+    ) -> Variants {
         let mut variants = Variants::default();
-        if let Some(plain) = plain {
-            variants.add(SecretVariant::Plain, plain);
+        if let Some(preferred) = preferred {
+            variants.add(SecretVariant::Plain, preferred);
         }
-        variants.add(SecretVariant::Saved, saved);
+        variants.add(SecretVariant::Saved, raw_bytes);
 
         let Ok(text) = self.text() else {
             return variants;

@@ -42,14 +42,14 @@ pub(super) fn write(
     architecture: Architecture,
     kernel: &[u8],
     command_line: &str,
-    [first, second]: &[Vec<u8>; 2],
+    [first_ramdisk, second_ramdisk]: &[Vec<u8>; 2],
     signer: Option<&Signer>,
 ) -> Result<(Vec<u8>, Measurements)> {
     let command_line = command_line.as_bytes();
     let measurements = Measurements {
-        pcr0: measure(&[kernel, command_line, first, second]),
-        pcr1: measure(&[kernel, command_line, first]),
-        pcr2: measure(&[second]),
+        pcr0: measure(&[kernel, command_line, first_ramdisk, second_ramdisk]),
+        pcr1: measure(&[kernel, command_line, first_ramdisk]),
+        pcr2: measure(&[second_ramdisk]),
         pcr8: signer.map(|signer| measure_signer(signer.certificate())),
     };
 
@@ -61,8 +61,8 @@ pub(super) fn write(
         (Section::Kernel, kernel),
         (Section::CommandLine, command_line),
         (Section::Metadata, metadata.as_bytes()),
-        (Section::Ramdisk, first),
-        (Section::Ramdisk, second),
+        (Section::Ramdisk, first_ramdisk),
+        (Section::Ramdisk, second_ramdisk),
     ];
     sections.extend(
         signature
@@ -108,16 +108,16 @@ pub fn measure_signer(certificate: &[u8]) -> Pcr {
     measure(&[certificate])
 }
 
-/// A register of zeros, extended by the digest of the parts.
+/// The value of a PCR that starts as zeros and is extended once, with the digest of the parts.
 fn measure(parts: &[&[u8]]) -> Pcr {
-    let digest = |parts: &[&[u8]]| {
+    let sha384 = |parts: &[&[u8]]| {
         let mut context = Context::new(&SHA384);
         parts.iter().for_each(|part| context.update(part));
         let mut digest = [0; 48];
         digest.copy_from_slice(context.finish().as_ref());
         digest
     };
-    digest(&[&[0; 48], &digest(parts)])
+    sha384(&[&[0; 48], &sha384(parts)])
 }
 
 /// The metadata section, which is required but not measured. It names neither the time nor the

@@ -52,15 +52,15 @@ impl Contents {
 
         let mut system = Ramdisk::default();
         for directory in ["dev", "proc", "sys", MODULES] {
-            system.directory(directory);
+            system.add_directory(directory);
         }
         // Both devices are opened before the init process can mount /dev.
-        system.device("dev/console", 5, 1);
-        system.device("dev/null", 1, 3);
+        system.add_device("dev/console", 5, 1);
+        system.add_device("dev/null", 1, 3);
 
         for (index, module) in self.modules.iter().enumerate() {
             let name = module.module_name(architecture)?;
-            system.file(
+            system.add_file(
                 &format!("{MODULES}/{index:03}-{name}.ko"),
                 0o400,
                 &module.bytes,
@@ -68,8 +68,8 @@ impl Contents {
         }
 
         let mut keyholder = Ramdisk::default();
-        keyholder.file("init", 0o500, &self.program.bytes)?;
-        keyholder.file(SETTINGS, 0o400, &self.settings)?;
+        keyholder.add_file("init", 0o500, &self.program.bytes)?;
+        keyholder.add_file(SETTINGS, 0o400, &self.settings)?;
 
         let ramdisks = [system.finish(), keyholder.finish()];
         eif::write(

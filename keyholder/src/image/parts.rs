@@ -62,7 +62,7 @@ impl Part {
     }
 
     pub(super) fn program_architecture(&self) -> Result<Architecture> {
-        match self.elf() {
+        match self.elf_type_and_architecture() {
             Some((kind, architecture)) if kind != ELF_RELOCATABLE => Ok(architecture),
             _ => bail!(
                 "{} is not a Linux program for x86_64 or aarch64: use the consigner-enclave \
@@ -77,7 +77,7 @@ impl Part {
             Architecture::X86_64 => (0x202, b"HdrS", "a bzImage"),
             Architecture::Aarch64 => (0x38, b"ARM\x64", "an uncompressed Image"),
         };
-        if self.field(offset) != Some(*magic) {
+        if self.bytes_at(offset) != Some(*magic) {
             bail!(
                 "{} is not a kernel for {architecture}, the program's architecture: use {form}",
                 self.path.display()
@@ -89,7 +89,7 @@ impl Part {
     /// The name by which the kernel's command line addresses this module.
     pub(super) fn module_name(&self, architecture: Architecture) -> Result<String> {
         let path = self.path.display();
-        if self.elf() != Some((ELF_RELOCATABLE, architecture)) {
+        if self.elf_type_and_architecture() != Some((ELF_RELOCATABLE, architecture)) {
             bail!("{path} is not a kernel module for {architecture}: use an uncompressed .ko file");
         }
 
@@ -111,39 +111,42 @@ impl Part {
         Ok(name)
     }
 
-    fn field<const N: usize>(&self, offset: usize) -> Option<[u8; N]> {
+    fn bytes_at<const N: usize>(&self, offset: usize) -> Option<[u8; N]> {
         self.bytes.get(offset..)?.first_chunk().copied()
     }
 
     /// Reads a 64-bit file offset or size.
-    fn usize_field(&self, offset: usize) -> Option<usize> {
-        usize::try_from(u64::from_le_bytes(self.field(offset)?)).ok()
+    fn usize_at(&self, offset: usize) -> Option<usize> {
+        usize::try_from(u64::from_le_bytes(self.bytes_at(offset)?)).ok()
     }
 
     /// The type and the machine of an ELF file.
-    fn elf(&self) -> Option<(u16, Architecture)> {
-        let architecture = match u16::from_le_bytes(self.field(18)?) {
+    fn elf_type_and_architecture(&self) -> Option<(u16, Architecture)> {
+        // In the ELF header, `e_type` is at offset 16 and `e_machine` at offset 18.
+        let architecture = match u16::from_le_bytes(self.bytes_at(18)?) {
             62 => Architecture::X86_64,
             183 => Architecture::Aarch64,
             _ => return None,
         };
         self.bytes
             .starts_with(ELF_MAGIC)
-            .then_some((u16::from_le_bytes(self.field(16)?), architecture))
+            .then_some((u16::from_le_bytes(self.bytes_at(16)?), architecture))
     }
 
     /// `None` if a segment is not within the file.
     fn segment_types(&self) -> Option<Vec<u32>> {
-        let table = self.usize_field(32)?;
-        let entry_size = usize::from(u16::from_le_bytes(self.field(54)?));
-        let count = usize::from(u16::from_le_bytes(self.field(56)?));
+        // `e_phoff`, `e_phentsize` and `e_phnum` of the ELF header locate the table of segments.
+        let table = self.usize_at(32)?;
+        let entry_size = usize::from(u16::from_le_bytes(self.bytes_at(54)?));
+        let count = usize::from(u16::from_le_bytes(self.bytes_at(56)?));
 
         let mut types = Vec::new();
         for index in 0..count {
             let entry = table.checked_add(index * entry_size)?;
-            let segment_type = u32::from_le_bytes(self.field(entry)?);
-            let start = self.usize_field(entry + 8)?;
-            let length = self.usize_field(entry + 32)?;
+            let segment_type = u32::from_le_bytes(self.bytes_at(entry)?);
+            // `p_offset` and `p_filesz` locate the segment in the file.
+            let start = self.usize_at(entry + 8)?;
+            let length = self.usize_at(entry + 32)?;
             if start.checked_add(length)? > self.bytes.len() {
                 return None;
             }

@@ -15,38 +15,38 @@ pub struct Ramdisk {
 
 impl Ramdisk {
     /// Adds a directory, which must come before its files.
-    pub fn directory(&mut self, path: &str) {
-        self.header(path, DIRECTORY | 0o755, 0, [0, 0]);
+    pub fn add_directory(&mut self, path: &str) {
+        self.write_header(path, DIRECTORY | 0o755, 0, [0, 0]);
     }
 
     /// Adds a character device.
-    pub fn device(&mut self, path: &str, major: u32, minor: u32) {
-        self.header(path, CHARACTER_DEVICE | 0o600, 0, [major, minor]);
+    pub fn add_device(&mut self, path: &str, major: u32, minor: u32) {
+        self.write_header(path, CHARACTER_DEVICE | 0o600, 0, [major, minor]);
     }
 
     /// Adds a file of less than 4 GiB.
-    pub fn file(&mut self, path: &str, permissions: u32, content: &[u8]) -> Result<()> {
+    pub fn add_file(&mut self, path: &str, permissions: u32, content: &[u8]) -> Result<()> {
         let size = u32::try_from(content.len())
             .with_context(|| format!("{path} is too large for a ramdisk"))?;
-        self.header(path, FILE | permissions, size, [0, 0]);
-        self.append(content);
+        self.write_header(path, FILE | permissions, size, [0, 0]);
+        self.append_padded(content);
         Ok(())
     }
 
-    /// The archive. Another may follow it directly.
+    /// Ends the archive and returns its bytes. Another archive may be appended directly after it.
     #[must_use]
     pub fn finish(mut self) -> Vec<u8> {
-        self.header("TRAILER!!!", 0, 0, [0, 0]);
+        self.write_header("TRAILER!!!", 0, 0, [0, 0]);
         self.bytes
     }
 
-    fn header(&mut self, path: &str, mode: u32, size: u32, [major, minor]: [u32; 2]) {
+    fn write_header(&mut self, path: &str, mode: u32, size: u32, [major, minor]: [u32; 2]) {
         self.entries += 1;
         // Inode, mode, uid, gid, links, mtime, size, major and minor of the file system's device,
         // major and minor of a device node.
         let fields = [self.entries, mode, 0, 0, 1, 0, size, 0, 0, major, minor]
             .map(|field| format!("{field:08x}"));
-        self.append(
+        self.append_padded(
             format!(
                 "070701{}{:08x}00000000{path}\0",
                 fields.concat(),
@@ -56,7 +56,7 @@ impl Ramdisk {
         );
     }
 
-    fn append(&mut self, bytes: &[u8]) {
+    fn append_padded(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
         self.bytes.resize(self.bytes.len().next_multiple_of(4), 0);
     }

@@ -14,7 +14,8 @@ use zeroize::Zeroizing;
 /// The format's limit.
 const SECTION_BYTES_MAX: usize = 32_768;
 
-/// The format encodes bytes as CBOR arrays of numbers, not as byte strings, here and in [`Signed`].
+/// The format encodes bytes as CBOR arrays of numbers, not as byte strings, here and in
+/// [`SignatureEntry`].
 #[derive(Serialize)]
 struct Register<'a> {
     register_index: u8,
@@ -22,7 +23,7 @@ struct Register<'a> {
 }
 
 #[derive(Serialize)]
-struct Signed {
+struct SignatureEntry {
     signing_certificate: Vec<u8>,
     signature: Vec<u8>,
 }
@@ -56,10 +57,10 @@ impl Signer {
         // Search the certificate for the public key instead of parsing it: webpki refuses the
         // version 1 certificates that `openssl x509 -req` makes.
         let public = key.public_key().as_ref();
-        if !certificate
+        let certificate_has_key = certificate
             .windows(public.len())
-            .any(|window| window == public)
-        {
+            .any(|window| window == public);
+        if !certificate_has_key {
             bail!(
                 "{} is not the certificate of {key_path}: use a matching certificate and key",
                 certificate_path.display()
@@ -91,7 +92,7 @@ impl Signer {
             Value::Bytes(payload),
             signature.as_ref().into(),
         ];
-        let signed = Signed {
+        let signed = SignatureEntry {
             signing_certificate: to_pem(&self.certificate).into_bytes(),
             signature: to_cbor(&Value::Array(message)),
         };

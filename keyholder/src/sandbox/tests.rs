@@ -1,6 +1,6 @@
 //! What a confined process is refused, and what it can still do. Every target is the test's own.
 
-use super::{confine, filters, landlock, seccomp};
+use super::{apply_landlock, apply_seccomp, confine, filters};
 use consigner_testkit::need;
 use consigner_testkit::process::command;
 use consigner_testkit::process::{assert_passes, this_test};
@@ -58,8 +58,8 @@ fn check_refusals(roles: &[&str]) {
 
     match role.as_str() {
         "confined" => drop(confine().unwrap()),
-        "seccomp" => seccomp().unwrap(),
-        "landlock" if !matches!(landlock(), Ok(RulesetStatus::FullyEnforced)) => {
+        "seccomp" => apply_seccomp().unwrap(),
+        "landlock" if !matches!(apply_landlock(), Ok(RulesetStatus::FullyEnforced)) => {
             need::missing(
                 "landlock",
                 "it takes Linux 6.12 or later, with Landlock enabled",

@@ -212,7 +212,7 @@ impl State {
         request: &Value,
     ) -> std::result::Result<Value, &'static str> {
         let recipient = self
-            .recipient(&request["Recipient"])
+            .allowed_recipient_key(&request["Recipient"])
             .ok_or("AccessDeniedException")?;
 
         let context = &request["EncryptionContext"];
@@ -223,7 +223,7 @@ impl State {
                 self.data_keys.push((secret, context.clone()));
                 Some(self.data_keys.len() - 1)
             }
-            "Decrypt" => decoded(&request["CiphertextBlob"])
+            "Decrypt" => decode_base64(&request["CiphertextBlob"])
                 .and_then(|blob| blob.try_into().ok())
                 .map(usize::from_be_bytes),
             _ => return Err("AccessDeniedException"),
@@ -245,7 +245,7 @@ impl State {
     }
 
     /// The public key of an enclave that the policy allows.
-    fn recipient(&self, recipient: &Value) -> Option<Vec<u8>> {
+    fn allowed_recipient_key(&self, recipient: &Value) -> Option<Vec<u8>> {
         let now_ms = SystemTime::UNIX_EPOCH
             .elapsed()
             .ok()?
@@ -254,7 +254,7 @@ impl State {
             .ok()?;
 
         let document = attestation::verify(
-            &decoded(&recipient["AttestationDocument"])?,
+            &decode_base64(&recipient["AttestationDocument"])?,
             &self.policy,
             None,
             now_ms,
@@ -264,6 +264,6 @@ impl State {
     }
 }
 
-fn decoded(text: &Value) -> Option<Vec<u8>> {
+fn decode_base64(text: &Value) -> Option<Vec<u8>> {
     BASE64_STANDARD.decode(text.as_str()?).ok()
 }

@@ -87,13 +87,13 @@ impl TestRoot {
     }
 
     fn params() -> CertificateParams {
-        let mut params = named("test.nitro-enclaves");
+        let mut params = params_with_name("test.nitro-enclaves");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params
     }
 }
 
-fn named(name: &str) -> CertificateParams {
+fn params_with_name(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
     params
@@ -116,7 +116,7 @@ impl TestNsm {
     /// A device that reports these measurements; a PCR0 of zeros is that of a debug enclave.
     pub fn new(root: &TestRoot, pcr0: Pcr, pcr8: Pcr) -> Result<Self> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384)?;
-        let certificate = named(MODULE_ID)
+        let certificate = params_with_name(MODULE_ID)
             .signed_by(&key, &Issuer::new(TestRoot::params(), &root.key))?
             .der()
             .to_vec();
@@ -136,7 +136,7 @@ impl TestNsm {
         })
     }
 
-    /// Dates later documents ahead, or back if negative.
+    /// Shifts the timestamps of all further documents: forward, or backward if negative.
     pub fn set_clock_offset_ms(&self, offset_ms: i64) {
         self.clock_offset_ms.store(offset_ms, Ordering::Relaxed);
     }
@@ -228,7 +228,7 @@ impl TestNsm {
             let mut connections = Vec::new();
             for connection in listener.incoming().map_while(io::Result::ok).map(Arc::new) {
                 connections.push(Arc::downgrade(&connection));
-                scope.spawn(move || self.converse(&connection));
+                scope.spawn(move || self.serve_connection(&connection));
             }
             for connection in connections.iter().filter_map(Weak::upgrade) {
                 drop(connection.shutdown(Shutdown::Both));
@@ -236,7 +236,7 @@ impl TestNsm {
         });
     }
 
-    fn converse(&self, mut connection: &UnixStream) -> io::Result<()> {
+    fn serve_connection(&self, mut connection: &UnixStream) -> io::Result<()> {
         loop {
             let request = read_frame(&mut connection)?;
             write_frame(&mut connection, &self.answer(&request))?;
@@ -278,47 +278,51 @@ pub fn seal(public_der: &[u8], plaintext: &[u8]) -> Result<Vec<u8>> {
         .encrypt(&mut content)?;
     let iv: &[u8] = (&context).try_into()?;
 
-    let version = definite(INTEGER, &[2])?;
+    let version = ber_definite(INTEGER, &[2])?;
     // SHA-256, and MGF1 with SHA-256.
     let hashes = hex::decode(
         "a00f300d06096086480165030402010500a11c301a06092a864886f70d010108300d06096086480165030402010500",
     )?;
-    let oaep = definite(
+    let oaep = ber_definite(
         SEQUENCE,
-        &[definite(OID, RSAES_OAEP)?, definite(SEQUENCE, &hashes)?].concat(),
+        &[
+            ber_definite(OID, RSAES_OAEP)?,
+            ber_definite(SEQUENCE, &hashes)?,
+        ]
+        .concat(),
     )?;
     let recipient = [
         version.clone(),
-        definite(CONTEXT_0, &[0; 32])?,
+        ber_definite(CONTEXT_0, &[0; 32])?,
         oaep,
-        definite(OCTETS, wrapped)?,
+        ber_definite(OCTETS, wrapped)?,
     ]
     .concat();
-    let recipients = definite(SET, &definite(SEQUENCE, &recipient)?)?;
+    let recipients = ber_definite(SET, &ber_definite(SEQUENCE, &recipient)?)?;
 
-    let aes = definite(
+    let aes = ber_definite(
         SEQUENCE,
-        &[definite(OID, AES_256_CBC)?, definite(OCTETS, iv)?].concat(),
+        &[ber_definite(OID, AES_256_CBC)?, ber_definite(OCTETS, iv)?].concat(),
     )?;
-    let content = indefinite(CONTEXT_0_CONSTRUCTED, &[definite(OCTETS, &content)?]);
-    let data = indefinite(
+    let content = ber_indefinite(CONTEXT_0_CONSTRUCTED, &[ber_definite(OCTETS, &content)?]);
+    let data = ber_indefinite(
         SEQUENCE,
         &[
             version,
             recipients,
-            indefinite(SEQUENCE, &[definite(OID, DATA)?, aes, content]),
+            ber_indefinite(SEQUENCE, &[ber_definite(OID, DATA)?, aes, content]),
         ],
     );
-    Ok(indefinite(
+    Ok(ber_indefinite(
         SEQUENCE,
         &[
-            definite(OID, ENVELOPED_DATA)?,
-            indefinite(CONTEXT_0_CONSTRUCTED, &[data]),
+            ber_definite(OID, ENVELOPED_DATA)?,
+            ber_indefinite(CONTEXT_0_CONSTRUCTED, &[data]),
         ],
     ))
 }
 
-fn definite(tag: u8, body: &[u8]) -> Result<Vec<u8>> {
+fn ber_definite(tag: u8, body: &[u8]) -> Result<Vec<u8>> {
     let [high, low] = u16::try_from(body.len())?.to_be_bytes();
     let length: &[u8] = if body.len() < 0x80 {
         &[low]
@@ -328,6 +332,6 @@ fn definite(tag: u8, body: &[u8]) -> Result<Vec<u8>> {
     Ok([&[tag], length, body].concat())
 }
 
-fn indefinite(tag: u8, elements: &[Vec<u8>]) -> Vec<u8> {
+fn ber_indefinite(tag: u8, elements: &[Vec<u8>]) -> Vec<u8> {
     [&[tag, INDEFINITE], elements.concat().as_slice(), &[0, 0]].concat()
 }

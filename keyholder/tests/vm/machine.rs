@@ -110,18 +110,18 @@ impl Tools {
             .chain(["test", "test/dev"])
             .collect::<BTreeSet<_>>()
         {
-            overlay.directory(directory);
+            overlay.add_directory(directory);
         }
 
         let files = libraries.iter().map(|path| (&path[1..], Path::new(path)));
         for (name, path) in files.chain([("test/init", &*this), ("test/root.pem", root)]) {
             overlay
-                .file(name, 0o500, &std::fs::read(path).unwrap())
+                .add_file(name, 0o500, &std::fs::read(path).unwrap())
                 .unwrap();
         }
         for name in guest::MODULES {
             overlay
-                .file(&format!("test/{name}.ko"), 0o400, &self.module(name).bytes)
+                .add_file(&format!("test/{name}.ko"), 0o400, &self.module(name).bytes)
                 .unwrap();
         }
 

@@ -58,11 +58,11 @@ pub struct BackupPassphrase {
 }
 
 impl BackupPassphrase {
-    /// Uses the line that was typed into the file or, if it is not one line of text, all bytes
-    /// except a line end.
+    /// The passphrase is the file's single line of text. If the file is anything else, it is the
+    /// file's raw bytes without a final line end.
     pub fn new(file: &SecretFile) -> Result<Self, Error> {
         let bytes = file.bytes();
-        let saved = bytes
+        let raw_bytes = bytes
             .strip_suffix(b"\r\n")
             .or_else(|| bytes.strip_suffix(b"\n"))
             .unwrap_or(bytes);
@@ -74,14 +74,15 @@ impl BackupPassphrase {
             .ok()
             .map(str::as_bytes)
             .filter(|typed| has_valid_length(typed));
-        let plain = typed.or(has_valid_length(saved).then_some(saved)).with_context(|| {
+        let fallback = has_valid_length(raw_bytes).then_some(raw_bytes);
+        let preferred = typed.or(fallback).with_context(|| {
             format!(
                 "the passphrase is shorter than {PASSPHRASE_BYTES_MIN} bytes, or longer than {PASSPHRASE_BYTES_MAX}"
             )
         })?;
 
         Ok(Self {
-            variants: file.passphrases(Some(plain), saved),
+            variants: file.passphrase_variants(Some(preferred), raw_bytes),
             is_as_typed: typed.is_some(),
         })
     }
@@ -125,8 +126,8 @@ pub(super) fn encrypt_at_cost(
     log_n: u8,
 ) -> Result<Vec<u8>, Error> {
     let salt = crate::random::random::<16>()?;
-    let keys = Keys::derive(passphrase.variants.first(), &salt, log_n)?;
-    let header = header(log_n, &salt, &keys.check);
+    let keys = BackupKeys::derive(passphrase.variants.first(), &salt, log_n)?;
+    let header = encode_header(log_n, &salt, &keys.check);
 
     // An empty backup still needs a last chunk to authenticate.
     let parts = plain.len().div_ceil(CHUNK_BYTES).max(1);
@@ -134,9 +135,9 @@ pub(super) fn encrypt_at_cost(
     file.extend_from_slice(&header);
 
     for part in 0..parts {
-        let chunk = plain
-            .get(part * CHUNK_BYTES..plain.len().min((part + 1) * CHUNK_BYTES))
-            .unwrap_or_default();
+        let start = part * CHUNK_BYTES;
+        let end = plain.len().min(start + CHUNK_BYTES);
+        let chunk = plain.get(start..end).unwrap_or_default();
         let mut body = Zeroizing::new(chunk.to_vec());
 
         let tag = keys
@@ -160,18 +161,18 @@ pub fn decrypt(
     passphrase: &BackupPassphrase,
     file: &[u8],
 ) -> Result<(Zeroizing<Vec<u8>>, SecretVariant), Error> {
-    let (header, body) = split(file)?;
-    let (keys, variant) = Keys::find(passphrase, header)?;
+    let (header, body) = split_header(file)?;
+    let (keys, variant) = BackupKeys::derive_matching(passphrase, header)?;
 
     let parts = body.len().div_ceil(CHUNK_BYTES + TAG_BYTES) as u64;
     let mut plain = Zeroizing::new(Vec::with_capacity(body.len()));
     for (part, chunk) in (0_u64..).zip(body.chunks(CHUNK_BYTES + TAG_BYTES)) {
-        let last = part + 1 == parts;
-        match keys.open(header, chunk, part, last)? {
+        let is_last = part + 1 == parts;
+        match keys.decrypt_chunk(header, chunk, part, is_last)? {
             Some(decrypted) => plain.extend_from_slice(&decrypted),
             // Retrying with the last-chunk flag flipped distinguishes truncation or trailing bytes
             // from damage.
-            None => return Err(keys.diagnose(header, chunk, part, parts)?),
+            None => return Err(keys.diagnose_bad_chunk(header, chunk, part, parts)?),
         }
     }
 
@@ -182,7 +183,7 @@ pub fn decrypt(
     }
 }
 
-fn split(file: &[u8]) -> Result<(&[u8; HEADER_BYTES], &[u8]), Error> {
+fn split_header(file: &[u8]) -> Result<(&[u8; HEADER_BYTES], &[u8]), Error> {
     if file.get(..8) != Some(MAGIC.as_slice()) {
         bail!("this is not a consigner backup: the file header is not recognised");
     }
@@ -209,7 +210,7 @@ fn split(file: &[u8]) -> Result<(&[u8; HEADER_BYTES], &[u8]), Error> {
     }
 }
 
-fn header(log_n: u8, salt: &[u8; 16], check: &[u8; 16]) -> [u8; HEADER_BYTES] {
+fn encode_header(log_n: u8, salt: &[u8; 16], check: &[u8; 16]) -> [u8; HEADER_BYTES] {
     let mut header = [0_u8; HEADER_BYTES];
     header[..8].copy_from_slice(MAGIC);
     header[8..12].copy_from_slice(&VERSION.to_le_bytes());
@@ -229,13 +230,13 @@ const fn encoded_chunk_size() -> [u8; 4] {
 }
 
 /// The keys derived from a passphrase; the cipher erases itself.
-struct Keys {
+struct BackupKeys {
     cipher: Aes256Gcm,
     check: [u8; 16],
 }
 
-impl Keys {
-    fn find(
+impl BackupKeys {
+    fn derive_matching(
         passphrase: &BackupPassphrase,
         header: &[u8; HEADER_BYTES],
     ) -> Result<(Self, SecretVariant), Error> {
@@ -275,12 +276,12 @@ impl Keys {
 
     /// Decrypts one chunk. Returns `None` if the chunk is damaged or does not belong at this
     /// position of this file.
-    fn open(
+    fn decrypt_chunk(
         &self,
         header: &[u8; HEADER_BYTES],
         chunk: &[u8],
         part: u64,
-        last: bool,
+        is_last: bool,
     ) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
         let Some(end) = chunk.len().checked_sub(TAG_BYTES) else {
             return Ok(None);
@@ -291,23 +292,23 @@ impl Keys {
         };
 
         let mut body = Zeroizing::new(body.to_vec());
-        let nonce = nonce(part, last)?;
+        let nonce = nonce(part, is_last)?;
         let result =
             self.cipher
                 .decrypt_inout_detached(&nonce, header, body.as_mut_slice().into(), &tag);
         Ok(result.is_ok().then_some(body))
     }
 
-    fn diagnose(
+    fn diagnose_bad_chunk(
         &self,
         header: &[u8; HEADER_BYTES],
         chunk: &[u8],
         part: u64,
         parts: u64,
     ) -> Result<Error, Error> {
-        let last = part + 1 == parts;
-        Ok(match self.open(header, chunk, part, !last)? {
-            Some(_) if last => truncated_error(parts),
+        let is_last = part + 1 == parts;
+        Ok(match self.decrypt_chunk(header, chunk, part, !is_last)? {
+            Some(_) if is_last => truncated_error(parts),
             Some(_) => Error::new(format!(
                 "unexpected bytes follow the end of the backup, after part {}",
                 part + 1
@@ -328,14 +329,14 @@ fn truncated_error(parts: u64) -> Error {
 
 fn nonce(
     part: u64,
-    last: bool,
+    is_last: bool,
 ) -> Result<Nonce<<Aes256Gcm as aes_gcm::AeadCore>::NonceSize>, Error> {
     let number = u32::try_from(part)
         .map_err(|_| Error::new(ENCRYPTION_FAILED))?
         .to_be_bytes();
     let mut nonce = [0_u8; 12];
     nonce[7..11].copy_from_slice(&number);
-    nonce[11] = u8::from(last);
+    nonce[11] = u8::from(is_last);
     Ok(nonce.into())
 }
 

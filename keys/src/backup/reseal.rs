@@ -35,7 +35,7 @@ pub async fn reseal_for(
         return Ok(Resealed::default());
     }
 
-    let plain_data_keys = open_all(&old, data_keys, &keys).await?;
+    let plain_data_keys = unwrap_data_keys_in_use(&old, data_keys, &keys).await?;
     let generated = new.sealers.in_use().generate(&new.cluster).await;
     let (record, data_key) = generated.context("cannot create a data key for the new cluster")?;
 
@@ -59,17 +59,16 @@ pub async fn check_keys(
     data_keys: &[DataKey],
     keys: Vec<Arc<SealedKey>>,
 ) -> Result<(), Error> {
-    let plain_data_keys = open_all(&old, data_keys, &keys).await?;
+    let plain_data_keys = unwrap_data_keys_in_use(&old, data_keys, &keys).await?;
     let cluster = old.cluster;
 
-    let checked = tokio::task::spawn_blocking(move || {
+    let task = tokio::task::spawn_blocking(move || {
         for sealed in keys {
             unseal(data_key_of(&sealed, &plain_data_keys)?, &cluster, &sealed)?;
         }
         Ok(())
     });
-    checked
-        .await
+    task.await
         .map_err(|_| Error::new("decrypting the keys panicked"))?
 }
 
@@ -87,7 +86,7 @@ fn data_key_of<'a>(
 }
 
 /// Unwraps only the data keys in use: the master key of an unused one may no longer exist.
-async fn open_all(
+async fn unwrap_data_keys_in_use(
     old: &ClusterSealers<'_>,
     data_keys: &[DataKey],
     keys: &[Arc<SealedKey>],

@@ -42,30 +42,30 @@ fn nothing_depends_on_the_secret() {
     }
 
     assert_eq!(
-        reports(|| multiply(&secrets[0], &root)),
+        count_valgrind_errors(|| multiply(&secrets[0], &root)),
         0,
         "without a table"
     );
     assert_eq!(
-        reports(|| table.multiply(&secrets[..1])),
+        count_valgrind_errors(|| table.multiply(&secrets[..1])),
         0,
         "one key with a table"
     );
     assert_eq!(
-        reports(|| table.multiply(&secrets)),
+        count_valgrind_errors(|| table.multiply(&secrets)),
         0,
         "three keys with a table"
     );
 
     let leak = || black_box([0_u8; 256])[usize::from(secrets[0].scalar()[0])];
     assert_ne!(
-        reports(leak),
+        count_valgrind_errors(leak),
         0,
         "a secret byte as an address goes unnoticed"
     );
 }
 
-fn reports<T>(work: impl FnOnce() -> T) -> usize {
+fn count_valgrind_errors<T>(work: impl FnOnce() -> T) -> usize {
     let before = ask_valgrind([COUNT_ERRORS, 0, 0, 0, 0, 0]);
     black_box(work());
     ask_valgrind([COUNT_ERRORS, 0, 0, 0, 0, 0]) - before

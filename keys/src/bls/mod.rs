@@ -65,8 +65,8 @@ impl SecretKey {
         }
 
         // Check for zero by ORing all bytes, without branching on any one of them.
-        let any = bytes.iter().fold(0, |any, byte| any | byte);
-        Err(if any == 0 {
+        let or_of_bytes = bytes.iter().fold(0, |or_of_bytes, byte| or_of_bytes | byte);
+        Err(if or_of_bytes == 0 {
             BadSecret::Zero
         } else {
             BadSecret::TooLarge
@@ -142,13 +142,13 @@ impl SecretKey {
     }
 
     /// A little-endian number of 32 bytes modulo the group order; `None` if that is zero.
-    pub(crate) fn reduced(bytes: &[u8; 32]) -> Option<Self> {
+    pub(crate) fn from_bytes_mod_order(bytes: &[u8; 32]) -> Option<Self> {
         let mut scalar = Box::<blst_scalar>::default();
         // SAFETY: `scalar` is live and initialised; the call reads exactly the 32 bytes that
         // `bytes` has.
-        let usable =
+        let is_nonzero =
             unsafe { blst_scalar_from_le_bytes(&raw mut *scalar, bytes.as_ptr(), bytes.len()) };
-        usable.then_some(Self(scalar))
+        is_nonzero.then_some(Self(scalar))
     }
 }
 

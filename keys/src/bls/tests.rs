@@ -112,7 +112,7 @@ fn number(digits: &[i128], base: i128) -> SecretKey {
         blst_scalar_from_fr(&mut scalar, &sum);
     }
 
-    SecretKey::reduced(&scalar.b).unwrap()
+    SecretKey::from_bytes_mod_order(&scalar.b).unwrap()
 }
 
 #[test]

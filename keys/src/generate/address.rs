@@ -75,7 +75,8 @@ impl fmt::Display for Address {
 
         formatter.write_str("0x")?;
         for (index, digit) in digits.char_indices() {
-            let nibble = hash[index / 2] >> (if index % 2 == 0 { 4 } else { 0 }) & 0xf;
+            let shift = if index % 2 == 0 { 4 } else { 0 };
+            let nibble = (hash[index / 2] >> shift) & 0xf;
             let digit = if nibble >= 8 {
                 digit.to_ascii_uppercase()
             } else {

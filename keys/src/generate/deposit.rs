@@ -1,7 +1,7 @@
 //! Signed deposits, in the format that the launchpad reads.
 
 use super::address::Address;
-use super::error::unreliable;
+use super::error::unreliable_machine_error;
 use crate::bls::{SecretKey, hash_to_curve, sign_hashed, verify};
 use consigner_base::bail;
 use consigner_base::error::Error;
@@ -46,8 +46,8 @@ impl WithdrawalCredentials {
     //= the public key"; ETH1_ADDRESS_WITHDRAWAL_PREFIX (0x01) followed by 11 zero bytes and the address;
     //= consensus-specs electra: COMPOUNDING_WITHDRAWAL_PREFIX (0x02), the same form
     #[must_use]
-    pub fn to_bytes(&self, withdrawal: &PublicKey) -> [u8; 32] {
-        let of_address = |prefix: u8, address: &Address| {
+    pub fn to_bytes(&self, withdrawal_key: &PublicKey) -> [u8; 32] {
+        let address_credentials = |prefix: u8, address: &Address| {
             let mut bytes = [0_u8; 32];
             bytes[0] = prefix;
             bytes[12..].copy_from_slice(&address.0);
@@ -56,12 +56,12 @@ impl WithdrawalCredentials {
 
         match self {
             Self::Bls => {
-                let mut bytes: [u8; 32] = Sha256::digest(withdrawal.as_bytes()).into();
+                let mut bytes: [u8; 32] = Sha256::digest(withdrawal_key.as_bytes()).into();
                 bytes[0] = 0;
                 bytes
             }
-            Self::Execution(address) => of_address(1, address),
-            Self::Compounding(address) => of_address(2, address),
+            Self::Execution(address) => address_credentials(1, address),
+            Self::Compounding(address) => address_credentials(2, address),
         }
     }
 
@@ -183,12 +183,12 @@ impl DepositData {
     /// Signs a deposit message of this key and verifies the signature.
     pub(super) fn sign(
         secret: &SecretKey,
-        withdrawal: &PublicKey,
+        withdrawal_key: &PublicKey,
         terms: &DepositTerms,
     ) -> Result<Self, Error> {
         terms.check_amount()?;
 
-        let credentials = terms.credentials.to_bytes(withdrawal);
+        let credentials = terms.credentials.to_bytes(withdrawal_key);
         let amount_gwei = terms.amount_gwei;
         let message = DepositMessage {
             public_key: secret.public_key(),
@@ -201,7 +201,7 @@ impl DepositData {
         // Verify the signature: the deposit contract accepts an invalid one, and the stake would be
         // lost.
         if !verify(&message.public_key, &signing_root, &signature) {
-            return Err(unreliable());
+            return Err(unreliable_machine_error());
         }
 
         Ok(Self {

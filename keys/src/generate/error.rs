@@ -2,7 +2,7 @@
 
 use consigner_base::error::Error;
 
-pub(super) fn unreliable() -> Error {
+pub(super) fn unreliable_machine_error() -> Error {
     Error::new(
         "a computed result failed verification; this machine is not reliable, use another one",
     )

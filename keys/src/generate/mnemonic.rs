@@ -1,6 +1,6 @@
 //! BIP-39 mnemonics and their seeds.
 
-use super::error::unreliable;
+use super::error::unreliable_machine_error;
 use super::validator::ValidatorKeys;
 use crate::bls::SecretKey;
 use bip39::Language;
@@ -35,7 +35,7 @@ impl Mnemonic {
     /// space or punctuation between them, numbered, or cut to their first four letters.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let lower = Zeroizing::new(normalize(text).to_lowercase());
-        let words = written_words(&lower)?;
+        let words = extract_words(&lower)?;
 
         // Word lists overlap, so a mnemonic may be valid in several languages; its seed depends on
         // the words alone. The most useful error comes from the language that recognises the most
@@ -58,7 +58,11 @@ impl Mnemonic {
                     &Zeroizing::new(full_words.join(" ")),
                 ) {
                     Ok(mnemonic) => return Ok(Self(mnemonic)),
-                    Err(error) if progress(&error) > progress(&best_error) => best_error = error,
+                    Err(error)
+                        if recognised_word_count(&error) > recognised_word_count(&best_error) =>
+                    {
+                        best_error = error
+                    }
                     Err(_) => {}
                 }
             }
@@ -105,8 +109,9 @@ pub struct Seed(Zeroizing<[u8; SEED_BYTES]>);
 impl Seed {
     /// The keys of one validator.
     pub fn validator(&self, index: u32) -> Result<ValidatorKeys, Error> {
-        let master = SecretKey::derive_master(self.0.as_slice()).ok_or_else(unreliable)?;
-        ValidatorKeys::derive(&master, index).ok_or_else(unreliable)
+        let master =
+            SecretKey::derive_master(self.0.as_slice()).ok_or_else(unreliable_machine_error)?;
+        ValidatorKeys::derive(&master, index).ok_or_else(unreliable_machine_error)
     }
 }
 
@@ -127,17 +132,17 @@ fn normalize(text: &str) -> Zeroizing<String> {
 
 /// Extracts the words in order. Numbered words are sorted by number, because they may have been
 /// copied line by line from a card with two columns.
-fn written_words(text: &str) -> Result<Vec<&str>, Error> {
+fn extract_words(text: &str) -> Result<Vec<&str>, Error> {
     let mut words = Vec::new();
     let mut number = None;
     for token in
         text.split(|character: char| !character.is_alphanumeric() && !is_combining_mark(character))
     {
         let word = token.trim_start_matches(|character: char| character.is_ascii_digit());
-        number = token[..token.len() - word.len()]
-            .parse::<usize>()
-            .ok()
-            .or(number);
+        let leading_digits = &token[..token.len() - word.len()];
+        if let Ok(parsed) = leading_digits.parse::<usize>() {
+            number = Some(parsed);
+        }
 
         // Skip the label that `--show-mnemonic` prints. It is in no word list, so it cannot be a
         // real word.
@@ -196,13 +201,13 @@ fn mnemonic_error(error: &bip39::Error) -> Error {
         }
         // Unreachable: the entropy length is fixed, and the language is always given.
         bip39::Error::BadEntropyBitCount(_) | bip39::Error::AmbiguousLanguages(_) => {
-            return unreliable();
+            return unreliable_machine_error();
         }
     })
 }
 
 /// How many words were recognised before the error.
-const fn progress(error: &bip39::Error) -> usize {
+const fn recognised_word_count(error: &bip39::Error) -> usize {
     if let bip39::Error::UnknownWord(index) = error {
         *index
     } else {

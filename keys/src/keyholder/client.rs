@@ -22,11 +22,11 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// After this many polling intervals without a status, clients are sent to other nodes. Counting
 /// intervals instead of time keeps a pause of the node itself from being blamed on the keyholder.
-const SLOW_PERIODS: u32 = 3;
+const SLOW_INTERVALS: u32 = 3;
 
 /// After this many polling intervals without a status, requests fail instead of waiting. The
 /// connection stays up, because closing it would make the keyholder erase its unsealed keys.
-const SILENT_PERIODS: u32 = 20;
+const SILENT_INTERVALS: u32 = 20;
 
 /// Why a request to the keyholder failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -57,7 +57,7 @@ pub struct Keyholder {
     /// The connection, or the reason why there is none.
     connection: Mutex<Result<Connection, String>>,
     /// The number of polling intervals for which the keyholder's status reply has been overdue.
-    silence: watch::Sender<u32>,
+    missed_intervals: watch::Sender<u32>,
     on_refusal: OnceLock<OnRefusal>,
 }
 
@@ -77,7 +77,7 @@ impl Keyholder {
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
             connection: Mutex::new(Err("still connecting".to_owned())),
-            silence: watch::Sender::new(0),
+            missed_intervals: watch::Sender::new(0),
             on_refusal: OnceLock::new(),
         })
     }
@@ -104,7 +104,7 @@ impl Keyholder {
         });
 
         let (reader, mut writer) = tokio::io::split(stream);
-        let send = async move {
+        let write_requests = async move {
             let mut items = Vec::new();
             while outbox.recv_many(&mut items, frame::ITEMS_MAX).await > 0 {
                 frame::write(&mut writer, &items).await.ok()?;
@@ -115,9 +115,9 @@ impl Keyholder {
 
         async move {
             let reason = tokio::select! {
-                refused = self.receive(reader) => refused,
-                _ = send => None,
-                never = self.watch() => match never {},
+                frame_error = self.dispatch_replies(reader) => frame_error,
+                _ = write_requests => None,
+                never = self.poll_status_loop() => match never {},
             };
 
             let reason = reason.unwrap_or_else(|| "the connection has ended".to_owned());
@@ -130,24 +130,24 @@ impl Keyholder {
     /// `reason`.
     pub fn disconnect(&self, reason: String) {
         *self.connection.lock() = Err(reason);
-        self.silence.send_replace(0);
+        self.missed_intervals.send_replace(0);
     }
 
     /// Why the keyholder cannot be used, if it cannot.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
-        self.trouble_after(SILENT_PERIODS)
+        self.unavailable_reason_after(SILENT_INTERVALS)
     }
 
     /// Why clients should use another node, if they should. An unresponsive keyholder is reported
     /// here sooner than by [`Self::trouble`].
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
-        self.trouble_after(SLOW_PERIODS)
+        self.unavailable_reason_after(SLOW_INTERVALS)
     }
 
-    fn trouble_after(&self, periods: u32) -> Option<String> {
-        if *self.silence.borrow() >= periods {
+    fn unavailable_reason_after(&self, intervals: u32) -> Option<String> {
+        if *self.missed_intervals.borrow() >= intervals {
             return Some(KeyholderError::Silent.to_string());
         }
 
@@ -162,17 +162,17 @@ impl Keyholder {
     pub(crate) async fn until_not_ready(&self) {
         // A disconnection also signals this channel. The channel cannot close, because `self` holds
         // the sender.
-        let mut silence = self.silence.subscribe();
-        while self.not_ready().is_none() && silence.changed().await.is_ok() {}
+        let mut missed_intervals = self.missed_intervals.subscribe();
+        while self.not_ready().is_none() && missed_intervals.changed().await.is_ok() {}
     }
 
     /// Waits until the keyholder is silent (`true`) or responsive (`false`).
     pub(crate) async fn until_silent_is(&self, is_silent: bool) {
         // `self` holds the sender, so the channel cannot close.
         drop(
-            self.silence
+            self.missed_intervals
                 .subscribe()
-                .wait_for(|periods| (*periods >= SILENT_PERIODS) == is_silent)
+                .wait_for(|intervals| (*intervals >= SILENT_INTERVALS) == is_silent)
                 .await,
         );
     }
@@ -212,7 +212,7 @@ impl Keyholder {
 
     /// Requests that wait for their reply.
     #[must_use]
-    pub fn unanswered(&self) -> usize {
+    pub fn unanswered_count(&self) -> usize {
         self.connection
             .lock()
             .as_ref()
@@ -227,25 +227,26 @@ impl Keyholder {
     ) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
         // These requests are queued even if the keyholder is unresponsive. If one were dropped, the
         // node's record of which keys the keyholder has would be wrong.
-        let must_arrive = matches!(
+        let must_be_delivered = matches!(
             request,
             Request::Hold(_) | Request::Release(_) | Request::KeepDataKeys(_)
         );
-        let mut silence = self.silence.subscribe();
-        let reply = (must_arrive || *silence.borrow() < SILENT_PERIODS).then(|| self.send(request));
+        let mut missed_intervals = self.missed_intervals.subscribe();
+        let is_responsive = *missed_intervals.borrow() < SILENT_INTERVALS;
+        let reply = (must_be_delivered || is_responsive).then(|| self.enqueue(request));
 
         async move {
             let reply = reply.ok_or(KeyholderError::Silent)?;
             tokio::select! {
                 biased;
                 reply = reply => reply,
-                _ = silence.wait_for(|periods| *periods >= SILENT_PERIODS), if !must_arrive => Err(KeyholderError::Silent),
+                _ = missed_intervals.wait_for(|intervals| *intervals >= SILENT_INTERVALS), if !must_be_delivered => Err(KeyholderError::Silent),
             }
         }
     }
 
     /// Like [`Self::ask`], but waits for as long as the connection lasts.
-    fn send(
+    fn enqueue(
         &self,
         request: Request,
     ) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
@@ -262,7 +263,10 @@ impl Keyholder {
             }
         }
 
-        async move { Ok(receiver.await.map_err(|_| KeyholderError::Gone)??) }
+        async move {
+            let reply: Reply = receiver.await.map_err(|_| KeyholderError::Gone)?;
+            reply.map_err(KeyholderError::Refused)
+        }
     }
 
     /// The keyholder's identity, attested with this nonce if it is an enclave.
@@ -292,7 +296,7 @@ impl Keyholder {
     ) -> Result<Signature, KeyholderError> {
         let public_key = *permit.public_key();
         let signable = *permit.signable().ok_or(Refusal::WrongRoot(public_key))?;
-        if self.unanswered() >= QUEUE_DEFAULT {
+        if self.unanswered_count() >= QUEUE_DEFAULT {
             return Err(Refusal::Overloaded.into());
         }
 
@@ -316,12 +320,12 @@ impl Keyholder {
     }
 
     /// Dispatches replies until the connection ends. Returns a reason if a frame was invalid.
-    async fn receive(&self, mut reader: impl AsyncRead + Unpin) -> Option<String> {
+    async fn dispatch_replies(&self, mut reader: impl AsyncRead + Unpin) -> Option<String> {
         loop {
             let replies = match frame::read::<Reply>(&mut reader).await {
                 Ok(replies) => replies?,
                 Err(refusal) => {
-                    self.report(&refusal, 1);
+                    self.report_refusal(&refusal, 1);
                     return Some(refusal.to_string());
                 }
             };
@@ -329,7 +333,7 @@ impl Keyholder {
             for (id, reply) in replies {
                 let caller = self.connection.lock().as_mut().ok()?.unanswered.remove(&id);
                 if let Err(refusal) = &reply {
-                    self.report(refusal, 1);
+                    self.report_refusal(refusal, 1);
                 }
 
                 // The caller may have stopped waiting, in which case the reply is dropped.
@@ -339,25 +343,25 @@ impl Keyholder {
     }
 
     /// Polls the keyholder's status, and counts the intervals for which it is overdue.
-    async fn watch(&self) -> Infallible {
+    async fn poll_status_loop(&self) -> Infallible {
         let mut tick = Ticker::new(STATUS_INTERVAL);
         loop {
             tick.tick().await;
 
             let mut status_request =
-                pin!(async { self.record_status(self.send(Request::Status).await) });
+                pin!(async { self.record_status(self.enqueue(Request::Status).await) });
             while tokio::time::timeout(STATUS_INTERVAL, &mut status_request)
                 .await
                 .is_err()
             {
-                self.silence
-                    .send_modify(|periods| *periods = periods.saturating_add(1));
+                self.missed_intervals
+                    .send_modify(|intervals| *intervals = intervals.saturating_add(1));
             }
 
             // The status arrived: reset the counter, and notify waiters only if it was not zero
             // already.
-            self.silence
-                .send_if_modified(|periods| std::mem::take(periods) > 0);
+            self.missed_intervals
+                .send_if_modified(|intervals| std::mem::take(intervals) > 0);
         }
     }
 
@@ -368,10 +372,9 @@ impl Keyholder {
 
     fn record_status(&self, reply: Result<Answer, KeyholderError>) {
         if let Ok(Answer::Status(mut status)) = reply {
-            status
-                .refusals
-                .drain(..)
-                .for_each(|(refusal, times)| self.report(&refusal, times));
+            for (refusal, times) in status.refusals.drain(..) {
+                self.report_refusal(&refusal, times);
+            }
 
             if let Ok(connection) = &mut *self.connection.lock() {
                 connection.status = Some(status);
@@ -379,8 +382,10 @@ impl Keyholder {
         }
     }
 
-    fn report(&self, refusal: &Refusal, times: u64) {
-        if let Some(on_refusal) = self.on_refusal.get().filter(|_| refusal.label().is_some()) {
+    fn report_refusal(&self, refusal: &Refusal, times: u64) {
+        if let Some(on_refusal) = self.on_refusal.get()
+            && refusal.label().is_some()
+        {
             on_refusal(refusal, times);
         }
     }
@@ -409,7 +414,7 @@ mod tests {
             result = keyholder.attest(root) => assert_eq!(result.err(), Some(KeyholderError::Silent)),
         }
 
-        let sent = keyholder.unanswered();
+        let sent = keyholder.unanswered_count();
         assert_eq!(
             keyholder.attest(root).await.err(),
             Some(KeyholderError::Silent)
@@ -417,7 +422,7 @@ mod tests {
 
         keyholder.release(PublicKey([1; 48]));
         assert_eq!(
-            keyholder.unanswered(),
+            keyholder.unanswered_count(),
             sent + 1,
             "only the release is queued"
         );

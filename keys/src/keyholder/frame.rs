@@ -42,10 +42,10 @@ pub async fn read<T: DeserializeOwned>(
         .await
         .map_err(|_| Refusal::TruncatedFrame)?;
 
-    let items = codec::decode::<Vec<_>>(&bytes)
-        .ok()
-        .filter(|items| items.len() <= ITEMS_MAX);
-    items.map(Some).ok_or(Refusal::MalformedFrame)
+    match codec::decode::<Vec<_>>(&bytes) {
+        Ok(items) if items.len() <= ITEMS_MAX => Ok(Some(items)),
+        Ok(_) | Err(_) => Err(Refusal::MalformedFrame),
+    }
 }
 
 /// Writes a frame of at most [`ITEMS_MAX`] items.

@@ -73,11 +73,14 @@ pub enum Progress<T> {
 }
 
 impl<T> Progress<T> {
-    /// Hands the data key, if there is one, to `keep`, and returns the state without it.
-    pub fn keeping<E>(self, keep: impl FnOnce(T) -> Result<(), E>) -> Result<Progress<()>, E> {
+    /// Hands the data key, if there is one, to `store`, and returns the state without it.
+    pub fn store_data_key_with<E>(
+        self,
+        store: impl FnOnce(T) -> Result<(), E>,
+    ) -> Result<Progress<()>, E> {
         Ok(match self {
             Self::Relay { call, bytes } => Progress::Relay { call, bytes },
-            Self::Opened(data_key) => Progress::Opened(keep(data_key)?),
+            Self::Opened(data_key) => Progress::Opened(store(data_key)?),
             Self::Refused { status, body } => Progress::Refused { status, body },
         })
     }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
-const MASTER_KEY: &[u8] = b"master key";
+const MASTER_KEY_CONTEXT: &[u8] = b"master key";
 
 /// The public key that parcels are encrypted to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,28 +26,36 @@ pub struct Parcel(#[serde(with = "serde_bytes")] pub Vec<u8>);
 
 impl Parcel {
     /// Encrypts the secret key of this validator.
-    pub fn of_secret(public_key: &PublicKey, secret: &SecretKey, to: &Recipient) -> Result<Self> {
-        Self::new(&validator_context(public_key), &secret.to_bytes(), to)
+    pub fn of_secret(
+        public_key: &PublicKey,
+        secret: &SecretKey,
+        recipient: &Recipient,
+    ) -> Result<Self> {
+        Self::new(
+            &validator_context(public_key),
+            &secret.to_bytes(),
+            recipient,
+        )
     }
 
     /// Encrypts a data key.
-    pub fn of_data_key(data_key: &PlainDataKey, to: &Recipient) -> Result<Self> {
+    pub fn of_data_key(data_key: &PlainDataKey, recipient: &Recipient) -> Result<Self> {
         Self::new(
             &data_key_context(data_key.cluster_id(), data_key.id()),
             &data_key.secret(),
-            to,
+            recipient,
         )
     }
 
     /// Encrypts a master key.
-    pub fn of_master_key(master_key: &MasterKey, to: &Recipient) -> Result<Self> {
-        Self::new(MASTER_KEY, &master_key.secret(), to)
+    pub fn of_master_key(master_key: &MasterKey, recipient: &Recipient) -> Result<Self> {
+        Self::new(MASTER_KEY_CONTEXT, &master_key.secret(), recipient)
     }
 
-    fn new(context: &[u8], secret: &[u8; 32], to: &Recipient) -> Result<Self> {
+    fn new(context: &[u8], secret: &[u8; 32], recipient: &Recipient) -> Result<Self> {
         let sender = ParcelKey::generate()?;
         let cipher = sender
-            .cipher(to, [&sender.public, to])
+            .derive_cipher(recipient, [&sender.public, recipient])
             .context("the keyholder's public key is not valid")?;
         let (nonce, ciphertext) = cipher.encrypt(context, secret)?;
         Ok(Self(
@@ -79,7 +87,8 @@ impl ParcelKey {
     /// `public_key`.
     #[must_use]
     pub fn open_secret(&self, public_key: &PublicKey, parcel: &Parcel) -> Option<SecretKey> {
-        SecretKey::from_bytes(&*self.open(&validator_context(public_key), parcel)?).ok()
+        let secret = self.decrypt_parcel(&validator_context(public_key), parcel)?;
+        SecretKey::from_bytes(&secret).ok()
     }
 
     /// Decrypts a parcel from [`Parcel::of_data_key`].
@@ -90,35 +99,34 @@ impl ParcelKey {
         id: [u8; 16],
         parcel: &Parcel,
     ) -> Option<PlainDataKey> {
-        Some(PlainDataKey::new(
-            id,
-            cluster_id,
-            &*self.open(&data_key_context(&cluster_id, &id), parcel)?,
-        ))
+        let secret = self.decrypt_parcel(&data_key_context(&cluster_id, &id), parcel)?;
+        Some(PlainDataKey::new(id, cluster_id, &secret))
     }
 
     /// Decrypts a parcel from [`Parcel::of_master_key`].
     #[must_use]
     pub fn open_master_key(&self, parcel: &Parcel) -> Option<MasterKey> {
-        Some(MasterKey::new(&*self.open(MASTER_KEY, parcel)?))
+        let secret = self.decrypt_parcel(MASTER_KEY_CONTEXT, parcel)?;
+        Some(MasterKey::new(&secret))
     }
 
-    fn open(&self, context: &[u8], parcel: &Parcel) -> Option<Zeroizing<[u8; 32]>> {
+    fn decrypt_parcel(&self, context: &[u8], parcel: &Parcel) -> Option<Zeroizing<[u8; 32]>> {
         let (sender, rest) = parcel.0.split_first_chunk()?;
         let (nonce, ciphertext) = rest.split_first_chunk()?;
         let sender = Recipient(Root(*sender));
-        self.cipher(&sender, [&sender, &self.public])?.decrypt(
-            nonce,
-            context,
-            ciphertext.try_into().ok()?,
-        )
+        self.derive_cipher(&sender, [&sender, &self.public])?
+            .decrypt(nonce, context, ciphertext.try_into().ok()?)
     }
 
-    fn cipher(&self, other: &Recipient, [sender, recipient]: [&Recipient; 2]) -> Option<Cipher> {
-        let derive = |shared: &[u8]| {
+    fn derive_cipher(
+        &self,
+        peer: &Recipient,
+        [sender, recipient]: [&Recipient; 2],
+    ) -> Option<Cipher> {
+        let derive = |shared_secret: &[u8]| {
             let hash = Sha256::new()
                 .chain_update(b"consigner parcel")
-                .chain_update(shared);
+                .chain_update(shared_secret);
             let key = Zeroizing::new(
                 hash.chain_update(sender.0.0)
                     .chain_update(recipient.0.0)
@@ -130,7 +138,7 @@ impl ParcelKey {
 
         agree(
             &self.private,
-            UnparsedPublicKey::new(&X25519, other.0.0),
+            UnparsedPublicKey::new(&X25519, peer.0.0),
             (),
             derive,
         )

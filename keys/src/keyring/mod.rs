@@ -91,7 +91,7 @@ pub struct Keyring {
 
 /// Where the secrets live and the signatures are computed.
 enum Signer {
-    Here(Pool),
+    InProcess(Pool),
     Keyholder(Arc<Keyholder>),
 }
 
@@ -99,7 +99,7 @@ impl Keyring {
     /// Starts the signing threads. Dropping the keyring ends them after their current signature.
     pub fn new(options: &KeyringOptions) -> io::Result<Self> {
         let roots = RootCache::new(options.hashed_roots);
-        let signer = Signer::Here(Pool::start(options.threads, options.queue, roots)?);
+        let signer = Signer::InProcess(Pool::start(options.threads, options.queue, roots)?);
         Ok(Self {
             keys: Arc::new(KeyStore::new()),
             signer,
@@ -119,7 +119,7 @@ impl Keyring {
     #[must_use]
     pub const fn keyholder(&self) -> Option<&Arc<Keyholder>> {
         match &self.signer {
-            Signer::Here(_) => None,
+            Signer::InProcess(_) => None,
             Signer::Keyholder(keyholder) => Some(keyholder),
         }
     }
@@ -140,17 +140,17 @@ impl Keyring {
     ) -> Result<Signature, SignError> {
         let guard = self
             .keys
-            .hold(permit.public_key())
+            .acquire_guard(permit.public_key())
             .ok_or(SignError::UnknownKey)?;
 
         let span = Span::child("sign", Kind::Internal);
         let result = match &self.signer {
-            Signer::Here(pool) => {
+            Signer::InProcess(pool) => {
                 let (reply, result) = oneshot::channel();
                 pool.submit(
                     SignJob {
                         permit,
-                        hold: guard.clone(),
+                        key_guard: guard.clone(),
                         reply,
                         span,
                     },
@@ -190,21 +190,21 @@ impl Keyring {
         cluster_id: &ClusterId,
     ) -> Result<bool, Error> {
         let secret = unseal(data_key, cluster_id, sealed)?;
-        Ok(self.hold(sealed.public_key, &secret))
+        Ok(self.insert_secret(sealed.public_key, &secret))
     }
 
     /// Stores an unsealed secret; see [`Self::insert`].
-    pub(crate) fn hold(&self, public_key: PublicKey, secret: &SecretKey) -> bool {
+    pub(crate) fn insert_secret(&self, public_key: PublicKey, secret: &SecretKey) -> bool {
         self.keys.insert(public_key, Some(secret))
     }
 
     /// Records that the keyholder was given this key.
-    pub(crate) fn note_held(&self, public_key: PublicKey) {
+    pub(crate) fn record_sent_to_keyholder(&self, public_key: PublicKey) {
         self.keys.insert(public_key, None);
     }
 
     /// Records that the keyholder no longer has this key.
-    pub(crate) fn note_lost(&self, public_key: &PublicKey) {
+    pub(crate) fn record_lost_by_keyholder(&self, public_key: &PublicKey) {
         self.keys.unlink(public_key);
     }
 
@@ -231,14 +231,14 @@ impl Keyring {
             keyholder.release(*public_key);
         }
 
-        self.keys.released(key).await;
+        self.keys.until_unused(key).await;
         true
     }
 
     /// Takes a guard on a key, as a signing call does, so that tests can delay its removal.
     #[cfg(test)]
-    pub(crate) fn use_of(&self, public_key: &PublicKey) -> Option<impl Sized + use<>> {
-        self.keys.hold(public_key)
+    pub(crate) fn acquire_guard(&self, public_key: &PublicKey) -> Option<impl Sized + use<>> {
+        self.keys.acquire_guard(public_key)
     }
 
     #[must_use]
@@ -259,15 +259,15 @@ impl Keyring {
     /// The public keys held, in no order.
     #[must_use]
     pub fn public_keys(&self) -> Vec<PublicKey> {
-        self.keys.names()
+        self.keys.public_keys()
     }
 
     /// Permits that wait for a signing thread now, for metrics.
     #[must_use]
     pub fn queued(&self) -> usize {
         match &self.signer {
-            Signer::Here(pool) => pool.queued(),
-            Signer::Keyholder(keyholder) => keyholder.unanswered(),
+            Signer::InProcess(pool) => pool.queued(),
+            Signer::Keyholder(keyholder) => keyholder.unanswered_count(),
         }
     }
 
@@ -276,7 +276,7 @@ impl Keyring {
     #[must_use]
     pub fn is_memory_locked(&self) -> bool {
         match &self.signer {
-            Signer::Here(_) => self.keys.is_memory_locked(),
+            Signer::InProcess(_) => self.keys.is_memory_locked(),
             Signer::Keyholder(keyholder) => keyholder
                 .status()
                 .is_none_or(|status| status.is_memory_locked),
@@ -285,14 +285,14 @@ impl Keyring {
 
     /// Refuses new permits but signs those already queued, for a graceful stop.
     pub fn stop(&self) {
-        if let Signer::Here(pool) = &self.signer {
+        if let Signer::InProcess(pool) = &self.signer {
             pool.close();
         }
     }
 
     #[cfg(test)]
     fn roots(&self) -> &RootCache {
-        let Signer::Here(pool) = &self.signer else {
+        let Signer::InProcess(pool) = &self.signer else {
             panic!("the keyholder has the roots")
         };
         &pool.roots

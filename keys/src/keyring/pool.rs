@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 
 /// The most permits that a thread signs in one batch. Larger batches save almost nothing, and could
 /// delay a block proposal.
-const GROUP_MAX: usize = 16;
+const BATCH_MAX: usize = 16;
 
 /// An upper bound on the stack that signing uses: blst's own table takes 18 KiB.
 const SIGNING_STACK_BYTES: usize = 32 << 10;
@@ -27,7 +27,7 @@ const SIGNING_STACK_BYTES: usize = 32 << 10;
 /// One signature to make.
 pub(super) struct SignJob {
     pub(super) permit: SignPermit,
-    pub(super) hold: KeyGuard,
+    pub(super) key_guard: KeyGuard,
     pub(super) reply: oneshot::Sender<Result<Signature, SignError>>,
     pub(super) span: Span,
 }
@@ -46,7 +46,7 @@ struct Queue {
 
 struct QueueState {
     waiting: PriorityQueue<SignJob>,
-    open: bool,
+    is_open: bool,
 }
 
 /// One FIFO queue for each [`SignPriority`], the most urgent first.
@@ -73,17 +73,17 @@ impl<T> PriorityQueue<T> {
     ) -> bool {
         let queue = &mut self.0[priority as usize];
         let joins_batch =
-            queue.len() < GROUP_MAX && queue.back().is_some_and(|last| same_batch(last, &item));
+            queue.len() < BATCH_MAX && queue.back().is_some_and(|last| same_batch(last, &item));
         queue.push_back(item);
         !joins_batch
     }
 
     /// Pops the most urgent item, and those directly behind it that belong to the same batch.
-    fn pop_group(&mut self, same_batch: impl Fn(&T, &T) -> bool) -> Option<Vec<T>> {
+    fn pop_batch(&mut self, same_batch: impl Fn(&T, &T) -> bool) -> Option<Vec<T>> {
         let queue = self.0.iter_mut().find(|queue| !queue.is_empty())?;
         let length = queue
             .iter()
-            .take(GROUP_MAX)
+            .take(BATCH_MAX)
             .take_while(|item| same_batch(&queue[0], item))
             .count();
         Some(queue.drain(..length).collect())
@@ -94,7 +94,7 @@ impl Pool {
     pub(super) fn start(threads: usize, limit: usize, roots: RootCache) -> io::Result<Self> {
         let state = Mutex::new(QueueState {
             waiting: PriorityQueue::default(),
-            open: true,
+            is_open: true,
         });
         let queue = Arc::new(Queue {
             state,
@@ -123,7 +123,7 @@ impl Pool {
 
     pub(super) fn submit(&self, job: SignJob, priority: SignPriority) -> Result<(), SignError> {
         let mut state = self.queue.lock();
-        if !state.open {
+        if !state.is_open {
             return Err(SignError::Stopped);
         }
         if state.waiting.len() >= self.queue.limit {
@@ -145,7 +145,7 @@ impl Pool {
 
     /// Refuses new jobs; queued ones still run.
     pub(super) fn close(&self) {
-        self.queue.lock().open = false;
+        self.queue.lock().is_open = false;
         self.queue.job_available.notify_all();
     }
 }
@@ -169,18 +169,18 @@ impl Drop for Pool {
 
 impl Queue {
     fn serve(&self, roots: &RootCache) {
-        while let Some(group) = self.next() {
-            answer(group, roots);
+        while let Some(batch) = self.next_batch() {
+            sign_and_reply(batch, roots);
         }
     }
 
-    fn next(&self) -> Option<Vec<SignJob>> {
+    fn next_batch(&self) -> Option<Vec<SignJob>> {
         let mut state = self.lock();
         loop {
-            if let Some(group) = state.waiting.pop_group(SignJob::has_same_root) {
-                return Some(group);
+            if let Some(batch) = state.waiting.pop_batch(SignJob::has_same_root) {
+                return Some(batch);
             }
-            if !state.open {
+            if !state.is_open {
                 return None;
             }
 
@@ -206,38 +206,38 @@ fn record_queue_time(record: &mut Record) {
 }
 
 /// Signs a batch of jobs with the same signing root and sends the replies.
-fn answer(group: Vec<SignJob>, roots: &RootCache) {
-    let (jobs, signatures) = sign(group, roots);
+fn sign_and_reply(batch: Vec<SignJob>, roots: &RootCache) {
+    let (jobs, signatures) = sign_batch(batch, roots);
 
     // Erase before replying: a removal waits for the jobs and expects its secret to be gone.
     erase_stack::<SIGNING_STACK_BYTES>();
 
     for (job, signature) in jobs.into_iter().zip(signatures) {
-        job.answer(Ok(signature));
+        job.send_reply(Ok(signature));
     }
 }
 
 /// Returns the jobs that get a signature, and their signatures. Not inlined, so that
 /// [`erase_stack`] covers its frame.
 #[inline(never)]
-fn sign(group: Vec<SignJob>, roots: &RootCache) -> (Vec<SignJob>, Vec<Signature>) {
-    let mut jobs = Vec::with_capacity(group.len());
+fn sign_batch(batch: Vec<SignJob>, roots: &RootCache) -> (Vec<SignJob>, Vec<Signature>) {
+    let mut jobs = Vec::with_capacity(batch.len());
     // Allocated at full size: growing would leave copies of secrets in freed memory.
-    let mut secrets = Vec::with_capacity(group.len());
+    let mut secrets = Vec::with_capacity(batch.len());
 
-    for mut job in group {
+    for mut job in batch {
         // Skip the job if the caller cancelled it or the key was removed. Dropping the job closes
         // its reply channel, which wakes a caller that still waits.
-        if job.reply.is_closed() || job.hold.is_removed() {
+        if job.reply.is_closed() || job.key_guard.is_removed() {
             continue;
         }
 
         job.span.annotate(record_queue_time);
-        if let Some(secret) = job.hold.secret_of(job.permit.public_key()) {
+        if let Some(secret) = job.key_guard.verified_secret(job.permit.public_key()) {
             secrets.push(secret);
             jobs.push(job);
         } else {
-            job.answer(Err(SignError::Mismatch));
+            job.send_reply(Err(SignError::Mismatch));
         }
     }
 
@@ -252,16 +252,16 @@ impl SignJob {
         self.permit.signing_root() == other.permit.signing_root()
     }
 
-    fn answer(self, answer: Result<Signature, SignError>) {
+    fn send_reply(self, result: Result<Signature, SignError>) {
         self.span.end(|record| {
-            if let Err(error) = &answer {
+            if let Err(error) = &result {
                 record.fail(error);
             }
         });
         // Release the key before replying; the caller has its own guard.
-        drop(self.hold);
+        drop(self.key_guard);
         // If the caller has cancelled in the meantime, the signature is dropped.
-        let _ = self.reply.send(answer);
+        let _ = self.reply.send(result);
     }
 }
 
@@ -284,7 +284,7 @@ mod tests {
         }
         assert_eq!(waiting.len(), 6);
 
-        let order: Vec<&str> = std::iter::from_fn(|| waiting.pop_group(|one, other| one == other))
+        let order: Vec<&str> = std::iter::from_fn(|| waiting.pop_batch(|one, other| one == other))
             .flatten()
             .collect();
 
@@ -309,26 +309,26 @@ mod tests {
             [true, false, true, true]
         );
 
-        let needing: Vec<usize> = (0..=GROUP_MAX)
+        let needing: Vec<usize> = (0..=BATCH_MAX)
             .filter(|_| push('a', SignPriority::Middle))
             .collect();
-        assert_eq!(needing, [0, GROUP_MAX]);
+        assert_eq!(needing, [0, BATCH_MAX]);
     }
 
     #[test]
     fn a_group_is_bounded_and_overtakes_nothing() {
         let mut waiting = PriorityQueue::default();
-        for root in [vec!['a'; GROUP_MAX + 1], vec!['b', 'a']].concat() {
+        for root in [vec!['a'; BATCH_MAX + 1], vec!['b', 'a']].concat() {
             waiting.push(root, SignPriority::Middle, PartialEq::eq);
         }
         waiting.push('a', SignPriority::Low, PartialEq::eq);
 
         let groups: Vec<Vec<char>> =
-            std::iter::from_fn(|| waiting.pop_group(|one, other| one == other)).collect();
+            std::iter::from_fn(|| waiting.pop_batch(|one, other| one == other)).collect();
         assert_eq!(
             groups,
             [
-                vec!['a'; GROUP_MAX],
+                vec!['a'; BATCH_MAX],
                 vec!['a'],
                 vec!['b'],
                 vec!['a'],

@@ -18,7 +18,7 @@ pub(super) struct KeyStore {
     map: RwLock<Map>,
     arena: Arena,
     /// Notified when the last guard of a removed key is dropped.
-    ended: Notify,
+    last_guard_dropped: Notify,
 }
 
 /// One secret and its state.
@@ -45,17 +45,17 @@ impl KeyStore {
         Self {
             map: RwLock::default(),
             arena: Arena::new(),
-            ended: Notify::new(),
+            last_guard_dropped: Notify::new(),
         }
     }
 
     /// Returns a guard for the key, or `None` if the key is not in the store.
-    pub(super) fn hold(self: &Arc<Self>, public_key: &PublicKey) -> Option<KeyGuard> {
+    pub(super) fn acquire_guard(self: &Arc<Self>, public_key: &PublicKey) -> Option<KeyGuard> {
         let map = self.read();
         let key = Arc::clone(map.get(public_key)?);
         // Count the guard while holding the read lock. That orders it before any `unlink` of this
         // key, so a removal sees every guard.
-        Some(KeyGuard::count(key, Arc::clone(self)))
+        Some(KeyGuard::new(key, Arc::clone(self)))
     }
 
     /// Returns whether the key was stored. An existing entry is replaced only if its secret was
@@ -78,16 +78,16 @@ impl KeyStore {
     }
 
     /// Waits until all guards of an unlinked key have been dropped.
-    pub(super) async fn released(&self, key: Arc<Key>) {
+    pub(super) async fn until_unused(&self, key: Arc<Key>) {
         loop {
-            let mut ended = pin!(self.ended.notified());
-            // Register before reading the count: the last guard either shows in the count or wakes
-            // this wait.
-            ended.as_mut().enable();
+            let mut last_guard_dropped = pin!(self.last_guard_dropped.notified());
+            // Register for the notification before reading the count, so that the drop of the last
+            // guard cannot be missed between the two.
+            last_guard_dropped.as_mut().enable();
             if key.guards.load(Ordering::SeqCst) == 0 {
                 return;
             }
-            ended.await;
+            last_guard_dropped.await;
         }
     }
 
@@ -106,7 +106,7 @@ impl KeyStore {
         self.read().len()
     }
 
-    pub(super) fn names(&self) -> Vec<PublicKey> {
+    pub(super) fn public_keys(&self) -> Vec<PublicKey> {
         self.read().keys().copied().collect()
     }
 
@@ -143,7 +143,7 @@ impl Key {
 
     /// Whether the secret matches the public key. The result is computed on first use and cached;
     /// if two threads race, both compute it, which is harmless.
-    fn check(&self, secret: &SecretKey, public_key: &PublicKey) -> bool {
+    fn matches_public_key(&self, secret: &SecretKey, public_key: &PublicKey) -> bool {
         match self.match_state.load(Ordering::Acquire) {
             UNCHECKED => {}
             state => return state == MATCHES,
@@ -170,7 +170,7 @@ impl Key {
 }
 
 impl KeyGuard {
-    fn count(key: Arc<Key>, keys: Arc<KeyStore>) -> Self {
+    fn new(key: Arc<Key>, keys: Arc<KeyStore>) -> Self {
         key.guards.fetch_add(1, Ordering::SeqCst);
         Self { key, keys }
     }
@@ -179,16 +179,18 @@ impl KeyGuard {
         self.key.removed.load(Ordering::SeqCst)
     }
 
-    /// A stack copy of the secret, if it matches the public key.
-    pub(super) fn secret_of(&self, public_key: &PublicKey) -> Option<SecretKey> {
+    /// A copy of the secret, or `None` if it does not match the public key.
+    pub(super) fn verified_secret(&self, public_key: &PublicKey) -> Option<SecretKey> {
         let secret = SecretKey::from_scalar(&self.key.secret.as_ref()?.read());
-        self.key.check(&secret, public_key).then_some(secret)
+        self.key
+            .matches_public_key(&secret, public_key)
+            .then_some(secret)
     }
 }
 
 impl Clone for KeyGuard {
     fn clone(&self) -> Self {
-        Self::count(Arc::clone(&self.key), Arc::clone(&self.keys))
+        Self::new(Arc::clone(&self.key), Arc::clone(&self.keys))
     }
 }
 
@@ -196,7 +198,7 @@ impl Drop for KeyGuard {
     fn drop(&mut self) {
         let was_last_guard = self.key.guards.fetch_sub(1, Ordering::SeqCst) == 1;
         if was_last_guard && self.is_removed() {
-            self.keys.ended.notify_waiters();
+            self.keys.last_guard_dropped.notify_waiters();
         }
     }
 }

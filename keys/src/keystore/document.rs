@@ -10,7 +10,7 @@ pub(super) struct Field<'v> {
     value: &'v Value,
 }
 
-/// Parses the text. The limit is checked before a byte is read.
+/// Parses the JSON, after checking that it is within the size limit.
 pub(super) fn read(json: &[u8], bytes_max: usize) -> Result<Value, KeystoreError> {
     if json.len() > bytes_max {
         let bytes = json.len();
@@ -48,7 +48,7 @@ impl<'v> Field<'v> {
         if value.is_object() {
             Ok(root)
         } else {
-            Err(root.is_not("an object"))
+            Err(root.wrong_type_error("an object"))
         }
     }
 
@@ -73,24 +73,27 @@ impl<'v> Field<'v> {
         if field.value.is_object() {
             Ok(field)
         } else {
-            Err(field.is_not("an object"))
+            Err(field.wrong_type_error("an object"))
         }
     }
 
     pub(super) fn text(&self) -> Result<&'v str, KeystoreError> {
-        self.value.as_str().ok_or_else(|| self.is_not("a text"))
+        self.value
+            .as_str()
+            .ok_or_else(|| self.wrong_type_error("a text"))
     }
 
     pub(super) fn number(&self) -> Result<u64, KeystoreError> {
         self.value
             .as_u64()
-            .ok_or_else(|| self.is_not("a whole number"))
+            .ok_or_else(|| self.wrong_type_error("a whole number"))
     }
 
     /// Hexadecimal of any length; `0x` is tolerated.
     pub(super) fn bytes(&self) -> Result<Vec<u8>, KeystoreError> {
         let text = self.text()?;
-        hex::decode(text.strip_prefix("0x").unwrap_or(text)).map_err(|_| self.is_not("hexadecimal"))
+        hex::decode(text.strip_prefix("0x").unwrap_or(text))
+            .map_err(|_| self.wrong_type_error("hexadecimal"))
     }
 
     /// Hexadecimal of `N` bytes.
@@ -98,29 +101,31 @@ impl<'v> Field<'v> {
         &self,
         expected: &'static str,
     ) -> Result<[u8; N], KeystoreError> {
-        self.bytes()?.try_into().map_err(|_| self.is_not(expected))
+        self.bytes()?
+            .try_into()
+            .map_err(|_| self.wrong_type_error(expected))
     }
 
     /// Fails unless the value is the supported one.
-    pub(super) fn must_be(&self, supported: &'static str) -> Result<(), KeystoreError> {
+    pub(super) fn require_value(&self, supported: &'static str) -> Result<(), KeystoreError> {
         if self.text()? == supported {
             Ok(())
         } else {
-            Err(self.unsupported(supported))
+            Err(self.unsupported_error(supported))
         }
     }
 
     /// The error for an unsupported function or parameter.
-    pub(super) fn unsupported(&self, supported: &'static str) -> KeystoreError {
+    pub(super) fn unsupported_error(&self, supported: &'static str) -> KeystoreError {
         KeystoreError::Other(format!(
             "{} \"{}\" is not supported; supported: {supported}",
             self.path,
-            self.shown()
+            self.truncated_text()
         ))
     }
 
     /// The error for a value of the wrong form.
-    pub(super) fn is_not(&self, expected: &'static str) -> KeystoreError {
+    pub(super) fn wrong_type_error(&self, expected: &'static str) -> KeystoreError {
         let field = if self.path.is_empty() {
             "the keystore"
         } else {
@@ -134,9 +139,9 @@ impl<'v> Field<'v> {
         KeystoreError::out_of_bounds(&self.path, found, bound)
     }
 
-    /// The value, truncated for an error. Only for function names and numbers, never for a message
-    /// or salt.
-    pub(super) fn shown(&self) -> String {
+    /// The value, truncated for an error message. Use it only for function names and numbers, never
+    /// for a ciphertext, checksum or salt.
+    pub(super) fn truncated_text(&self) -> String {
         let text = self
             .value
             .as_str()

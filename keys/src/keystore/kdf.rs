@@ -68,13 +68,13 @@ impl Kdf {
         let read_params: fn(&Field<'_>) -> Result<Self, KeystoreError> = match function.text()? {
             "scrypt" => read_scrypt,
             "pbkdf2" => read_pbkdf2,
-            _ => return Err(function.unsupported("scrypt, pbkdf2")),
+            _ => return Err(function.unsupported_error("scrypt, pbkdf2")),
         };
 
         let params = kdf.object("params")?;
         let dklen = params.field("dklen")?;
         if dklen.number()? != DERIVED_BYTES as u64 {
-            return Err(dklen.unsupported("32"));
+            return Err(dklen.unsupported_error("32"));
         }
 
         Ok((read_params(&params)?, params.field("salt")?.bytes()?))
@@ -158,16 +158,16 @@ fn read_scrypt(params: &Field<'_>) -> Result<Kdf, KeystoreError> {
         u32::try_from(block_size),
         u32::try_from(parallelism),
     ) else {
-        return Err(r.out_of_bounds(block_size, &memory_bound(memory)));
+        return Err(r.out_of_bounds(block_size, &describe_memory_limit(memory)));
     };
     if memory > KDF_MEMORY_BYTES_MAX {
-        return Err(n.out_of_bounds(cost, &memory_bound(memory)));
+        return Err(n.out_of_bounds(cost, &describe_memory_limit(memory)));
     }
 
     Ok(Kdf::Scrypt { log_n, r, p })
 }
 
-fn memory_bound(memory: u64) -> String {
+fn describe_memory_limit(memory: u64) -> String {
     let allowed = KDF_MEMORY_BYTES_MAX >> 20;
     format!(
         "128 * n * r may be at most {allowed} MiB of memory, and these parameters take {} MiB",
@@ -176,7 +176,7 @@ fn memory_bound(memory: u64) -> String {
 }
 
 fn read_pbkdf2(params: &Field<'_>) -> Result<Kdf, KeystoreError> {
-    params.field("prf")?.must_be("hmac-sha256")?;
+    params.field("prf")?.require_value("hmac-sha256")?;
     let field = params.field("c")?;
     let rounds = field.number()?;
     let rounds_error = || field.out_of_bounds(rounds, &format!("1 to {PBKDF2_ROUNDS_MAX} rounds"));

@@ -65,7 +65,7 @@ impl MemoryLimit {
 
     /// Whether `needed` bytes fit, with `spare` bytes left over.
     pub fn admits(self, needed: u64, spare: u64) -> Result<(), InsufficientMemory> {
-        if needed.saturating_add(spare) <= self.free() {
+        if needed.saturating_add(spare) <= self.free_bytes() {
             Ok(())
         } else {
             Err(InsufficientMemory {
@@ -75,17 +75,17 @@ impl MemoryLimit {
         }
     }
 
-    const fn free(&self) -> u64 {
+    const fn free_bytes(&self) -> u64 {
         self.limit.saturating_sub(self.in_use)
     }
 
     fn read_from(proc: &Path) -> Option<Self> {
-        let groups = read(&proc.join("self/cgroup"));
-        let mounts = read(&proc.join("self/mountinfo"));
+        let groups = read_or_empty(&proc.join("self/cgroup"));
+        let mounts = read_or_empty(&proc.join("self/mountinfo"));
 
         let cgroup_limits = mounts
             .lines()
-            .filter_map(|mount| own_group(mount, &groups))
+            .filter_map(|mount| own_cgroup(mount, &groups))
             .flat_map(|(mount_point, own_group_path, file_names)| {
                 let visible = own_group_path
                     .ancestors()
@@ -97,13 +97,13 @@ impl MemoryLimit {
 
         cgroup_limits
             .chain(machine_limit(&proc.join("meminfo")))
-            .min_by_key(Self::free)
+            .min_by_key(Self::free_bytes)
     }
 }
 
 /// For a `mountinfo` line of a hierarchy that may limit memory, returns its mount point and this
 /// process's group.
-fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static CgroupFiles)> {
+fn own_cgroup(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static CgroupFiles)> {
     let (mount_fields, filesystem) = mount.split_once(" - ")?;
     let mut mount_fields = mount_fields.split(' ').skip(3);
     let root = mount_fields.next()?;
@@ -133,14 +133,14 @@ fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static Cg
 }
 
 fn cgroup_limits_of(group: &Path, names: &CgroupFiles) -> Vec<MemoryLimit> {
-    let read_number = |name: &str| read(&group.join(name)).trim().parse::<u64>().ok();
+    let read_number = |name: &str| read_or_empty(&group.join(name)).trim().parse::<u64>().ok();
     let Some(usage) = read_number(names.usage) else {
         return Vec::new();
     };
 
-    let stat = read(&group.join("memory.stat"));
+    let stat = read_or_empty(&group.join("memory.stat"));
     let file_cache = ["active_file", "inactive_file"]
-        .map(|name| field(&stat, &format!("{}{name}", names.prefix)));
+        .map(|name| number_after(&stat, &format!("{}{name}", names.prefix)));
     let in_use = usage.saturating_sub(file_cache.into_iter().flatten().sum());
 
     let own_limits = names
@@ -148,7 +148,8 @@ fn cgroup_limits_of(group: &Path, names: &CgroupFiles) -> Vec<MemoryLimit> {
         .iter()
         .filter_map(|name| Some((read_number(name)?, *name)));
     // Version 1 also reports the limit of groups that a container cannot see.
-    let inherited = field(&stat, "hierarchical_memory_limit").map(|limit| (limit, "memory.stat"));
+    let inherited =
+        number_after(&stat, "hierarchical_memory_limit").map(|limit| (limit, "memory.stat"));
 
     own_limits
         .chain(inherited)
@@ -161,9 +162,9 @@ fn cgroup_limits_of(group: &Path, names: &CgroupFiles) -> Vec<MemoryLimit> {
 }
 
 fn machine_limit(meminfo: &Path) -> Option<MemoryLimit> {
-    let text = read(meminfo);
-    let total = field(&text, "MemTotal:")? << 10;
-    let available = field(&text, "MemAvailable:")? << 10;
+    let text = read_or_empty(meminfo);
+    let total = number_after(&text, "MemTotal:")? << 10;
+    let available = number_after(&text, "MemAvailable:")? << 10;
     Some(MemoryLimit {
         limit: total,
         in_use: total.saturating_sub(available),
@@ -172,7 +173,7 @@ fn machine_limit(meminfo: &Path) -> Option<MemoryLimit> {
 }
 
 /// The number on the line that begins with this word.
-fn field(text: &str, name: &str) -> Option<u64> {
+fn number_after(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().map(str::split_whitespace);
     lines.find_map(|mut words| {
         if words.next()? == name {
@@ -184,7 +185,7 @@ fn field(text: &str, name: &str) -> Option<u64> {
 }
 
 /// Returns an empty string for a file that cannot be read, so that it imposes no limit.
-fn read(path: &Path) -> String {
+fn read_or_empty(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
 }
 

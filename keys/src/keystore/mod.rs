@@ -73,14 +73,14 @@ impl Keystore {
     pub(crate) fn parse_up_to(json: &[u8], bytes_max: usize) -> Result<Self, KeystoreError> {
         let document = document::read(json, bytes_max)?;
         let root = Field::root(&document)?;
-        read_version(&root)?;
+        check_version(&root)?;
 
         let crypto = root.object("crypto")?;
         let (kdf, salt) = Kdf::read(&crypto.object("kdf")?)?;
         let checksum = crypto.object("checksum")?;
-        checksum.field("function")?.must_be("sha256")?;
+        checksum.field("function")?.require_value("sha256")?;
         let cipher = crypto.object("cipher")?;
-        cipher.field("function")?.must_be("aes-128-ctr")?;
+        cipher.field("function")?.require_value("aes-128-ctr")?;
 
         Ok(Self {
             kdf,
@@ -147,11 +147,15 @@ impl Keystore {
     /// Decrypts the keystore: up to a second of computation, and [`Self::memory_bytes`] of memory.
     /// Use a [`DecryptPool`] where that must not block other work.
     pub fn decrypt(&self, password: &Password) -> Result<SecretKey, KeystoreError> {
-        self.open(password).map(|(secret, _)| secret)
+        self.decrypt_with_variant(password)
+            .map(|(secret, _)| secret)
     }
 
     /// Like [`Self::decrypt`], but also returns the variant of the password that worked.
-    fn open(&self, password: &Password) -> Result<(SecretKey, SecretVariant), KeystoreError> {
+    fn decrypt_with_variant(
+        &self,
+        password: &Password,
+    ) -> Result<(SecretKey, SecretVariant), KeystoreError> {
         let (payload, variant) = self.decrypt_payload(password)?;
 
         let bytes = <&[u8; SECRET_BYTES]>::try_from(payload.as_slice());
@@ -168,10 +172,12 @@ impl Keystore {
         })?;
 
         match self.public_key {
-            Some(named) if named != secret.public_key() => Err(KeystoreError::Other(format!(
-                "the keystore declares the public key {named} but holds the key of {}",
-                secret.public_key()
-            ))),
+            Some(declared) if declared != secret.public_key() => {
+                Err(KeystoreError::Other(format!(
+                    "the keystore declares the public key {declared} but holds the key of {}",
+                    secret.public_key()
+                )))
+            }
             Some(_) | None => Ok((secret, variant)),
         }
     }
@@ -260,20 +266,21 @@ const VERSION: u64 = 4;
 /// Version of the format that execution-layer clients use for accounts.
 const WEB3_SECRET_STORAGE_VERSION: u64 = 3;
 
-fn read_version(root: &Field<'_>) -> Result<(), KeystoreError> {
+fn check_version(root: &Field<'_>) -> Result<(), KeystoreError> {
     let version = root.field("version")?;
     // Some scripts write it as a string.
-    match version
+    let number = version
         .number()
-        .or_else(|error| version.shown().parse().map_err(|_| error))
-    {
+        .or_else(|error| version.truncated_text().parse().map_err(|_| error));
+
+    match number {
         Ok(VERSION) => Ok(()),
         Ok(WEB3_SECRET_STORAGE_VERSION) => Err(KeystoreError::other(
             "version 3 is a Web3 secret storage file of an execution-layer account, not an EIP-2335 keystore (version 4)",
         )),
         Ok(_) | Err(_) => Err(KeystoreError::Other(format!(
             "keystore version {} is not supported; EIP-2335 is version 4",
-            version.shown()
+            version.truncated_text()
         ))),
     }
 }

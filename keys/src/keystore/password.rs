@@ -31,22 +31,27 @@ impl Password {
     #[must_use]
     pub fn new(text: &str) -> Self {
         let file = SecretFile::of_text(text);
-        Self::of(file.text().unwrap_or_default(), file.bytes(), Lines::All)
+        Self::with_variants(file.text().unwrap_or_default(), file.bytes(), Lines::All)
     }
 
     /// Reads the password of a file. Bytes that are neither UTF-8 nor UTF-16 are tried as
     /// Windows-1252.
     pub(crate) fn of_file(file: &SecretFile, lines: Lines) -> Result<Self, NotText> {
-        let saved = file.bytes();
-        match (file.text(), std::str::from_utf8(saved)) {
-            // Zero bytes make a file count as binary, but EIP-2335 strips them.
-            (Ok(text), _) | (Err(_), Ok(text)) => Ok(Self::of(text, saved, lines)),
-            (Err(reason), Err(_)) if saved.contains(&0) => Err(reason),
-            (Err(_), Err(_)) => Ok(Self::of(&from_windows_1252(saved), saved, lines)),
+        let file_bytes = file.bytes();
+        match (file.text(), std::str::from_utf8(file_bytes)) {
+            // Accept valid UTF-8 even if its zero bytes made the file look binary: EIP-2335 strips
+            // them from a password.
+            (Ok(text), _) | (Err(_), Ok(text)) => Ok(Self::with_variants(text, file_bytes, lines)),
+            (Err(reason), Err(_)) if file_bytes.contains(&0) => Err(reason),
+            (Err(_), Err(_)) => Ok(Self::with_variants(
+                &from_windows_1252(file_bytes),
+                file_bytes,
+                lines,
+            )),
         }
     }
 
-    fn of(text: &str, saved: &[u8], lines: Lines) -> Self {
+    fn with_variants(text: &str, file_bytes: &[u8], lines: Lines) -> Self {
         let line = first_line(text);
         let mut variants = Variants::default();
         let mut add = |variant, text: &str| variants.add(variant, normalised(text).as_bytes());
@@ -59,9 +64,9 @@ impl Password {
         add(SecretVariant::AllLines, text);
         add(SecretVariant::Trimmed, line.trim());
 
-        if let Ok(saved) = std::str::from_utf8(saved) {
-            add(SecretVariant::Saved, saved);
-            add(SecretVariant::Saved, first_line(saved));
+        if let Ok(raw_text) = std::str::from_utf8(file_bytes) {
+            add(SecretVariant::Saved, raw_text);
+            add(SecretVariant::Saved, first_line(raw_text));
         }
 
         if !line.is_ascii() {
@@ -70,11 +75,11 @@ impl Password {
                 .filter(|character| canonical_combining_class(*character) == 0);
             variants.add(
                 SecretVariant::WithoutAccents,
-                printable(unaccented, line).as_bytes(),
+                without_control_codes(unaccented, line).as_bytes(),
             );
             variants.add(
                 SecretVariant::NotNormalised,
-                printable(line.nfc(), line).as_bytes(),
+                without_control_codes(line.nfc(), line).as_bytes(),
             );
         }
 
@@ -104,11 +109,14 @@ impl fmt::Debug for Password {
 //= UTF-8 encoded." "The control codes that should be stripped from the password are the C0, C1, and Delete control
 //= codes."
 fn normalised(text: &str) -> Zeroizing<String> {
-    printable(text.nfkd(), text)
+    without_control_codes(text.nfkd(), text)
 }
 
 /// Collects the characters derived from `source`, without control codes.
-fn printable(characters: impl Iterator<Item = char>, source: &str) -> Zeroizing<String> {
+fn without_control_codes(
+    characters: impl Iterator<Item = char>,
+    source: &str,
+) -> Zeroizing<String> {
     // Allocated up front: growing the string would leave copies behind.
     let mut text = Zeroizing::new(String::with_capacity(source.len() * NFKD_GROWTH_MAX));
     text.extend(characters.filter(|character| !character.is_control()));

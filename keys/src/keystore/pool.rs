@@ -38,19 +38,21 @@ pub struct DecryptPool {
     memory_limit: Arc<dyn Fn() -> Option<MemoryLimit> + Send + Sync>,
     /// Bytes that the running decryptions take.
     running: watch::Sender<u64>,
-    /// Locked while checking the limit; counts the pauses since the last decryption started.
+    /// The number of pauses for freed memory since the last decryption started. The lock also
+    /// ensures that only one caller at a time checks the memory limit.
     pauses: Arc<Mutex<u32>>,
 }
 
 /// Counts a decryption as running until it is dropped.
-struct Running {
-    all: watch::Sender<u64>,
+struct MemoryReservation {
+    total_bytes: watch::Sender<u64>,
     bytes: u64,
 }
 
-impl Drop for Running {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.all.send_modify(|all| *all -= self.bytes);
+        self.total_bytes
+            .send_modify(|total_bytes| *total_bytes -= self.bytes);
     }
 }
 
@@ -92,8 +94,10 @@ impl DecryptPool {
         keystore: Keystore,
         password: Password,
     ) -> Result<(SecretKey, SecretVariant), KeystoreError> {
-        self.run(keystore, move |keystore| keystore.open(&password))
-            .await
+        self.run(keystore, move |keystore| {
+            keystore.decrypt_with_variant(&password)
+        })
+        .await
     }
 
     /// Decrypts a keystore with any payload.
@@ -113,27 +117,30 @@ impl DecryptPool {
         keystore: Keystore,
         work: impl FnOnce(&Keystore) -> Result<T, KeystoreError> + Send + 'static,
     ) -> Result<T, KeystoreError> {
-        let permits = self.admit(keystore.memory_bytes()).await?;
-        let running = self
-            .fit(keystore.memory_bytes())
+        let permits = self.acquire_permits(keystore.memory_bytes()).await?;
+        let reservation = self
+            .reserve_memory(keystore.memory_bytes())
             .await
             .map_err(KeystoreError::InsufficientMemory)?;
 
         let task = tokio::task::spawn_blocking(move || {
             let result = scrubbed(|| work(&keystore));
-            if running.bytes > 0 {
+            if reservation.bytes > 0 {
                 tokio::spawn(release_freed_memory());
             }
-            drop((running, permits));
+            drop((reservation, permits));
             result
         });
 
         // Joining fails only if the task panicked or the runtime is shutting down.
-        task.await.map_err(stopped)?
+        task.await.map_err(stopped_error)?
     }
 
     /// Acquires the thread first, so that no memory is reserved while waiting for one.
-    async fn admit(&self, bytes: u64) -> Result<[OwnedSemaphorePermit; 2], KeystoreError> {
+    async fn acquire_permits(
+        &self,
+        bytes: u64,
+    ) -> Result<[OwnedSemaphorePermit; 2], KeystoreError> {
         let units = bytes.div_ceil(MEMORY_UNIT_BYTES);
         let units = u32::try_from(units)
             .ok()
@@ -149,16 +156,16 @@ impl DecryptPool {
         let thread = Arc::clone(&self.threads)
             .acquire_owned()
             .await
-            .map_err(stopped)?;
+            .map_err(stopped_error)?;
         let memory = Arc::clone(&self.memory)
             .acquire_many_owned(units)
             .await
-            .map_err(stopped)?;
+            .map_err(stopped_error)?;
         Ok([thread, memory])
     }
 
     /// Waits until a decryption fits into the memory limit; refuses one that does not fit alone.
-    async fn fit(&self, bytes: u64) -> Result<Running, InsufficientMemory> {
+    async fn reserve_memory(&self, bytes: u64) -> Result<MemoryReservation, InsufficientMemory> {
         if bytes > 0 {
             let mut pauses = self.pauses.lock().await;
             let mut running_changes = self.running.subscribe();
@@ -166,9 +173,12 @@ impl DecryptPool {
                 // Running decryptions may not have touched their memory yet, so they count in full
                 // on top of current use.
                 let running = *running_changes.borrow_and_update();
-                match (self.memory_limit)().map_or(Ok(()), |memory_limit| {
-                    memory_limit.admits(bytes, running + SPARE_BYTES)
-                }) {
+                let fits = match (self.memory_limit)() {
+                    Some(memory_limit) => memory_limit.admits(bytes, running + SPARE_BYTES),
+                    None => Ok(()),
+                };
+
+                match fits {
                     Ok(()) => break,
                     Err(_) if running > 0 => drop(running_changes.changed().await),
                     Err(error) if *pauses >= RELEASE_PAUSES_MAX => return Err(error),
@@ -180,22 +190,24 @@ impl DecryptPool {
             }
 
             *pauses = 0;
-            self.running.send_modify(|all| *all += bytes);
+            self.running
+                .send_modify(|total_bytes| *total_bytes += bytes);
         }
 
-        Ok(Running {
-            all: self.running.clone(),
+        Ok(MemoryReservation {
+            total_bytes: self.running.clone(),
             bytes,
         })
     }
 }
 
-fn stopped<E>(_: E) -> KeystoreError {
+fn stopped_error<E>(_: E) -> KeystoreError {
     KeystoreError::other("decryption was stopped before it was done")
 }
 
-/// Memory freed by the last decryption counts as in use until the allocator releases it, which it
-/// does when it next frees a large block. This block is never touched, so it takes no memory.
+/// Prompts the allocator to return the last decryption's memory to the system; until then, that
+/// memory counts against the limit. The allocator does so when it next frees a large block, so this
+/// allocates and frees one. The block is never touched and takes no memory.
 async fn release_freed_memory() {
     tokio::time::sleep(RELEASE_PAUSE).await;
     drop(std::hint::black_box(Vec::<u8>::with_capacity(64 << 20)));

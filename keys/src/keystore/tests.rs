@@ -91,7 +91,10 @@ fn a_password_file_opens_what_any_of_its_variants_encrypted() {
             Password::of_file(&SecretFile::new(file.to_vec().into()), Lines::All).unwrap();
 
         assert_eq!(
-            keystore.open(&password).ok().map(|(_, variant)| variant),
+            keystore
+                .decrypt_with_variant(&password)
+                .ok()
+                .map(|(_, variant)| variant),
             variant,
             "{file:?}"
         );

@@ -25,13 +25,13 @@ pub(super) struct DataKeyIndex {
     failed: HashMap<PublicKey, Error>,
     /// The number of background operations in progress: key removals that wait for signing calls,
     /// and batches of keys that the keyholder has not acknowledged.
-    pub(super) unfinished: usize,
+    pub(super) pending_operations: usize,
     /// With a keyholder, the sealed records of all keys, which must be sent again after the
     /// keyholder restarts.
     pub(super) records: HashMap<PublicKey, Arc<SealedKey>>,
     /// The number of keyholder connections that have ended. The keyholder erases its keys when a
     /// connection ends, so anything unwrapped under an earlier count is gone.
-    pub(super) restarts: u64,
+    pub(super) keyholder_restarts: u64,
     /// The last probe result of each sealer, by kind. Entries are never removed, so that a gauge is
     /// not stuck at its last failure.
     sealers: BTreeMap<String, Probe>,
@@ -40,8 +40,8 @@ pub(super) struct DataKeyIndex {
 /// A data key that has been unwrapped.
 #[derive(Clone)]
 pub(super) enum OpenDataKey {
-    Here(Arc<PlainDataKey>),
-    /// In the keyholder; the number is the value of `restarts` when it was opened.
+    InProcess(Arc<PlainDataKey>),
+    /// In the keyholder; the number is the value of `keyholder_restarts` when it was opened.
     InKeyholder(u64),
 }
 
@@ -66,7 +66,7 @@ struct DataKeyEntry {
     failures: u32,
     /// Why the last attempt failed.
     error: Option<String>,
-    arrived: Instant,
+    waiting_since: Instant,
     /// Why the last probe could not unwrap the data key.
     probe_error: Option<String>,
 }
@@ -90,7 +90,7 @@ impl DataKeyEntry {
     /// Whether the data key is unwrapped, or arrived recently and has no error yet.
     fn is_open_or_opening(&self) -> bool {
         self.open.is_some()
-            || (self.error.is_none() && self.arrived.elapsed() < FIRST_ATTEMPT_GRACE)
+            || (self.error.is_none() && self.waiting_since.elapsed() < FIRST_ATTEMPT_GRACE)
     }
 }
 
@@ -107,7 +107,7 @@ impl DataKeyIndex {
                 next_attempt: Some(Instant::now()),
                 failures: 0,
                 error: None,
-                arrived: Instant::now(),
+                waiting_since: Instant::now(),
                 probe_error: None,
             });
 
@@ -147,12 +147,12 @@ impl DataKeyIndex {
             .extend(previous.into_iter().filter(|(_, entry)| !entry.in_state));
     }
 
-    pub(super) fn open(&self, id: &[u8; 16]) -> Option<OpenDataKey> {
+    pub(super) fn get_open(&self, id: &[u8; 16]) -> Option<OpenDataKey> {
         self.data_keys.get(id)?.open.clone()
     }
 
     /// The committed, unwrapped data keys that belong to the sealer of this kind.
-    pub(super) fn open_of(&self, kind: &str) -> Vec<DataKey> {
+    pub(super) fn open_records_of(&self, kind: &str) -> Vec<DataKey> {
         let open = self
             .data_keys
             .values()
@@ -188,25 +188,30 @@ impl DataKeyIndex {
                 failed: failure.is_some(),
             },
         );
-        (previous.unwrap_or_default().failed != failure.is_some())
-            .then(|| failure.map_or(Ok(()), Err))
+
+        let was_failing = previous.is_some_and(|probe| probe.failed);
+        match (was_failing, failure) {
+            (false, Some(reason)) => Some(Err(reason)),
+            (true, None) => Some(Ok(())),
+            (true, Some(_)) | (false, None) => None,
+        }
     }
 
-    pub(super) fn fault(&self, kind: &str) -> Option<String> {
+    pub(super) fn sealer_fault(&self, kind: &str) -> Option<String> {
         self.sealers.get(kind)?.fault.clone()
     }
 
-    pub(super) fn wait(&mut self, sealed: Arc<SealedKey>) {
+    pub(super) fn add_waiting(&mut self, sealed: Arc<SealedKey>) {
         if let Some(entry) = self.data_keys.get_mut(&sealed.data_key) {
             entry.waiting.insert(sealed.public_key, sealed);
         } else {
             // Unreachable: the state holds no key without its data key.
-            self.failed(sealed.public_key, missing_data_key(&sealed));
+            self.record_failed_key(sealed.public_key, missing_data_key(&sealed));
         }
     }
 
     /// Removes a validator key from the waiting keys, the failed keys and the stored records.
-    pub(super) fn forget(&mut self, public_key: &PublicKey) {
+    pub(super) fn forget_key(&mut self, public_key: &PublicKey) {
         self.failed.remove(public_key);
         self.records.remove(public_key);
         for entry in self.data_keys.values_mut() {
@@ -214,7 +219,7 @@ impl DataKeyIndex {
         }
     }
 
-    pub(super) fn failed(&mut self, public_key: PublicKey, error: Error) {
+    pub(super) fn record_failed_key(&mut self, public_key: PublicKey, error: Error) {
         self.failed.insert(public_key, error);
     }
 
@@ -236,7 +241,7 @@ impl DataKeyIndex {
     }
 
     /// The unwrapped data keys that still have validator keys waiting to be unsealed.
-    pub(super) fn to_drain(&self) -> Vec<[u8; 16]> {
+    pub(super) fn ids_with_keys_to_load(&self) -> Vec<[u8; 16]> {
         let needs_draining =
             |entry: &DataKeyEntry| entry.open.is_some() && !entry.waiting.is_empty();
         self.data_keys
@@ -247,19 +252,15 @@ impl DataKeyIndex {
     }
 
     /// Returns the data keys to open now, and marks them as in flight.
-    pub(super) fn due(&mut self, now: Instant) -> Vec<DataKey> {
-        let closed = self
-            .data_keys
-            .values_mut()
-            .filter(|entry| entry.open.is_none());
-        closed
-            .filter_map(|entry| {
-                entry
-                    .next_attempt
-                    .take_if(|at| *at <= now)
-                    .map(|_| entry.record.clone())
-            })
-            .collect()
+    pub(super) fn take_due(&mut self, now: Instant) -> Vec<DataKey> {
+        let mut due = Vec::new();
+        for entry in self.data_keys.values_mut() {
+            if entry.open.is_none() && entry.next_attempt.is_some_and(|at| at <= now) {
+                entry.next_attempt = None;
+                due.push(entry.record.clone());
+            }
+        }
+        due
     }
 
     /// When the next attempt is due.
@@ -271,12 +272,11 @@ impl DataKeyIndex {
             .min()
     }
 
-    pub(super) fn opened(&mut self, id: &[u8; 16], open: OpenDataKey) {
+    pub(super) fn mark_open(&mut self, id: &[u8; 16], open: OpenDataKey) {
         // Ignore a result from an earlier keyholder connection: the keyholder no longer has that
         // data key.
-        let is_stale =
-            matches!(open, OpenDataKey::InKeyholder(restarts) if restarts != self.restarts);
-        if let Some(entry) = self.data_keys.get_mut(id).filter(|_| !is_stale) {
+        let is_stale = matches!(open, OpenDataKey::InKeyholder(restarts) if restarts != self.keyholder_restarts);
+        if !is_stale && let Some(entry) = self.data_keys.get_mut(id) {
             entry.open.get_or_insert(open);
         }
     }
@@ -288,19 +288,21 @@ impl DataKeyIndex {
     /// Called when the keyholder has lost its keys: marks all data keys as not unwrapped, and
     /// queues every validator key to be loaded again.
     pub(super) fn close_all(&mut self) {
-        self.restarts += 1;
+        self.keyholder_restarts += 1;
         self.failed.clear();
-        self.data_keys
-            .values_mut()
-            .for_each(|entry| entry.open = None);
+        for entry in self.data_keys.values_mut() {
+            entry.open = None;
+        }
 
         let records: Vec<Arc<SealedKey>> = self.records.values().cloned().collect();
-        records.into_iter().for_each(|sealed| self.wait(sealed));
+        for sealed in records {
+            self.add_waiting(sealed);
+        }
     }
 
     /// Schedules an immediate attempt for every data key that is not unwrapped, and resets its
     /// backoff.
-    pub(super) fn retry(&mut self, now: Instant) {
+    pub(super) fn reset_backoff(&mut self, now: Instant) {
         for entry in self
             .data_keys
             .values_mut()
@@ -309,7 +311,7 @@ impl DataKeyIndex {
             entry.next_attempt = Some(now);
             entry.failures = 0;
             entry.error = None;
-            entry.arrived = now;
+            entry.waiting_since = now;
         }
     }
 
@@ -330,18 +332,19 @@ impl DataKeyIndex {
         entry.next_attempt = max_pause
             .map(|longest| now + Backoff::new(RETRY_FIRST, longest).pause_after(entry.failures));
 
-        // Store the new error, and compare the previous one with it.
-        entry.error.replace(error) != entry.error
+        let is_new_error = entry.error.as_ref() != Some(&error);
+        entry.error = Some(error);
+        is_new_error
     }
 
     pub(super) fn is_settled(&self) -> bool {
         // Do not wait for a data key that has already failed: it may never open.
         let can_open = |entry: &DataKeyEntry| entry.open.is_some() || entry.error.is_none();
-        self.unfinished == 0
-            && !self
-                .data_keys
-                .values()
-                .any(|entry| !entry.waiting.is_empty() && can_open(entry))
+        let has_keys_to_load = self
+            .data_keys
+            .values()
+            .any(|entry| !entry.waiting.is_empty() && can_open(entry));
+        self.pending_operations == 0 && !has_keys_to_load
     }
 
     pub(super) fn status(&self, is_current: impl Fn(&DataKey) -> bool) -> KeyLoaderStatus {

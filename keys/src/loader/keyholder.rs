@@ -32,17 +32,16 @@ impl KeyLoader {
         };
 
         let connection = keyholder.connect(stream, identity);
-        self.retry();
+        self.retry_now();
         let reason = tokio::select! {
             reason = connection => reason,
             never = self.watch_responsiveness(keyholder) => match never {},
         };
 
         let mut index = self.index();
-        self.keyring
-            .public_keys()
-            .iter()
-            .for_each(|public_key| self.keyring.note_lost(public_key));
+        for public_key in self.keyring.public_keys() {
+            self.keyring.record_lost_by_keyholder(&public_key);
+        }
         index.close_all();
         drop(index);
 
@@ -60,7 +59,7 @@ impl KeyLoader {
 
             keyholder.until_silent_is(false).await;
             tracing::info!("the keyholder is responding again");
-            self.retry();
+            self.retry_now();
         }
     }
 
@@ -70,7 +69,7 @@ impl KeyLoader {
         let keyholder = self.keyring.keyholder().ok_or(KeyholderError::Gone)?;
         keyholder.ask(Request::Unlock(master_key)).await?;
         keyholder.refresh_status().await;
-        self.retry();
+        self.retry_now();
         Ok(())
     }
 
@@ -82,7 +81,7 @@ impl KeyLoader {
             data_keys,
         }: HandOver,
     ) -> Result<(), KeyholderError> {
-        let restarts = self.index().restarts;
+        let keyholder_restarts = self.index().keyholder_restarts;
         for master_key in master_keys {
             self.unlock(master_key).await?;
         }
@@ -90,13 +89,14 @@ impl KeyLoader {
         for (id, parcel) in data_keys {
             let is_wanted = self.index().ids().contains(&id) && !self.is_open(&id);
             if is_wanted {
-                self.ask(Request::OpenDataKey(
+                self.ask_keyholder(Request::OpenDataKey(
                     self.cluster_id,
                     id,
                     DataKeySecret::Parcel(parcel),
                 ))
                 .await?;
-                self.index().opened(&id, OpenDataKey::InKeyholder(restarts));
+                self.index()
+                    .mark_open(&id, OpenDataKey::InKeyholder(keyholder_restarts));
                 self.changed.send_replace(());
             }
         }
@@ -107,8 +107,8 @@ impl KeyLoader {
     /// Why the keyholder would refuse to seal keys under this unwrapped data key. `None` if it
     /// reports no objection or there is no keyholder.
     pub async fn refuses_to_seal(&self, data_key: [u8; 16]) -> Option<Refusal> {
-        (self.ask(Request::MaySeal(data_key)).await == Ok(Answer::Whether(false)))
-            .then_some(Refusal::ForeignMasterKey)
+        let may_seal = self.ask_keyholder(Request::MaySeal(data_key)).await;
+        (may_seal == Ok(Answer::Whether(false))).then_some(Refusal::ForeignMasterKey)
     }
 
     /// Has the keyholder seal a secret that was encrypted for it. Call it on a blocking thread.
@@ -152,7 +152,8 @@ impl KeyLoader {
 
     /// Seals one key per request, so that signing requests can run in between.
     fn request_sealed_key(&self, request: Request) -> Result<SealedKey, KeyLoaderError> {
-        let Answer::Sealed(sealed) = Handle::current().block_on(self.ask(request))? else {
+        let Answer::Sealed(sealed) = Handle::current().block_on(self.ask_keyholder(request))?
+        else {
             return Err(KeyholderError::Unexpected.into());
         };
         Ok(sealed)
@@ -165,7 +166,7 @@ impl KeyLoader {
     }
 
     /// Keeps a key's sealed record, so that it can be sent again after the keyholder restarts.
-    pub(super) fn remember(&self, index: &mut DataKeyIndex, sealed: &Arc<SealedKey>) {
+    pub(super) fn remember_for_keyholder(&self, index: &mut DataKeyIndex, sealed: &Arc<SealedKey>) {
         if self.keyring.keyholder().is_some() {
             index.records.insert(sealed.public_key, Arc::clone(sealed));
         }
@@ -173,34 +174,41 @@ impl KeyLoader {
 
     /// Tells the keyholder to erase the data keys that are no longer in the index, without waiting
     /// for its reply.
-    pub(super) fn close_removed(&self, index: &DataKeyIndex) {
-        drop(self.ask(Request::KeepDataKeys(index.ids())));
+    pub(super) fn erase_removed_data_keys(&self, index: &DataKeyIndex) {
+        drop(self.ask_keyholder(Request::KeepDataKeys(index.ids())));
     }
 
     /// Sends sealed keys to the keyholder, which must already have unwrapped their data key.
-    pub(super) fn send(self: &Arc<Self>, index: &mut DataKeyIndex, keys: Vec<Arc<SealedKey>>) {
-        let answer = self.ask(Request::Hold(
+    pub(super) fn send_to_keyholder(
+        self: &Arc<Self>,
+        index: &mut DataKeyIndex,
+        keys: Vec<Arc<SealedKey>>,
+    ) {
+        let answer = self.ask_keyholder(Request::Hold(
             keys.iter().map(|sealed| SealedKey::clone(sealed)).collect(),
         ));
 
-        keys.iter()
-            .for_each(|sealed| self.keyring.note_held(sealed.public_key));
-        index.unfinished += 1;
-        let restarts = index.restarts;
+        for sealed in &keys {
+            self.keyring.record_sent_to_keyholder(sealed.public_key);
+        }
+        index.pending_operations += 1;
+        let keyholder_restarts = index.keyholder_restarts;
         let loader = Arc::clone(self);
 
         tokio::spawn(async move {
             let answer = answer.await;
             let mut index = loader.index();
-            index.unfinished -= 1;
+            index.pending_operations -= 1;
 
             if let Ok(Answer::NotHeld(not_held)) = answer
-                && index.restarts == restarts
+                && index.keyholder_restarts == keyholder_restarts
             {
                 let failed = keys
                     .iter()
                     .filter(|sealed| not_held.contains(&sealed.public_key));
-                failed.for_each(|sealed| loader.record_load_failure(&mut index, sealed));
+                for sealed in failed {
+                    loader.record_load_failure(&mut index, sealed);
+                }
             }
 
             drop(index);
@@ -211,26 +219,19 @@ impl KeyLoader {
     fn record_load_failure(&self, index: &mut DataKeyIndex, sealed: &Arc<SealedKey>) {
         // If the record differs, the key was deleted or imported again in the meantime.
         if index.records.get(&sealed.public_key) == Some(sealed) {
-            self.keyring.note_lost(&sealed.public_key);
-            self.hold(
-                index,
-                sealed,
-                Err(Error::new(format!(
-                    "{}: {}",
-                    sealed.public_key,
-                    Refusal::Damaged
-                ))),
-            );
+            self.keyring.record_lost_by_keyholder(&sealed.public_key);
+            let error = Error::new(format!("{}: {}", sealed.public_key, Refusal::Damaged));
+            self.store_unsealed(index, sealed, Err(error));
         }
     }
 
-    fn retry(&self) {
-        self.index().retry(Instant::now());
+    fn retry_now(&self) {
+        self.index().reset_backoff(Instant::now());
         self.probe_due.send_replace(());
         self.changed.send_replace(());
     }
 
-    fn ask(
+    fn ask_keyholder(
         &self,
         request: Request,
     ) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {

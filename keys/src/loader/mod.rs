@@ -175,11 +175,11 @@ impl KeyLoader {
         }
 
         index.replace_data_keys(data_keys);
-        self.close_removed(&index);
+        self.erase_removed_data_keys(&index);
         for sealed in keys {
-            self.remember(&mut index, &sealed);
+            self.remember_for_keyholder(&mut index, &sealed);
             if !self.keyring.is_usable(&sealed.public_key) {
-                self.take(&mut index, sealed);
+                self.load_or_wait(&mut index, sealed);
             }
         }
 
@@ -190,12 +190,12 @@ impl KeyLoader {
     /// Loads a key that was imported, or resealed under another data key.
     pub fn add(self: &Arc<Self>, sealed: &SealedKey, data_key: &DataKey) {
         let mut index = self.index();
-        index.forget(&sealed.public_key);
+        index.forget_key(&sealed.public_key);
         index.add_data_key(data_key, true);
 
         let sealed = Arc::new(sealed.clone());
-        self.remember(&mut index, &sealed);
-        self.take(&mut index, sealed);
+        self.remember_for_keyholder(&mut index, &sealed);
+        self.load_or_wait(&mut index, sealed);
 
         drop(index);
         self.changed.send_replace(());
@@ -204,7 +204,7 @@ impl KeyLoader {
     /// Removes a deleted key; none of its signatures is returned from now on.
     pub fn remove(self: &Arc<Self>, public_key: &PublicKey) {
         let mut index = self.index();
-        index.forget(public_key);
+        index.forget_key(public_key);
         self.release(&mut index, public_key);
         drop(index);
         self.changed.send_replace(());
@@ -221,7 +221,7 @@ impl KeyLoader {
     pub fn remove_data_key(&self, id: &[u8; 16]) {
         let mut index = self.index();
         index.remove_data_key(id);
-        self.close_removed(&index);
+        self.erase_removed_data_keys(&index);
         drop(index);
         self.changed.send_replace(());
     }
@@ -263,11 +263,11 @@ impl KeyLoader {
             None => self.sealers.in_use(),
             Some(kind) => self.sealer(kind)?,
         };
-        let (record, open) = self.generate(sealer).await?;
+        let (record, open) = self.generate_with(sealer).await?;
 
         self.index().add_data_key(&record, false);
         match open {
-            Some(open) => self.index().opened(&record.id, open),
+            Some(open) => self.index().mark_open(&record.id, open),
             None => self
                 .open_data_key(&record)
                 .await
@@ -281,18 +281,18 @@ impl KeyLoader {
     pub fn discard_data_key(&self, id: &[u8; 16]) {
         let mut index = self.index();
         index.discard_data_key(id);
-        self.close_removed(&index);
+        self.erase_removed_data_keys(&index);
     }
 
     /// Unwraps a data key of the replicated state now, unless it is already unwrapped.
     pub async fn open_data_key(&self, data_key: &DataKey) -> Result<(), KeyLoaderError> {
-        if self.index().open(&data_key.id).is_some() {
+        if self.index().get_open(&data_key.id).is_some() {
             return Ok(());
         }
 
-        let open = self.unwrap(data_key).await?;
+        let open = self.unwrap_data_key(data_key).await?;
         // Has no effect if the data key was removed from the state meanwhile.
-        self.index().opened(&data_key.id, open);
+        self.index().mark_open(&data_key.id, open);
         // Keys may have been waiting for it.
         self.changed.send_replace(());
         Ok(())
@@ -304,8 +304,8 @@ impl KeyLoader {
         data_key: &[u8; 16],
         secret: &SecretKey,
     ) -> Result<SealedKey, KeyLoaderError> {
-        match self.open(data_key)? {
-            OpenDataKey::Here(open) => {
+        match self.require_open(data_key)? {
+            OpenDataKey::InProcess(open) => {
                 seal(&open, &self.cluster_id, secret).map_err(KeyLoaderError::Seal)
             }
             OpenDataKey::InKeyholder(_) => self.seal_in_keyholder(data_key, secret),
@@ -317,22 +317,23 @@ impl KeyLoader {
     pub fn reseal(
         &self,
         keys: &[Arc<SealedKey>],
-        to: &[u8; 16],
+        target_id: &[u8; 16],
     ) -> Result<Vec<SealedKey>, KeyLoaderError> {
-        let target = self.open(to)?;
-        let reseal_one = |sealed: &Arc<SealedKey>| match (self.open(&sealed.data_key)?, &target) {
-            (OpenDataKey::Here(from), OpenDataKey::Here(to)) => {
-                reseal(sealed, &from, to).map_err(KeyLoaderError::Seal)
-            }
-            _ => self.reseal_in_keyholder(sealed, to),
-        };
+        let target = self.require_open(target_id)?;
+        let reseal_one =
+            |sealed: &Arc<SealedKey>| match (self.require_open(&sealed.data_key)?, &target) {
+                (OpenDataKey::InProcess(from), OpenDataKey::InProcess(to)) => {
+                    reseal(sealed, &from, to).map_err(KeyLoaderError::Seal)
+                }
+                _ => self.reseal_in_keyholder(sealed, target_id),
+            };
         keys.iter().map(reseal_one).collect()
     }
 
     /// Whether this node has unwrapped the data key.
     #[must_use]
     pub fn is_open(&self, data_key: &[u8; 16]) -> bool {
-        self.index().open(data_key).is_some()
+        self.index().get_open(data_key).is_some()
     }
 
     #[must_use]
@@ -356,10 +357,9 @@ impl KeyLoader {
 
         let mut status = self.index().status(is_current);
         if let Some(reason) = self.keyholder_trouble() {
-            status
-                .data_keys
-                .iter_mut()
-                .for_each(|data_key| data_key.error = Some(reason.clone()));
+            for data_key in &mut status.data_keys {
+                data_key.error = Some(reason.clone());
+            }
         }
 
         for sealer in self.sealers.iter() {
@@ -375,14 +375,15 @@ impl KeyLoader {
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
         let status = self.status();
-        let should_report = status.is_opening
+        let too_few_keys_loaded = status.is_opening
             || status.closed_keys() > self.keyring.len()
             || self.keyring.is_empty();
 
-        self.keyring
+        let keyholder_reason = self
+            .keyring
             .keyholder()
-            .and_then(|keyholder| keyholder.not_ready())
-            .or_else(|| status.trouble().filter(|_| should_report))
+            .and_then(|keyholder| keyholder.not_ready());
+        keyholder_reason.or_else(|| status.trouble().filter(|_| too_few_keys_loaded))
     }
 
     fn sealer(&self, kind: &str) -> Result<&Arc<dyn Sealer>, KeyLoaderError> {
@@ -395,59 +396,58 @@ impl KeyLoader {
 
     /// Generates a data key. With a keyholder, only the wrapped record is returned, and the caller
     /// must unwrap it.
-    async fn generate(
+    async fn generate_with(
         &self,
         sealer: &Arc<dyn Sealer>,
     ) -> Result<(DataKey, Option<OpenDataKey>), SealerError> {
         if let Some(keyholder) = self.keyring.keyholder() {
-            return Ok((
-                sealer.generate_for(keyholder, &self.cluster_id).await?,
-                None,
-            ));
+            let record = sealer.generate_for(keyholder, &self.cluster_id).await?;
+            return Ok((record, None));
         }
 
         let (record, open) = sealer.generate(&self.cluster_id).await?;
-        Ok((record, Some(OpenDataKey::Here(Arc::new(open)))))
+        Ok((record, Some(OpenDataKey::InProcess(Arc::new(open)))))
     }
 
-    async fn unwrap(&self, data_key: &DataKey) -> Result<OpenDataKey, KeyLoaderError> {
+    async fn unwrap_data_key(&self, data_key: &DataKey) -> Result<OpenDataKey, KeyLoaderError> {
         let sealer = self.sealer(&data_key.sealer)?;
         let Some(keyholder) = self.keyring.keyholder() else {
-            return Ok(OpenDataKey::Here(Arc::new(
-                sealer.unwrap(data_key, &self.cluster_id).await?,
-            )));
+            let plain = sealer.unwrap(data_key, &self.cluster_id).await?;
+            return Ok(OpenDataKey::InProcess(Arc::new(plain)));
         };
 
-        let restarts = self.index().restarts;
+        let keyholder_restarts = self.index().keyholder_restarts;
         sealer
             .open_in(keyholder, data_key, &self.cluster_id)
             .await?;
-        Ok(OpenDataKey::InKeyholder(restarts))
+        Ok(OpenDataKey::InKeyholder(keyholder_restarts))
     }
 
-    fn open(&self, data_key: &[u8; 16]) -> Result<OpenDataKey, KeyLoaderError> {
-        self.index().open(data_key).ok_or(KeyLoaderError::NotOpen {
-            data_key: *data_key,
-        })
+    fn require_open(&self, data_key: &[u8; 16]) -> Result<OpenDataKey, KeyLoaderError> {
+        self.index()
+            .get_open(data_key)
+            .ok_or(KeyLoaderError::NotOpen {
+                data_key: *data_key,
+            })
     }
 
     /// Loads a key if its data key is open; otherwise it waits in the index.
-    fn take(self: &Arc<Self>, index: &mut DataKeyIndex, sealed: Arc<SealedKey>) {
-        match index.open(&sealed.data_key) {
-            Some(OpenDataKey::InKeyholder(_)) => self.send(index, vec![sealed]),
-            Some(OpenDataKey::Here(data_key)) => {
-                let opened = unseal(&data_key, &self.cluster_id, &sealed);
-                self.hold(index, &sealed, opened);
+    fn load_or_wait(self: &Arc<Self>, index: &mut DataKeyIndex, sealed: Arc<SealedKey>) {
+        match index.get_open(&sealed.data_key) {
+            Some(OpenDataKey::InKeyholder(_)) => self.send_to_keyholder(index, vec![sealed]),
+            Some(OpenDataKey::InProcess(data_key)) => {
+                let unsealed = unseal(&data_key, &self.cluster_id, &sealed);
+                self.store_unsealed(index, &sealed, unsealed);
             }
             // The key was resealed under a data key that is not unwrapped yet, but its secret is
             // already in the keyring.
             None if self.keyring.is_usable(&sealed.public_key) => {}
-            None => index.wait(sealed),
+            None => index.add_waiting(sealed),
         }
     }
 
-    // Puts an unsealed secret into the keyring, or records that unsealing failed.
-    fn hold(
+    /// Puts an unsealed secret into the keyring, or records that unsealing failed.
+    fn store_unsealed(
         &self,
         index: &mut DataKeyIndex,
         sealed: &SealedKey,
@@ -455,13 +455,13 @@ impl KeyLoader {
     ) {
         match unsealed {
             Ok(secret) => {
-                self.keyring.hold(sealed.public_key, &secret);
+                self.keyring.insert_secret(sealed.public_key, &secret);
             }
             Err(error) => {
                 metrics::counter!("consigner_keys_not_opened_total").increment(1);
                 tracing::error!(validator = %sealed.public_key, %error, "this node cannot decrypt one of the cluster's keys");
                 if !self.keyring.is_usable(&sealed.public_key) {
-                    index.failed(sealed.public_key, error);
+                    index.record_failed_key(sealed.public_key, error);
                 }
             }
         }
@@ -478,11 +478,11 @@ impl KeyLoader {
             return;
         }
 
-        index.unfinished += 1;
+        index.pending_operations += 1;
         let loader = Arc::clone(self);
         tokio::spawn(async move {
             removal.await;
-            loader.index().unfinished -= 1;
+            loader.index().pending_operations -= 1;
             loader.changed.send_replace(());
         });
     }

@@ -18,12 +18,12 @@ impl KeyLoader {
     /// Probes every sealer in an endless loop. A failed probe does not unload any keys.
     pub async fn watch(self: Arc<Self>) {
         // One loop per sealer, so that a hung sealer does not delay the others.
-        let watch = async |sealer| loop {
+        let probe_repeatedly = async |sealer| loop {
             let mut due = self.probe_due.subscribe();
             self.probe_sealer(sealer).await;
             let _interval_is_over = tokio::time::timeout(PROBE_INTERVAL, due.changed()).await;
         };
-        join_all(self.sealers.iter().map(watch)).await;
+        join_all(self.sealers.iter().map(probe_repeatedly)).await;
     }
 
     /// Checks that a sealer can still read its files and unwrap the data keys that are already in
@@ -35,21 +35,9 @@ impl KeyLoader {
         }
 
         let kind = sealer.kind();
-        let open_data_keys = self.index().open_of(kind);
+        let open_data_keys = self.index().open_records_of(kind);
         let probes = open_data_keys.iter().map(|record| async move {
-            let probe_error = match check_sealer_files(sealer, Some(record.clone())).await {
-                None if self.would_expose(sealer, record) => self
-                    .probe_with_throwaway_key(sealer)
-                    .await
-                    .err()
-                    .map(|error| one_line(&error)),
-                None => self
-                    .probe_data_key(record)
-                    .await
-                    .err()
-                    .map(|error| one_line(&error)),
-                fault => fault,
-            };
+            let probe_error = self.probe_open_data_key(sealer, record).await;
             (record.id, probe_error)
         });
         let probe_errors = join_all(probes).await;
@@ -85,13 +73,13 @@ impl KeyLoader {
     /// The last probe's error for the sealer in use, unless it is specific to a data key.
     #[must_use]
     pub fn sealer_error(&self) -> Option<String> {
-        self.index().fault(self.sealers.in_use().kind())
+        self.index().sealer_fault(self.sealers.in_use().kind())
     }
 
     /// Unwraps a data key even if it is open here: permission to generate one does not imply
     /// permission to unwrap it.
     pub async fn probe_data_key(&self, record: &DataKey) -> Result<(), KeyLoaderError> {
-        self.unwrap(record).await.map(drop)
+        self.unwrap_data_key(record).await.map(drop)
     }
 
     /// Has a sealer ask its service which master key is current.
@@ -102,15 +90,33 @@ impl KeyLoader {
         }
     }
 
+    /// Probes a data key that is already unwrapped, and returns the error if the probe fails.
+    async fn probe_open_data_key(
+        &self,
+        sealer: &Arc<dyn Sealer>,
+        record: &DataKey,
+    ) -> Option<String> {
+        if let Some(file_error) = check_sealer_files(sealer, Some(record.clone())).await {
+            return Some(file_error);
+        }
+
+        let result = if self.would_expose_plaintext(sealer, record) {
+            self.probe_with_throwaway_key(sealer).await
+        } else {
+            self.probe_data_key(record).await
+        };
+        result.err().map(|error| one_line(&error))
+    }
+
     /// Tests the sealer's current master key. If no data key is wrapped under it yet, a throwaway
     /// data key is used.
     async fn probe_master_key(&self, sealer: &Arc<dyn Sealer>) -> Result<(), KeyLoaderError> {
-        if self
+        let has_current_data_key = self
             .status()
             .data_keys
             .iter()
-            .any(|known| known.sealer == sealer.kind() && known.current)
-        {
+            .any(|data_key| data_key.sealer == sealer.kind() && data_key.current);
+        if has_current_data_key {
             // Refresh which master key is current, because members compare their master keys and an
             // alias may be pointed at another key. A restart does not depend on this call, so
             // errors are ignored.
@@ -124,7 +130,7 @@ impl KeyLoader {
     /// Whether to probe with a throwaway data key instead of `record`. That is the case if
     /// unwrapping `record` would expose its plaintext to this process rather than only to the
     /// keyholder, and a throwaway key would test the same master key.
-    fn would_expose(&self, sealer: &Arc<dyn Sealer>, record: &DataKey) -> bool {
+    fn would_expose_plaintext(&self, sealer: &Arc<dyn Sealer>, record: &DataKey) -> bool {
         let Some(keyholder) = self.keyring.keyholder() else {
             return false;
         };
@@ -140,7 +146,7 @@ impl KeyLoader {
         &self,
         sealer: &Arc<dyn Sealer>,
     ) -> Result<(), KeyLoaderError> {
-        let (record, _) = self.generate(sealer).await?;
+        let (record, _) = self.generate_with(sealer).await?;
         let result = self.probe_data_key(&record).await;
         self.discard_data_key(&record.id);
         result
@@ -150,5 +156,8 @@ impl KeyLoader {
 async fn check_sealer_files(sealer: &Arc<dyn Sealer>, only_for: Option<DataKey>) -> Option<String> {
     let sealer = Arc::clone(sealer);
     let result = tokio::task::spawn_blocking(move || sealer.check_files(only_for.as_ref())).await;
-    result.ok()?.err().map(|error| one_line(&error))
+    match result {
+        Ok(Err(error)) => Some(one_line(&error)),
+        Ok(Ok(())) | Err(_) => None,
+    }
 }

@@ -284,7 +284,7 @@ async fn a_removal_is_settled_only_when_the_signing_calls_have_ended() {
     let (data_key, keys) = lab.data_key_with(0..1).await;
     lab.loader.replace(vec![data_key], keys.clone());
     let public_key = keys[0].public_key;
-    let call = lab.loader.keyring().use_of(&public_key).unwrap();
+    let call = lab.loader.keyring().acquire_guard(&public_key).unwrap();
 
     lab.loader.remove(&public_key);
     assert_eq!(

@@ -33,18 +33,18 @@ impl KeyLoader {
         loop {
             changed.mark_unchanged();
             // `in_flight` needs no limit, because the state has only a handful of data keys.
-            let can_open = self.keyholder_trouble().is_none();
-            if can_open {
+            let is_keyholder_usable = self.keyholder_trouble().is_none();
+            if is_keyholder_usable {
                 in_flight.extend(
                     self.index()
-                        .due(Instant::now())
+                        .take_due(Instant::now())
                         .into_iter()
                         .map(|record| self.try_unwrap_data_key(record)),
                 );
             }
-            self.drain().await;
+            self.load_waiting_keys().await;
 
-            let next_due = self.index().next_due().filter(|_| can_open);
+            let next_due = self.index().next_due().filter(|_| is_keyholder_usable);
             let timer = async {
                 match next_due {
                     Some(next_due) => tokio::time::sleep_until(next_due).await,
@@ -62,21 +62,22 @@ impl KeyLoader {
 
     async fn try_unwrap_data_key(&self, record: DataKey) {
         let id = hex::encode(record.id);
-        match self.unwrap(&record).await {
+        match self.unwrap_data_key(&record).await {
             Ok(open) => {
-                self.index().opened(&record.id, open);
+                self.index().mark_open(&record.id, open);
                 tracing::info!(data_key = id, sealer = record.sealer, "data key unwrapped");
             }
             Err(error) => {
                 let max_pause = max_retry_pause(&error);
                 let reason = one_line(&error);
 
-                if self.index().record_open_failure(
+                let is_new_error = self.index().record_open_failure(
                     &record.id,
                     reason.clone(),
                     max_pause,
                     Instant::now(),
-                ) {
+                );
+                if is_new_error {
                     let again_s = max_pause.map(|pause| pause.as_secs());
                     tracing::error!(
                         data_key = id,
@@ -93,9 +94,9 @@ impl KeyLoader {
     }
 
     /// Loads the waiting keys whose data key is open into the keyring.
-    async fn drain(self: &Arc<Self>) {
+    async fn load_waiting_keys(self: &Arc<Self>) {
         loop {
-            let ids = self.index().to_drain();
+            let ids = self.index().ids_with_keys_to_load();
             if ids.is_empty() {
                 return;
             }
@@ -111,19 +112,19 @@ impl KeyLoader {
 
     fn load_batch(self: &Arc<Self>, id: &[u8; 16]) {
         let mut index = self.index();
-        let Some(data_key) = index.open(id) else {
+        let Some(data_key) = index.get_open(id) else {
             return;
         };
 
         let keys = index.take_waiting(id, KEYS_PER_LOCK);
-        let OpenDataKey::Here(data_key) = data_key else {
-            return self.send(&mut index, keys);
+        let OpenDataKey::InProcess(data_key) = data_key else {
+            return self.send_to_keyholder(&mut index, keys);
         };
 
         let cipher = data_key.cipher();
         for sealed in keys {
             let unsealed = unseal_with(&cipher, &data_key, &self.cluster_id, &sealed);
-            self.hold(&mut index, &sealed, unsealed);
+            self.store_unsealed(&mut index, &sealed, unsealed);
         }
     }
 }

@@ -82,7 +82,7 @@ impl<'a> KeyArn<'a> {
 
     /// A name that all replicas of a multi-Region key share; any other text is returned unchanged.
     #[must_use]
-    pub fn of_any_region(text: &'a str) -> String {
+    pub fn region_independent_name(text: &'a str) -> String {
         Self::parse(text)
             .filter(Self::is_multi_region)
             .map_or_else(|| text.to_owned(), |arn| arn.in_region("*"))

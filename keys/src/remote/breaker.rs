@@ -14,15 +14,15 @@ pub(super) const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 pub(super) struct Breaker {
     failures: u32,
-    open: Option<Open>,
+    open: Option<OpenCircuit>,
     /// How long a probe may take. After that, a cancelled probe no longer blocks the next.
     probe_deadline: Duration,
 }
 
-struct Open {
+struct OpenCircuit {
     pause: Duration,
-    until: Instant,
-    probing: bool,
+    next_probe_at: Instant,
+    is_probing: bool,
 }
 
 impl Breaker {
@@ -43,12 +43,12 @@ impl Breaker {
         let Some(open) = &mut self.open else {
             return Ok(());
         };
-        if now < open.until {
-            return Err(open.until.duration_since(now));
+        if now < open.next_probe_at {
+            return Err(open.next_probe_at.duration_since(now));
         }
 
-        open.probing = true;
-        open.until = now + self.probe_deadline;
+        open.is_probing = true;
+        open.next_probe_at = now + self.probe_deadline;
         Ok(())
     }
 
@@ -63,21 +63,21 @@ impl Breaker {
 
         self.failures = self.failures.saturating_add(1);
         match &mut self.open {
-            Some(open) if open.probing => {
+            Some(open) if open.is_probing => {
                 let pause = (open.pause * 2).min(PAUSE_MAX);
-                self.open = Some(Open {
+                self.open = Some(OpenCircuit {
                     pause,
-                    until: now + pause,
-                    probing: false,
+                    next_probe_at: now + pause,
+                    is_probing: false,
                 });
             }
             // A call that was in flight when the circuit opened adds no information.
             Some(_) => {}
             None if self.failures >= FAILURES_MAX => {
-                self.open = Some(Open {
+                self.open = Some(OpenCircuit {
                     pause: PAUSE_MIN,
-                    until: now + PAUSE_MIN,
-                    probing: false,
+                    next_probe_at: now + PAUSE_MIN,
+                    is_probing: false,
                 });
             }
             None => {}

@@ -14,7 +14,7 @@ const WORLD_READABLE: u32 = 0o004;
 
 /// Reads a credential file. Its permissions are not enforced, because Kubernetes projected volumes
 /// are readable by a group.
-pub(super) fn bytes(what: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>> {
+pub(super) fn read_bytes(what: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>> {
     let unreadable = || format!("cannot read the {what} {}", path.display());
     let file = File::open(path).with_context(unreadable)?;
     let metadata = file.metadata().with_context(unreadable)?;
@@ -34,8 +34,8 @@ pub(super) fn bytes(what: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>> {
 
 /// One line of visible ASCII, which is safe in a header and in a JSON string.
 #[cfg(any(feature = "azure", feature = "vault"))]
-pub(super) fn text(what: &str, path: &Path) -> Result<Zeroizing<String>> {
-    let content = consigner_base::text::decode(&bytes(what, path)?);
+pub(super) fn read_line(what: &str, path: &Path) -> Result<Zeroizing<String>> {
+    let content = consigner_base::text::decode(&read_bytes(what, path)?);
     match content.as_ref().map(|content| content.trim_ascii()) {
         Ok(line) if !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_graphic()) => {
             Ok(line.to_owned().into())

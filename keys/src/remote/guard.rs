@@ -141,7 +141,7 @@ impl Guard {
         let mut attempts = 0;
 
         loop {
-            let error = match self.attempt(call, &mut attempt).await {
+            let error = match self.attempt_once(call, &mut attempt).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
@@ -163,11 +163,12 @@ impl Guard {
     fn is_worth_waiting(&self, error: &CallError, started: Instant, pause: Duration) -> bool {
         let state = self.state.lock();
         let is_within = |since: Instant, limit| since.elapsed() + pause <= limit;
-        let is_held_back = error.failure == Failure::Throttled || state.breaker.is_open();
+        let is_throttled_or_circuit_open =
+            error.failure == Failure::Throttled || state.breaker.is_open();
 
         if !error.failure.is_retryable() && !matches!(error.failure, Failure::CircuitOpen(_)) {
             false
-        } else if self.workload == Workload::Bulk && is_held_back {
+        } else if self.workload == Workload::Bulk && is_throttled_or_circuit_open {
             // Measure the wait across all calls. Otherwise each of thousands of calls would wait
             // the full time in turn.
             state.was_reached
@@ -184,7 +185,7 @@ impl Guard {
         }
     }
 
-    async fn attempt<T, F>(
+    async fn attempt_once<T, F>(
         &self,
         call: Call<'_>,
         attempt: &mut impl FnMut() -> F,
@@ -205,18 +206,17 @@ impl Guard {
 
         metrics::histogram!("consigner_sealer_call_seconds", "sealer" => self.service, "call" => call.name)
             .record(started.elapsed().as_secs_f64());
-        self.record(call, &result);
+        self.record_result(call, &result);
         result
     }
 
     fn admit(&self, call: Call<'_>) -> Result<(), CallError> {
         let mut state = self.state.lock();
         let now = Instant::now();
-        if let Some(remaining) = state
-            .paused_until
-            .filter(|until| now < *until)
-            .map(|until| until - now)
+        if let Some(paused_until) = state.paused_until
+            && now < paused_until
         {
+            let remaining = paused_until - now;
             let hint = format!(
                 "{} asked to wait another {} ms",
                 self.endpoint,
@@ -229,7 +229,7 @@ impl Guard {
         }
 
         state.breaker.admit(now).map_err(|wait| {
-            self.count(call, Failure::CircuitOpen(wait).label());
+            self.count_call(call, Failure::CircuitOpen(wait).label());
             let error = call.failed(
                 Failure::CircuitOpen(wait),
                 format!("last failure: {}", state.last_failure),
@@ -242,23 +242,13 @@ impl Guard {
         })
     }
 
-    fn record<T>(&self, call: Call<'_>, result: &Result<T, CallError>) {
-        self.count(
-            call,
-            result
-                .as_ref()
-                .map_or_else(|error| error.failure.label(), |_| "ok"),
-        );
+    fn record_result<T>(&self, call: Call<'_>, result: &Result<T, CallError>) {
+        let error = result.as_ref().err();
+        self.count_call(call, error.map_or("ok", |error| error.failure.label()));
 
         let now = Instant::now();
-        let outage = result
-            .as_ref()
-            .err()
-            .filter(|error| error.failure.is_outage());
-        let throttled = result
-            .as_ref()
-            .err()
-            .filter(|error| error.failure == Failure::Throttled);
+        let outage = error.filter(|error| error.failure.is_outage());
+        let throttled = error.filter(|error| error.failure == Failure::Throttled);
 
         let mut state = self.state.lock();
         let was_open = state.breaker.is_open();
@@ -266,17 +256,19 @@ impl Guard {
         let is_open = state.breaker.is_open();
         state.was_reached |= outage.is_none();
         // An outage or throttling starts or continues a stall; any other result ends it.
-        state.stalled_since = outage
-            .or(throttled)
-            .map(|_| state.stalled_since.unwrap_or(now));
-        state.paused_until = state
-            .paused_until
-            .max(throttled.and_then(requested_pause).map(|pause| now + pause));
+        if outage.is_some() || throttled.is_some() {
+            state.stalled_since.get_or_insert(now);
+        } else {
+            state.stalled_since = None;
+        }
+        if let Some(pause) = throttled.and_then(requested_pause) {
+            state.paused_until = state.paused_until.max(Some(now + pause));
+        }
         if let Some(error) = outage {
             state.last_failure = error.to_string();
         }
-        let first_throttled =
-            throttled.filter(|_| !std::mem::replace(&mut state.has_throttled, true));
+        let first_throttled = throttled.filter(|_| !state.has_throttled);
+        state.has_throttled |= throttled.is_some();
         drop(state);
 
         if let Some(error) = first_throttled {
@@ -298,7 +290,7 @@ impl Guard {
         }
     }
 
-    fn count(&self, call: Call<'_>, outcome: &'static str) {
+    fn count_call(&self, call: Call<'_>, outcome: &'static str) {
         metrics::counter!(
             "consigner_sealer_calls_total",
             "sealer" => self.service, "call" => call.name, "outcome" => outcome

@@ -70,16 +70,16 @@ impl ErrorResponse {
 }
 
 /// The JSON of a successful response, or the server's refusal. A connect timeout is reported as
-/// `on_timeout`.
+/// `timeout_failure`.
 pub(super) async fn send<T: DeserializeOwned>(
     transport: &Transport,
     request: Request,
     bytes_max: usize,
-    on_timeout: Failure,
+    timeout_failure: Failure,
 ) -> Result<Result<T, ErrorResponse>, RequestError> {
     let to_request_error = |error: SendError| {
         let failure = if error.is_timeout {
-            on_timeout
+            timeout_failure
         } else {
             Failure::Unreachable
         };

@@ -42,10 +42,10 @@ impl From<reqwest::Error> for SendError {
 pub(super) struct Transport {
     configure: Arc<Configure>,
     proxies: Matcher,
-    current: Mutex<Current>,
+    current: Mutex<CurrentClient>,
 }
 
-struct Current {
+struct CurrentClient {
     client: Client,
     rebuild_at: Instant,
 }
@@ -57,8 +57,8 @@ impl Transport {
     pub(super) fn new(
         configure: impl Fn(ClientBuilder) -> Result<ClientBuilder, Error> + Send + Sync + 'static,
     ) -> Result<Self, Error> {
-        let current = Current {
-            client: build(&configure)?,
+        let current = CurrentClient {
+            client: build_client(&configure)?,
             rebuild_at: Instant::now() + CLIENT_LIFETIME,
         };
         Ok(Self {
@@ -78,12 +78,12 @@ impl Transport {
         let host = proxy
             .as_ref()
             .map_or(request.url().host_str(), |proxy| proxy.uri().host());
-        let name = any_port(host.unwrap_or_default());
+        let lookup_name = with_placeholder_port(host.unwrap_or_default());
 
         // Resolve the host in advance, because the first DNS lookup may take longer than the
         // connect timeout. A failed lookup of the proxy is ignored, because not every client uses
         // the proxy.
-        if let Err(error) = dial::prepare(&name).await
+        if let Err(error) = dial::prepare(&lookup_name).await
             && proxy.is_none()
         {
             return Err(SendError {
@@ -100,7 +100,7 @@ impl Transport {
             .inspect_err(|_| self.current.lock().rebuild_at = Instant::now())?;
 
         if let Some(peer) = response.remote_addr() {
-            dial::prefer(&name, SocketAddr::new(peer.ip(), 0));
+            dial::prefer(&lookup_name, SocketAddr::new(peer.ip(), 0));
         }
         Ok(response)
     }
@@ -115,7 +115,7 @@ impl Transport {
         }
 
         let configure = Arc::clone(&self.configure);
-        match tokio::task::spawn_blocking(move || build(&*configure)).await {
+        match tokio::task::spawn_blocking(move || build_client(&*configure)).await {
             Ok(Ok(client)) => self.current.lock().client = client,
             Ok(Err(error)) => {
                 tracing::warn!(%error, "a TLS file of a key service is unusable; keeping the last good one")
@@ -125,7 +125,7 @@ impl Transport {
     }
 }
 
-fn build(configure: &Configure) -> Result<Client, Error> {
+fn build_client(configure: &Configure) -> Result<Client, Error> {
     let common = Client::builder()
         .tls_backend_rustls()
         .connect_timeout(CONNECT_DEADLINE)
@@ -142,7 +142,7 @@ fn build(configure: &Configure) -> Result<Client, Error> {
 
 /// Appends a placeholder port: reqwest passes no port to its resolver, and fills in the real one
 /// afterwards.
-fn any_port(host: &str) -> String {
+fn with_placeholder_port(host: &str) -> String {
     format!("{host}:0")
 }
 
@@ -151,7 +151,7 @@ struct Resolver;
 impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
         Box::pin(async move {
-            let addresses = dial::resolve(&any_port(name.as_str())).await?;
+            let addresses = dial::resolve(&with_placeholder_port(name.as_str())).await?;
             Ok(Box::new(addresses.into_iter()) as Addrs)
         })
     }

@@ -7,8 +7,8 @@
 //! Requests go to the region in the key's ARN. For a multi-Region key, this node's region is tried
 //! first.
 
-use super::aws_kms_calls::{Calls, Decrypted, Enclave, GENERATE, Generated};
-use super::{Sealer, SealerError, pass_on};
+use super::aws_kms_calls::{DataKeyCalls, Decrypted, Enclave, GENERATE, Generated};
+use super::{Sealer, SealerError, forward_to_keyholder};
 use crate::keyholder::Keyholder;
 use crate::random::random;
 use crate::remote::aws::Connection;
@@ -39,7 +39,7 @@ pub struct AwsKmsSealer {
     other_regions: Mutex<HashMap<String, Arc<Connection<Client>>>>,
     /// The key ARN that KMS last reported for `key_id`. It can change, because an alias can be
     /// pointed at another key at any time.
-    current: Mutex<Option<String>>,
+    current_arn: Mutex<Option<String>>,
 }
 
 impl AwsKmsSealer {
@@ -67,15 +67,14 @@ impl AwsKmsSealer {
 
         // Only a key ARN identifies the current key. An alias ARN does not, so the key stays
         // unknown until KMS reports it.
-        let current = Mutex::new(
-            (key_id.starts_with("arn:") && key_id.contains(":key/")).then(|| key_id.clone()),
-        );
+        let is_key_arn = key_id.starts_with("arn:") && key_id.contains(":key/");
+        let current_arn = Mutex::new(is_key_arn.then(|| key_id.clone()));
         Ok(Self {
-            home: connection(&aws, &region),
+            home: new_connection(&aws, &region),
             other_regions: Mutex::default(),
             aws,
             key_id,
-            current,
+            current_arn,
         })
     }
 
@@ -88,7 +87,7 @@ impl AwsKmsSealer {
         Arc::clone(
             other_regions
                 .entry(region.to_owned())
-                .or_insert_with(|| connection(&self.aws, region)),
+                .or_insert_with(|| new_connection(&self.aws, region)),
         )
     }
 
@@ -98,7 +97,7 @@ impl AwsKmsSealer {
         cluster_id: ClusterId,
         id: [u8; 16],
     ) -> Result<(DataKey, PlainDataKey), CallError> {
-        let calls = Calls {
+        let calls = DataKeyCalls {
             kms: Arc::clone(&self.home),
             key: self.key_id.clone(),
             cluster_id,
@@ -107,7 +106,7 @@ impl AwsKmsSealer {
 
         let generated = calls.generate().await?;
         Ok((
-            self.record(&calls, &generated)?,
+            self.record_generated_key(&calls, &generated)?,
             PlainDataKey::new(id, cluster_id, &generated.secret),
         ))
     }
@@ -120,23 +119,24 @@ impl AwsKmsSealer {
         cluster_id: ClusterId,
         id: [u8; 16],
     ) -> Result<DataKey, SealerError> {
-        let Some(enclave) = Enclave::of(keyholder).await? else {
+        let Some(enclave) = Enclave::attest_if_enclave(keyholder).await? else {
             return Ok(self.new_data_key(cluster_id, id).await?.0);
         };
 
-        let calls = Calls {
+        let calls = DataKeyCalls {
             kms: Arc::clone(&self.home),
             key: self.key_id.clone(),
             cluster_id,
             id,
         };
-        Ok(self.record(&calls, &calls.generate_for(&enclave).await?)?)
+        let generated = calls.generate_for(&enclave).await?;
+        Ok(self.record_generated_key(&calls, &generated)?)
     }
 
     /// Encodes the record of a generated data key, and remembers its ARN as the current key.
-    fn record<T>(
+    fn record_generated_key<T>(
         &self,
-        calls: &Calls,
+        calls: &DataKeyCalls,
         Generated {
             ciphertext, arn, ..
         }: &Generated<T>,
@@ -148,19 +148,19 @@ impl AwsKmsSealer {
         };
         let data_key = record.encode(calls.id, AWS_KMS_SEALER);
         let data_key =
-            data_key.ok_or_else(|| calls.malformed(GENERATE, "the key id is too long"))?;
+            data_key.ok_or_else(|| calls.malformed_error(GENERATE, "the key id is too long"))?;
 
-        *self.current.lock() = Some(arn.clone());
+        *self.current_arn.lock() = Some(arn.clone());
         Ok(data_key)
     }
 
     /// Calls `decrypt` in the key's region. For a multi-Region key, the replica in this node's
     /// region is tried first, then the region that generated the data key.
-    async fn open<'a, T, F: Future<Output = Decrypted<T>>>(
+    async fn decrypt_in_key_region<'a, T, F: Future<Output = Decrypted<T>>>(
         &self,
         data_key: &'a DataKey,
         cluster_id: ClusterId,
-        decrypt: impl Fn(Calls, &'a [u8]) -> F,
+        decrypt: impl Fn(DataKeyCalls, &'a [u8]) -> F,
     ) -> Result<T, SealerError> {
         let record = RemoteRecord::parse(data_key, AWS_KMS_SEALER)?;
         record::check_cluster(data_key, record.cluster_id, cluster_id)?;
@@ -168,7 +168,7 @@ impl AwsKmsSealer {
         let id = data_key.id;
         let decrypt_in_region = |region, key| {
             decrypt(
-                Calls {
+                DataKeyCalls {
                     kms: self.connection_for(region),
                     key,
                     cluster_id,
@@ -212,12 +212,12 @@ impl Sealer for AwsKmsSealer {
     }
 
     fn master(&self) -> String {
-        let current = self.current.lock();
+        let current_arn = self.current_arn.lock();
         // Nodes that use replicas of one key report the same name.
-        let key_id = KeyArn::of_any_region(&self.key_id);
-        match current.as_ref() {
+        let key_id = KeyArn::region_independent_name(&self.key_id);
+        match current_arn.as_ref() {
             Some(arn) if *arn != self.key_id => {
-                format!("{key_id} ({})", KeyArn::of_any_region(arn))
+                format!("{key_id} ({})", KeyArn::region_independent_name(arn))
             }
             Some(_) | None => key_id,
         }
@@ -226,12 +226,12 @@ impl Sealer for AwsKmsSealer {
     /// The bare key ID, without region or account, because the replicas of a multi-Region key share
     /// the ID.
     fn master_id(&self) -> Option<String> {
-        let current = self.current.lock();
-        let name = current.as_ref().unwrap_or(&self.key_id);
-        name.rsplit('/')
-            .next()
-            .filter(|_| !name.contains("alias/"))
-            .map(str::to_owned)
+        let current_arn = self.current_arn.lock();
+        let name = current_arn.as_ref().unwrap_or(&self.key_id);
+        if name.contains("alias/") {
+            return None;
+        }
+        name.rsplit('/').next().map(str::to_owned)
     }
 
     fn is_current(&self, data_key: &DataKey) -> bool {
@@ -239,9 +239,12 @@ impl Sealer for AwsKmsSealer {
             return false;
         };
 
-        let current = self.current.lock();
-        match current.as_ref() {
-            Some(arn) => KeyArn::of_any_region(arn) == KeyArn::of_any_region(record.master_key),
+        let current_arn = self.current_arn.lock();
+        match current_arn.as_ref() {
+            Some(arn) => {
+                KeyArn::region_independent_name(arn)
+                    == KeyArn::region_independent_name(record.master_key)
+            }
             None if self.key_id.contains("alias/") => true,
             None => record.master_key.rsplit('/').next() == Some(self.key_id.as_str()),
         }
@@ -269,7 +272,9 @@ impl Sealer for AwsKmsSealer {
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<PlainDataKey, SealerError>> {
         Box::pin(async move {
-            let secret = self.open(data_key, *cluster_id, Calls::decrypt).await?;
+            let secret = self
+                .decrypt_in_key_region(data_key, *cluster_id, DataKeyCalls::decrypt)
+                .await?;
             Ok(PlainDataKey::new(data_key.id, *cluster_id, &secret))
         })
     }
@@ -304,12 +309,13 @@ impl Sealer for AwsKmsSealer {
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<(), SealerError>> {
         Box::pin(async move {
-            let Some(enclave) = Enclave::of(keyholder).await? else {
-                return pass_on(self.unwrap(data_key, cluster_id).await?, keyholder).await;
+            let Some(enclave) = Enclave::attest_if_enclave(keyholder).await? else {
+                return forward_to_keyholder(self.unwrap(data_key, cluster_id).await?, keyholder)
+                    .await;
             };
             Ok(self
-                .open(data_key, *cluster_id, |calls, ciphertext| {
-                    calls.decrypt_in(&enclave, ciphertext)
+                .decrypt_in_key_region(data_key, *cluster_id, |calls, ciphertext| {
+                    calls.decrypt_in_enclave(&enclave, ciphertext)
                 })
                 .await??)
         })
@@ -322,7 +328,7 @@ impl fmt::Debug for AwsKmsSealer {
     }
 }
 
-fn connection(aws: &AwsConfig, region: &str) -> Arc<Connection<Client>> {
+fn new_connection(aws: &AwsConfig, region: &str) -> Arc<Connection<Client>> {
     Arc::new(Connection::new(
         (AWS_KMS_SEALER, "AWS KMS"),
         aws,

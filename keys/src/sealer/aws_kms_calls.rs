@@ -34,7 +34,9 @@ pub(super) struct Enclave<'a> {
 
 impl<'a> Enclave<'a> {
     /// `None` if the keyholder is not in an enclave.
-    pub(super) async fn of(keyholder: &'a Keyholder) -> Result<Option<Self>, KeyholderError> {
+    pub(super) async fn attest_if_enclave(
+        keyholder: &'a Keyholder,
+    ) -> Result<Option<Self>, KeyholderError> {
         if !keyholder.is_enclave()? {
             return Ok(None);
         }
@@ -65,14 +67,14 @@ pub(super) struct Generated<T> {
 }
 
 /// Makes the KMS calls for the data key `id` under the KMS key `key`.
-pub(super) struct Calls {
+pub(super) struct DataKeyCalls {
     pub(super) kms: Arc<Connection<Client>>,
     pub(super) key: String,
     pub(super) cluster_id: ClusterId,
     pub(super) id: [u8; 16],
 }
 
-impl Calls {
+impl DataKeyCalls {
     pub(super) async fn generate(&self) -> Result<Generated<Zeroizing<[u8; 32]>>, CallError> {
         self.generate_data_key(None, |plaintext, _| {
             self.check_plaintext(GENERATE, plaintext)
@@ -97,7 +99,7 @@ impl Calls {
     async fn generate_data_key<T>(
         &self,
         recipient: Option<&RecipientInfo>,
-        secret: impl Fn(Option<Blob>, Option<Blob>) -> Result<T, CallError>,
+        extract_secret: impl Fn(Option<Blob>, Option<Blob>) -> Result<T, CallError>,
     ) -> Result<Generated<T>, CallError> {
         let request = |client: Client| {
             let request = client
@@ -112,11 +114,10 @@ impl Calls {
         };
 
         let parse_output = |output: GenerateDataKeyOutput| {
-            let secret = secret(output.plaintext, output.ciphertext_for_recipient)?;
+            let secret = extract_secret(output.plaintext, output.ciphertext_for_recipient)?;
             let (Some(blob), Some(arn)) = (output.ciphertext_blob, output.key_id) else {
-                return Err(
-                    self.malformed(GENERATE, "the response lacks the ciphertext or the key id")
-                );
+                return Err(self
+                    .malformed_error(GENERATE, "the response lacks the ciphertext or the key id"));
             };
             Ok(Generated {
                 secret,
@@ -126,7 +127,7 @@ impl Calls {
         };
 
         self.kms
-            .call_checked(self.call(GENERATE), request, parse_output)
+            .call_checked(self.call_info(GENERATE), request, parse_output)
             .await
     }
 
@@ -140,13 +141,13 @@ impl Calls {
         };
 
         self.kms
-            .call_checked(self.call(DECRYPT), request, check)
+            .call_checked(self.call_info(DECRYPT), request, check)
             .await
     }
 
     /// Decrypts the data key inside the enclave. The inner error comes from the keyholder and does
     /// not mean that KMS failed.
-    pub(super) async fn decrypt_in(
+    pub(super) async fn decrypt_in_enclave(
         self,
         enclave: &Enclave<'_>,
         ciphertext: &[u8],
@@ -197,7 +198,7 @@ impl Calls {
 
         let Some(envelope) = self
             .kms
-            .call_checked(self.call(DECRYPT), request, check)
+            .call_checked(self.call_info(DECRYPT), request, check)
             .await?
         else {
             return Ok(None);
@@ -230,14 +231,21 @@ impl Calls {
             let request = request.customize().mutate_request(move |http| {
                 http.headers_mut().insert("host", host.clone());
             });
-            let send = |client| {
+            let send_with_client = |client| {
                 request
                     .config_override(Config::builder().http_client(client))
                     .send()
             };
 
             async {
-                match relay::through(enclave.keyholder, self.cluster_id, self.id, send).await {
+                match relay::call_via_keyholder(
+                    enclave.keyholder,
+                    self.cluster_id,
+                    self.id,
+                    send_with_client,
+                )
+                .await
+                {
                     Ok(Err(error)) if is_wrong_key_or_context(&error) => Ok(None),
                     Ok(result) => result.map(|_| Some(Ok(()))),
                     Err(error) => Ok(Some(Err(error))),
@@ -253,7 +261,7 @@ impl Calls {
         };
 
         self.kms
-            .call_checked(self.call(DECRYPT), attempt, check)
+            .call_checked(self.call_info(DECRYPT), attempt, check)
             .await
     }
 
@@ -273,7 +281,7 @@ impl Calls {
         plaintext: Option<Blob>,
     ) -> Result<Zeroizing<[u8; 32]>, CallError> {
         let secret = <[u8; 32]>::try_from(into_zeroizing(plaintext).as_slice()).map(Zeroizing::new);
-        secret.map_err(|_| self.malformed(action, "the plaintext is not 32 bytes"))
+        secret.map_err(|_| self.malformed_error(action, "the plaintext is not 32 bytes"))
     }
 
     // Returns the envelope for the enclave. A response that contains a plaintext is rejected,
@@ -299,19 +307,19 @@ impl Calls {
             | KmsFault::BadEnvelope => Failure::Malformed,
         };
 
-        self.call(action)
+        self.call_info(action)
             .failed(failure, self.kms.endpoint(), Some(fault.to_string()))
     }
 
-    pub(super) fn malformed(&self, action: &'static str, problem: &str) -> CallError {
-        self.call(action).failed(
+    pub(super) fn malformed_error(&self, action: &'static str, problem: &str) -> CallError {
+        self.call_info(action).failed(
             Failure::Malformed,
             self.kms.endpoint(),
             Some(problem.to_owned()),
         )
     }
 
-    fn call(&self, name: &'static str) -> Call<'_> {
+    fn call_info(&self, name: &'static str) -> Call<'_> {
         Call {
             name,
             key: &self.key,
@@ -335,7 +343,7 @@ async fn send_decrypt(
 
 fn is_wrong_key_or_context(error: &SdkError<DecryptError, HttpResponse>) -> bool {
     matches!(
-        aws::code(error),
+        aws::error_code(error),
         Some("InvalidCiphertextException" | "IncorrectKeyException")
     )
 }

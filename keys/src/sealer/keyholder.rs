@@ -40,7 +40,7 @@ struct Files {
     master_id: Option<String>,
     /// The fingerprint of each master key derived from the files, and whether it came from the
     /// current file. One passphrase file can yield several keys, one per variant.
-    found: Mutex<BTreeMap<Fingerprint, bool>>,
+    derived_fingerprints: Mutex<BTreeMap<Fingerprint, bool>>,
     /// Serializes reading the files for the keyholder, because deriving a key from a passphrase
     /// takes a lot of memory.
     reading: tokio::sync::Mutex<()>,
@@ -70,13 +70,13 @@ impl KeyholderSealer {
         read: ReadLocalSealer,
     ) -> Self {
         let keys = local.fingerprints();
-        let found = Mutex::new(
+        let derived_fingerprints = Mutex::new(
             keys.iter()
                 .map(|(_, key)| (*key, local.is_current_key(key)))
                 .collect(),
         );
         let reading = tokio::sync::Mutex::default();
-        let stamps = Mutex::new(stamps(&keys));
+        let stamps = Mutex::new(read_stamps(&keys));
 
         Self {
             keyholder,
@@ -84,7 +84,7 @@ impl KeyholderSealer {
                 read,
                 master_id: local.master_id(),
                 keys,
-                found,
+                derived_fingerprints,
                 reading,
                 stamps,
             })),
@@ -100,63 +100,65 @@ impl KeyholderSealer {
 
     /// Sends a request. If the keyholder lacks the master key, sends it the key that wraps
     /// `data_key` (by default, the current key) and retries.
-    async fn ask(
+    async fn ask_and_unlock_if_needed(
         &self,
         request: Request,
         data_key: Option<&DataKey>,
     ) -> Result<Answer, SealerError> {
-        let Some(shared) = &self.files else {
+        let Some(configured_files) = &self.files else {
             return Ok(self.keyholder.ask(request).await?);
         };
-        let _reading = shared.reading.lock().await;
+        let _reading = configured_files.reading.lock().await;
 
         // Ask directly only if the master key is known to be in the files. The keyholder may still
         // hold a key whose file is no longer configured, but relying on that would hide a failure
         // until the keyholder restarts.
         let wanted_fingerprint = data_key.map(MasterKey::fingerprint_in).transpose()?;
-        if wanted_fingerprint
-            .is_none_or(|wanted_fingerprint| shared.found.lock().contains_key(&wanted_fingerprint))
-        {
+        let is_in_files = wanted_fingerprint.is_none_or(|fingerprint| {
+            configured_files
+                .derived_fingerprints
+                .lock()
+                .contains_key(&fingerprint)
+        });
+        if is_in_files {
             match self.keyholder.ask(request.clone()).await {
                 Err(KeyholderError::Refused(Refusal::NoMasterKey)) => {}
                 result => return Ok(result?),
             }
         }
 
-        let files = Arc::clone(shared);
+        let files = Arc::clone(configured_files);
         let recipient = self.keyholder.recipient()?;
         let data_key = data_key.cloned();
         let encrypt = move || {
             let local = (files.read)().map_err(SealerError::Config)?;
-            Parcel::of_master_key(files.key_for(&local, data_key.as_ref())?, &recipient)
-                .map_err(SealerError::Config)
+            let master_key = files.find_and_record_key(&local, data_key.as_ref())?;
+            Parcel::of_master_key(master_key, &recipient).map_err(SealerError::Config)
         };
-        let parcel = tokio::task::spawn_blocking(|| scrubbed(encrypt)).await;
+        let parcel = tokio::task::spawn_blocking(|| scrubbed(encrypt))
+            .await
+            .map_err(|panic| SealerError::Config(panic.into()))??;
 
-        self.keyholder
-            .ask(Request::Unlock(
-                parcel.map_err(|panic| SealerError::Config(panic.into()))??,
-            ))
-            .await?;
+        self.keyholder.ask(Request::Unlock(parcel)).await?;
 
         Ok(self.keyholder.ask(request).await?)
     }
 }
 
 impl Files {
-    fn key_for<'l>(
+    fn find_and_record_key<'l>(
         &self,
         local: &'l LocalSealer,
         data_key: Option<&DataKey>,
     ) -> Result<&'l MasterKey, SealerError> {
-        let wanted = data_key.map(MasterKey::fingerprint_in).transpose()?;
-        let Some(key) = local.key_for(wanted.as_ref()) else {
+        let wanted_fingerprint = data_key.map(MasterKey::fingerprint_in).transpose()?;
+        let Some(key) = local.find_or_derive_key(wanted_fingerprint.as_ref()) else {
             // If a file has changed since startup, report that instead, since the operator can
             // still restore the file.
-            self.check()
+            self.check_unchanged()
                 .map_err(|error| SealerError::Config(error.into()))?;
             let data_key = data_key.map(|data_key| data_key.id).unwrap_or_default();
-            let wrapped = hex::encode(wanted.unwrap_or_default());
+            let wrapped = hex::encode(wanted_fingerprint.unwrap_or_default());
             return Err(UnwrapError::OtherKeyFile {
                 data_key,
                 wrapped,
@@ -166,7 +168,7 @@ impl Files {
         };
 
         if local.fingerprints() == self.keys {
-            self.found
+            self.derived_fingerprints
                 .lock()
                 .insert(key.fingerprint(), local.is_current_key(&key.fingerprint()));
         }
@@ -175,8 +177,8 @@ impl Files {
 
     /// Checks that the files still contain the keys read at startup. They are reread only if their
     /// stamps have changed.
-    fn check(&self) -> Result<(), KeyFileError> {
-        let current_stamps = stamps(&self.keys);
+    fn check_unchanged(&self) -> Result<(), KeyFileError> {
+        let current_stamps = read_stamps(&self.keys);
         if current_stamps == *self.stamps.lock() {
             return Ok(());
         }
@@ -211,7 +213,9 @@ impl Sealer for KeyholderSealer {
     }
 
     fn check_files(&self, _only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
-        self.files.as_ref().map_or(Ok(()), |files| files.check())
+        self.files
+            .as_ref()
+            .map_or(Ok(()), |files| files.check_unchanged())
     }
 
     fn gives_master_key(&self) -> bool {
@@ -219,9 +223,13 @@ impl Sealer for KeyholderSealer {
     }
 
     fn is_current(&self, data_key: &DataKey) -> bool {
-        MasterKey::fingerprint_in(data_key).is_ok_and(|wrapped| match &self.files {
-            Some(files) => files.found.lock().get(&wrapped) == Some(&true),
-            None => self.fingerprint().is_none_or(|own| own == wrapped),
+        MasterKey::fingerprint_in(data_key).is_ok_and(|wrapping_fingerprint| match &self.files {
+            Some(files) => {
+                files.derived_fingerprints.lock().get(&wrapping_fingerprint) == Some(&true)
+            }
+            None => self
+                .fingerprint()
+                .is_none_or(|own_fingerprint| own_fingerprint == wrapping_fingerprint),
         })
     }
 
@@ -229,7 +237,7 @@ impl Sealer for KeyholderSealer {
         &'a self,
         _: &'a ClusterId,
     ) -> BoxFuture<'a, Result<(DataKey, PlainDataKey), SealerError>> {
-        Box::pin(std::future::ready(Err(only_in_keyholder())))
+        Box::pin(std::future::ready(Err(only_in_keyholder_error())))
     }
 
     fn unwrap<'a>(
@@ -237,7 +245,7 @@ impl Sealer for KeyholderSealer {
         _: &'a DataKey,
         _: &'a ClusterId,
     ) -> BoxFuture<'a, Result<PlainDataKey, SealerError>> {
-        Box::pin(std::future::ready(Err(only_in_keyholder())))
+        Box::pin(std::future::ready(Err(only_in_keyholder_error())))
     }
 
     fn generate_for<'a>(
@@ -247,7 +255,10 @@ impl Sealer for KeyholderSealer {
     ) -> BoxFuture<'a, Result<DataKey, SealerError>> {
         Box::pin(async move {
             let Answer::DataKey(data_key) = self
-                .ask(Request::NewDataKey(*cluster_id, self.fingerprint()), None)
+                .ask_and_unlock_if_needed(
+                    Request::NewDataKey(*cluster_id, self.fingerprint()),
+                    None,
+                )
                 .await?
             else {
                 return Err(KeyholderError::Unexpected.into());
@@ -267,17 +278,21 @@ impl Sealer for KeyholderSealer {
             data_key.id,
             DataKeySecret::Wrapped(data_key.clone()),
         );
-        Box::pin(async move { self.ask(request, Some(data_key)).await.map(drop) })
+        Box::pin(async move {
+            self.ask_and_unlock_if_needed(request, Some(data_key))
+                .await
+                .map(drop)
+        })
     }
 }
 
-fn only_in_keyholder() -> SealerError {
+fn only_in_keyholder_error() -> SealerError {
     SealerError::Config(Error::new(
         "its data keys can be unwrapped only in the keyholder",
     ))
 }
 
-fn stamps(keys: &[(PathBuf, Fingerprint)]) -> Vec<Option<Stamp>> {
+fn read_stamps(keys: &[(PathBuf, Fingerprint)]) -> Vec<Option<Stamp>> {
     let stamp = |path: &Path| {
         path.metadata()
             .ok()

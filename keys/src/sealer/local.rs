@@ -41,7 +41,7 @@ struct DerivedKeys {
     is_plain: bool,
     /// The master keys of the passphrase's other variants. They are derived lazily, when no known
     /// key matches a data key.
-    others: Vec<OnceLock<MasterKey>>,
+    lazy_variant_keys: Vec<OnceLock<MasterKey>>,
 }
 
 impl LocalSealer {
@@ -71,7 +71,7 @@ impl LocalSealer {
             cluster_id: *cluster_id,
             digest: scrubbed(|| Arena::new().store(&passphrase.digest())),
             is_plain: passphrase.is_plain,
-            others: passphrase
+            lazy_variant_keys: passphrase
                 .variants
                 .iter()
                 .skip(1)
@@ -137,7 +137,7 @@ impl LocalSealer {
     ) -> Result<PlainDataKey, UnwrapError> {
         let fingerprint = MasterKey::fingerprint_in(data_key)?;
         let (_, master) =
-            self.master_key(&fingerprint)
+            self.find_master_key(&fingerprint)
                 .ok_or_else(|| UnwrapError::OtherKeyFile {
                     data_key: data_key.id,
                     wrapped: hex::encode(fingerprint),
@@ -149,20 +149,24 @@ impl LocalSealer {
 
     /// The master key with the `wanted` fingerprint, or the current key if none is given. May block
     /// while deriving keys from other variants of a passphrase.
-    pub(super) fn key_for(&self, wanted: Option<&Fingerprint>) -> Option<&MasterKey> {
+    pub(super) fn find_or_derive_key(&self, wanted: Option<&Fingerprint>) -> Option<&MasterKey> {
         let Some(wanted) = wanted else {
             return Some(&self.current.key);
         };
 
-        self.files()
-            .take_while(|_| self.master_key(wanted).is_none())
-            .for_each(|file| file.try_variants(wanted));
-        Some(self.master_key(wanted)?.1)
+        for file in self.files() {
+            if self.find_master_key(wanted).is_some() {
+                break;
+            }
+            file.derive_variants_to_match(wanted);
+        }
+
+        self.find_master_key(wanted).map(|(_, key)| key)
     }
 
     /// Whether this master key comes from the current file, in any variant derived so far.
     pub(super) fn is_current_key(&self, fingerprint: &Fingerprint) -> bool {
-        self.master_key(fingerprint)
+        self.find_master_key(fingerprint)
             .is_some_and(|(file, _)| Arc::ptr_eq(file, &self.current))
     }
 
@@ -180,7 +184,7 @@ impl LocalSealer {
     /// Finds a master key and its file by fingerprint. The primary keys of all files are searched
     /// before any variant. If a passphrase moves from a file with a byte-order mark to a plain one,
     /// the old key is thus attributed to the previous file, and `rewrap` replaces it.
-    fn master_key(&self, fingerprint: &Fingerprint) -> Option<(&Arc<MasterFile>, &MasterKey)> {
+    fn find_master_key(&self, fingerprint: &Fingerprint) -> Option<(&Arc<MasterFile>, &MasterKey)> {
         let primary_keys = self.files().map(|file| (file, &file.key));
         let variant_keys = self
             .files()
@@ -192,23 +196,25 @@ impl LocalSealer {
 
     /// If no known master key matches the data key, derives keys from the other variants of the
     /// passphrases.
-    async fn try_variants(&self, data_key: &DataKey) {
+    async fn derive_variants_to_match(&self, data_key: &DataKey) {
         let Ok(fingerprint) = MasterKey::fingerprint_in(data_key) else {
             return;
         };
 
         for file in self.files().filter(|file| file.passphrase.is_some()) {
-            if self.master_key(&fingerprint).is_none() {
+            if self.find_master_key(&fingerprint).is_none() {
                 let file = Arc::clone(file);
-                let _ignored =
-                    tokio::task::spawn_blocking(move || file.try_variants(&fingerprint)).await;
+                let _ignored = tokio::task::spawn_blocking(move || {
+                    file.derive_variants_to_match(&fingerprint)
+                })
+                .await;
             }
         }
     }
 }
 
 fn derive_master_key(passphrase: &[u8], cluster_id: &ClusterId) -> MasterKey {
-    scrubbed(|| MasterKey::new(&passphrase::key_of(passphrase, cluster_id)))
+    scrubbed(|| MasterKey::new(&passphrase::derive_key(passphrase, cluster_id)))
 }
 
 impl MasterFile {
@@ -221,24 +227,24 @@ impl MasterFile {
     fn variant_keys(&self) -> impl Iterator<Item = &MasterKey> {
         self.passphrase
             .iter()
-            .flat_map(|derived| &derived.others)
+            .flat_map(|derived| &derived.lazy_variant_keys)
             .filter_map(OnceLock::get)
     }
 
     /// Derives keys from the passphrase's other variants until one has this fingerprint. Each
     /// variant is derived at most once per process.
-    fn try_variants(&self, fingerprint: &Fingerprint) {
+    fn derive_variants_to_match(&self, fingerprint: &Fingerprint) {
         let Some(DerivedKeys {
             cluster_id,
             digest,
-            others,
+            lazy_variant_keys,
             ..
         }) = &self.passphrase
         else {
             return;
         };
 
-        // A file that is gone or changed is reported by `check`.
+        // A file that is gone or changed is reported by `check_unchanged`.
         let Some(passphrase) = Passphrase::read(&self.path)
             .ok()
             .filter(|current| current.digest() == digest.read())
@@ -247,28 +253,25 @@ impl MasterFile {
         };
 
         let file = self.path.display();
-        if let Some(error) = MemoryLimit::now().and_then(|memory_limit| {
-            memory_limit
-                .admits(PASSPHRASE_MEMORY_BYTES, SPARE_BYTES)
-                .err()
-        }) {
+        if let Some(memory_limit) = MemoryLimit::now()
+            && let Err(error) = memory_limit.admits(PASSPHRASE_MEMORY_BYTES, SPARE_BYTES)
+        {
             tracing::warn!(%file, why = %error, "not enough memory to try other variants of the passphrase");
             return;
         }
 
-        for ((variant, bytes), other) in passphrase.variants.iter().skip(1).zip(others) {
-            if other
-                .get_or_init(|| derive_master_key(bytes, cluster_id))
-                .fingerprint()
-                == *fingerprint
-            {
+        for ((variant, bytes), lazy_key) in
+            passphrase.variants.iter().skip(1).zip(lazy_variant_keys)
+        {
+            let key = lazy_key.get_or_init(|| derive_master_key(bytes, cluster_id));
+            if key.fingerprint() == *fingerprint {
                 tracing::warn!(%file, "a data key could be unwrapped only by using {variant}");
                 return;
             }
         }
     }
 
-    fn check(&self) -> Result<(), KeyFileError> {
+    fn check_unchanged(&self) -> Result<(), KeyFileError> {
         let is_same = match &self.passphrase {
             Some(derived) => Passphrase::read(&self.path)?.digest() == derived.digest.read(),
             None => {
@@ -303,9 +306,9 @@ impl Sealer for LocalSealer {
     fn check_files(&self, only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
         match only_for.and_then(|data_key| MasterKey::fingerprint_in(data_key).ok()) {
             Some(fingerprint) => self
-                .master_key(&fingerprint)
-                .map_or(Ok(()), |(file, _)| file.check()),
-            None => self.files().try_for_each(|file| file.check()),
+                .find_master_key(&fingerprint)
+                .map_or(Ok(()), |(file, _)| file.check_unchanged()),
+            None => self.files().try_for_each(|file| file.check_unchanged()),
         }
     }
 
@@ -330,7 +333,7 @@ impl Sealer for LocalSealer {
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<PlainDataKey, SealerError>> {
         Box::pin(async move {
-            self.try_variants(data_key).await;
+            self.derive_variants_to_match(data_key).await;
             Ok(self.unwrap_data_key(data_key, cluster_id)?)
         })
     }

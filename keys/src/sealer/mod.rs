@@ -112,12 +112,17 @@ pub trait Sealer: Send + Sync {
         data_key: &'a DataKey,
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<(), SealerError>> {
-        Box::pin(async move { pass_on(self.unwrap(data_key, cluster_id).await?, keyholder).await })
+        Box::pin(async move {
+            forward_to_keyholder(self.unwrap(data_key, cluster_id).await?, keyholder).await
+        })
     }
 }
 
 /// Sends an unwrapped data key to the keyholder, and erases this process's copy.
-async fn pass_on(plain: PlainDataKey, keyholder: &Keyholder) -> Result<(), SealerError> {
+async fn forward_to_keyholder(
+    plain: PlainDataKey,
+    keyholder: &Keyholder,
+) -> Result<(), SealerError> {
     let cluster_id = *plain.cluster_id();
     let id = *plain.id();
     let recipient = keyholder.recipient()?;

@@ -27,8 +27,8 @@ const PASSPHRASE_BYTES_MAX: usize = 1024;
 
 const SALT_LABEL: &[u8; 29] = b"consigner passphrase, scrypt:";
 
-/// A passphrase file. Its master key is derived from the bytes as saved, including anything an
-/// editor added, because nodes of earlier releases know no other variant and must be able to unwrap
+/// A passphrase file. Its master key is derived from the file's raw bytes, including anything that
+/// an editor added. Nodes of earlier releases know no other variant, and must be able to unwrap
 /// what this node wraps. The other variants are used only to unwrap.
 pub(super) struct Passphrase {
     pub(super) variants: Variants,
@@ -39,8 +39,8 @@ pub(super) struct Passphrase {
 impl Passphrase {
     pub(super) fn read(path: &Path) -> Result<Self, KeyFileError> {
         let file = SecretFile::new(key_file::read_private_file(path, PASSPHRASE_BYTES_MAX)?);
-        let saved = without_line_end(file.bytes());
-        if !(PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&saved.len()) {
+        let raw_bytes = without_line_end(file.bytes());
+        if !(PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&raw_bytes.len()) {
             return Err(KeyFileError::Unusable(format!(
                 "the passphrase in {} is shorter than {PASSPHRASE_BYTES_MIN} bytes, or too long \
                  to be a passphrase",
@@ -48,10 +48,12 @@ impl Passphrase {
             )));
         }
 
-        let is_plain =
-            file.text().is_err() || file.typed().is_ok_and(|typed| typed.as_bytes() == saved);
+        let is_plain = file.text().is_err()
+            || file
+                .typed()
+                .is_ok_and(|typed| typed.as_bytes() == raw_bytes);
         Ok(Self {
-            variants: file.passphrases(None, saved),
+            variants: file.passphrase_variants(None, raw_bytes),
             is_plain,
         })
     }
@@ -65,7 +67,7 @@ impl Passphrase {
 
 /// Derives the key of one variant. Takes half a second and 128 MiB, so call it on a blocking
 /// thread.
-pub(super) fn key_of(variant: &[u8], cluster_id: &ClusterId) -> Zeroizing<[u8; 32]> {
+pub(super) fn derive_key(variant: &[u8], cluster_id: &ClusterId) -> Zeroizing<[u8; 32]> {
     stretch(variant, cluster_id, LOG_N)
 }
 

@@ -96,7 +96,7 @@ impl VaultTransitSealer {
         };
         let data_key = record
             .encode(id, VAULT_TRANSIT_SEALER)
-            .ok_or_else(|| self.malformed())?;
+            .ok_or_else(|| self.malformed_error())?;
 
         Ok((data_key, PlainDataKey::new(id, *cluster_id, &secret)))
     }
@@ -138,11 +138,9 @@ impl VaultTransitSealer {
             other => other?,
         };
 
-        let EncryptDataResponse { ciphertext } = response.ok_or_else(|| self.malformed())?;
-        self.version.fetch_max(
-            version_of(&ciphertext).ok_or_else(|| self.malformed())?,
-            Ordering::Relaxed,
-        );
+        let EncryptDataResponse { ciphertext } = response.ok_or_else(|| self.malformed_error())?;
+        let version = transit_key_version(&ciphertext).ok_or_else(|| self.malformed_error())?;
+        self.version.fetch_max(version, Ordering::Relaxed);
         Ok(ciphertext)
     }
 
@@ -155,18 +153,18 @@ impl VaultTransitSealer {
             .decrypt(&self.path, "vault:v1:", &[0; BINDING_BYTES])
             .await
         {
-            Err(missing) if missing.failure == Failure::NotFound => {
+            Err(not_found) if not_found.failure == Failure::NotFound => {
                 let hint = format!(
                     "{} To create the key, run: vault write -f {mount}/keys/{key}",
-                    missing.hint
+                    not_found.hint
                 );
                 CallError {
                     call: denied.call,
                     hint,
-                    ..missing
+                    ..not_found
                 }
             }
-            Err(unknown) if unknown.failure == Failure::Denied => CallError {
+            Err(also_denied) if also_denied.failure == Failure::Denied => CallError {
                 hint: format!("{}, and the key {key} must exist", denied.hint),
                 ..denied
             },
@@ -174,7 +172,7 @@ impl VaultTransitSealer {
         }
     }
 
-    async fn open(
+    async fn unwrap_data_key(
         &self,
         data_key: &DataKey,
         cluster_id: &ClusterId,
@@ -188,7 +186,7 @@ impl VaultTransitSealer {
             .decrypt(&wrapped.path, wrapped.ciphertext, &binding)
             .await?;
 
-        let secret = plaintext.and_then(|plaintext| secret_of(&plaintext, &binding));
+        let secret = plaintext.and_then(|plaintext| extract_secret(&plaintext, &binding));
         let secret = secret.ok_or(UnwrapError::Altered { data_key: id })?;
         Ok(PlainDataKey::new(id, *cluster_id, &secret))
     }
@@ -232,7 +230,7 @@ impl VaultTransitSealer {
         Ok(response.map(|DecryptDataResponse { plaintext }| Zeroizing::new(plaintext)))
     }
 
-    fn malformed(&self) -> CallError {
+    fn malformed_error(&self) -> CallError {
         let call = Call {
             name: ENCRYPT,
             key: &self.path.to_string(),
@@ -254,19 +252,14 @@ impl Sealer for VaultTransitSealer {
     fn check_files(&self, _only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
         // The current token may be renewed for ever without these files, but the next login needs
         // them.
-        self.session
-            .config()
-            .auth
-            .files()
-            .iter()
-            .try_for_each(|path| {
-                let has_content =
-                    std::fs::File::open(path).and_then(|file| match file.metadata()?.len() {
-                        0 => Err(std::io::Error::other("it is empty")),
-                        _ => Ok(()),
-                    });
-                has_content.map_err(|cause| KeyFileError::Read(path.clone(), cause))
-            })
+        for path in self.session.config().auth.files() {
+            let read_error = |cause| KeyFileError::Read(path.clone(), cause);
+            let file = std::fs::File::open(&path).map_err(read_error)?;
+            if file.metadata().map_err(read_error)?.len() == 0 {
+                return Err(read_error(std::io::Error::other("it is empty")));
+            }
+        }
+        Ok(())
     }
 
     fn master(&self) -> String {
@@ -299,7 +292,7 @@ impl Sealer for VaultTransitSealer {
             return false;
         };
 
-        let version = version_of(wrapped.ciphertext).unwrap_or(0);
+        let version = transit_key_version(wrapped.ciphertext).unwrap_or(0);
         wrapped.path == self.path && version >= self.version.load(Ordering::Relaxed)
     }
 
@@ -326,7 +319,7 @@ impl Sealer for VaultTransitSealer {
         data_key: &'a DataKey,
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<PlainDataKey, SealerError>> {
-        Box::pin(self.open(data_key, cluster_id))
+        Box::pin(self.unwrap_data_key(data_key, cluster_id))
     }
 }
 
@@ -346,7 +339,9 @@ struct KeyPath {
 impl KeyPath {
     fn parse(path: &str) -> Option<Self> {
         // The name of a transit key has no slash, a mount may have several.
-        let (mount, key) = path.rsplit_once('/').filter(|_| vault::is_path(path))?;
+        let (mount, key) = path
+            .rsplit_once('/')
+            .filter(|_| vault::is_safe_path(path))?;
         Some(Self {
             mount: mount.to_owned(),
             key: key.to_owned(),
@@ -383,7 +378,7 @@ impl<'a> Wrapped<'a> {
                 path,
                 ciphertext,
             }),
-            _ => Err(record::malformed(data_key)),
+            _ => Err(record::length_error(data_key)),
         }
     }
 }
@@ -396,14 +391,14 @@ fn binding(cluster_id: &ClusterId, data_key: &[u8; 16]) -> [u8; BINDING_BYTES] {
 }
 
 /// The data key, if the plaintext carries this binding.
-fn secret_of(plaintext: &str, binding: &[u8; BINDING_BYTES]) -> Option<Zeroizing<[u8; 32]>> {
+fn extract_secret(plaintext: &str, binding: &[u8; BINDING_BYTES]) -> Option<Zeroizing<[u8; 32]>> {
     let plaintext = Zeroizing::new(STANDARD.decode(plaintext).ok()?);
     let secret = plaintext.strip_prefix(binding.as_slice())?;
     <[u8; 32]>::try_from(secret).ok().map(Zeroizing::new)
 }
 
 /// The version of the transit key, from `vault:v3:..`.
-fn version_of(ciphertext: &str) -> Option<u32> {
+fn transit_key_version(ciphertext: &str) -> Option<u32> {
     ciphertext
         .strip_prefix("vault:v")?
         .split_once(':')?

@@ -65,8 +65,7 @@ pub(crate) fn generate() -> Result<Zeroizing<String>, KeyFileError> {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {
-    let key = parse_key(&read_private_file(path, BYTES_MAX)?);
-    let key = key.ok_or_else(|| {
+    let key = parse_key(&read_private_file(path, BYTES_MAX)?).ok_or_else(|| {
         KeyFileError::invalid(path, "holds neither 32 raw bytes nor 64 hexadecimal digits")
     })?;
 
@@ -119,10 +118,10 @@ fn presumed_reader(metadata: &Metadata) -> FileUser {
 
 fn parse_key(content: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
     if let Ok(raw) = <[u8; 32]>::try_from(content) {
-        // 32 printable characters are half of a hexadecimal key, or a password, rather than 32
-        // random bytes, so reject them.
-        let text = content.iter().all(u8::is_ascii_graphic);
-        return (!text).then(|| Zeroizing::new(raw));
+        // Reject 32 printable characters: they are half of a hexadecimal key or a password, not 32
+        // random bytes.
+        let is_printable = content.iter().all(u8::is_ascii_graphic);
+        return (!is_printable).then(|| Zeroizing::new(raw));
     }
 
     let text = text::decode(content).ok()?;

@@ -155,8 +155,8 @@ struct Wrapped {
 
 impl Wrapped {
     fn parse(data_key: &DataKey) -> Result<Self, UnwrapError> {
-        let body = record::body(data_key, LOCAL_SEALER, WRAPPED_VERSION)?;
-        Self::split(body).ok_or_else(|| record::malformed(data_key))
+        let body = record::checked_body(data_key, LOCAL_SEALER, WRAPPED_VERSION)?;
+        Self::split(body).ok_or_else(|| record::length_error(data_key))
     }
 
     fn split(bytes: &[u8]) -> Option<Self> {

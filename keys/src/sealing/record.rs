@@ -84,7 +84,7 @@ pub enum UnwrapError {
 
 /// Checks that the record has the expected sealer kind and version, and returns the bytes after the
 /// version.
-pub(crate) fn body<'a>(
+pub(crate) fn checked_body<'a>(
     data_key: &'a DataKey,
     expected_sealer: &'static str,
     version: u8,
@@ -100,7 +100,7 @@ pub(crate) fn body<'a>(
 
     // Check the version before the length, because a newer format may have a different length.
     match data_key.wrapped.split_first() {
-        None => Err(malformed(data_key)),
+        None => Err(length_error(data_key)),
         Some((format, body)) if *format == version => Ok(body),
         Some((format, _)) => Err(UnwrapError::Format {
             data_key: id,
@@ -145,7 +145,8 @@ impl<'a> RemoteRecord<'a> {
     }
 
     pub(crate) fn parse(data_key: &'a DataKey, sealer: &'static str) -> Result<Self, UnwrapError> {
-        Self::split(body(data_key, sealer, Self::VERSION)?).ok_or_else(|| malformed(data_key))
+        Self::split(checked_body(data_key, sealer, Self::VERSION)?)
+            .ok_or_else(|| length_error(data_key))
     }
 
     fn split(bytes: &'a [u8]) -> Option<Self> {
@@ -165,7 +166,7 @@ impl<'a> RemoteRecord<'a> {
     }
 }
 
-pub(crate) const fn malformed(data_key: &DataKey) -> UnwrapError {
+pub(crate) const fn length_error(data_key: &DataKey) -> UnwrapError {
     UnwrapError::Length {
         data_key: data_key.id,
         got: data_key.wrapped.len(),
@@ -175,16 +176,16 @@ pub(crate) const fn malformed(data_key: &DataKey) -> UnwrapError {
 /// Refuses a record that was wrapped for another cluster.
 pub(crate) fn check_cluster(
     data_key: &DataKey,
-    wrapped: ClusterId,
-    cluster: ClusterId,
+    record_cluster: ClusterId,
+    expected_cluster: ClusterId,
 ) -> Result<(), UnwrapError> {
-    if wrapped == cluster {
+    if record_cluster == expected_cluster {
         Ok(())
     } else {
         Err(UnwrapError::OtherCluster {
             data_key: data_key.id,
-            wrapped,
-            cluster,
+            wrapped: record_cluster,
+            cluster: expected_cluster,
         })
     }
 }

@@ -42,9 +42,9 @@ impl AwsSecretsSource {
         });
         let manager = Manager::connect(&self.aws, credentials)
             .await
-            .map_err(secrets::setup_failed)?;
+            .map_err(secrets::setup_error)?;
 
-        let names = paging::list(skip, |next| manager.page(self, next)).await?;
+        let names = paging::list(skip, |next| manager.list_page(self, next)).await?;
         let batches: Vec<Vec<String>> = names.chunks(BATCH_MAX).map(<[String]>::to_vec).collect();
 
         let fetched = stream::iter(batches)
@@ -59,7 +59,7 @@ impl AwsSecretsSource {
     }
 
     /// Applies the exact filter. The server's own filter matches word prefixes and may ignore case.
-    fn wants(&self, entry: &SecretListEntry) -> bool {
+    fn matches_filter(&self, entry: &SecretListEntry) -> bool {
         let name = entry.name().unwrap_or_default();
         let has_tag = |(key, value): &(String, String)| {
             entry
@@ -67,21 +67,22 @@ impl AwsSecretsSource {
                 .iter()
                 .any(|tag| tag.key() == Some(key) && tag.value() == Some(value))
         };
-        (self.prefixes.is_empty() || self.prefixes.iter().any(|prefix| name.starts_with(prefix)))
-            && self.tags.iter().all(has_tag)
+        let has_prefix =
+            self.prefixes.is_empty() || self.prefixes.iter().any(|prefix| name.starts_with(prefix));
+        has_prefix && self.tags.iter().all(has_tag)
     }
 
     fn filters(&self) -> Option<Vec<Filter>> {
-        // The server matches any one of a filter's values. A secret must have all tags, so
-        // filtering by a subset of them never hides a wanted secret. But it needs only one of the
-        // prefixes, so send either all prefixes or none.
+        // The server matches any one of a filter's values. A wanted secret has all the tags, so
+        // filtering by some of them never hides it. It has only one of the prefixes, though, so the
+        // prefixes must be sent either all or not at all.
         let (keys, values) = self.tags.iter().cloned().unzip();
-        let all_fit = self.prefixes.len() <= FILTER_VALUES_MAX
+        let can_send_prefixes = self.prefixes.len() <= FILTER_VALUES_MAX
             && self
                 .prefixes
                 .iter()
                 .all(|prefix| is_valid_filter_value(prefix));
-        let prefixes = if all_fit {
+        let prefixes = if can_send_prefixes {
             self.prefixes.clone()
         } else {
             Vec::new()
@@ -141,7 +142,7 @@ impl Manager {
     }
 
     /// A client for one secret of a key configuration.
-    pub(super) async fn of_key_file(spec: &AwsSecretSpec) -> Result<Self, Error> {
+    pub(super) async fn for_key_config(spec: &AwsSecretSpec) -> Result<Self, Error> {
         let region = Some(spec.region.clone());
         let aws = AwsConfig {
             region,
@@ -163,7 +164,7 @@ impl Manager {
         Self::connect(&aws, credentials).await
     }
 
-    async fn page(
+    async fn list_page(
         &self,
         source: &AwsSecretsSource,
         next: Option<String>,
@@ -185,7 +186,7 @@ impl Manager {
         let wanted = page
             .secret_list()
             .iter()
-            .filter(|entry| source.wants(entry));
+            .filter(|entry| source.matches_filter(entry));
         Ok(Page {
             names: wanted.filter_map(|entry| entry.name.clone()).collect(),
             next: page.next_token,
@@ -194,7 +195,7 @@ impl Manager {
 
     /// The keys of some secrets, in their order.
     async fn fetch_all(&self, names: Vec<String>) -> Vec<Candidate> {
-        let mut fetched = match self.batch(&names).await {
+        let mut fetched = match self.fetch_batch(&names).await {
             Ok(fetched) => fetched,
             // Without permission for batches, fetch one by one.
             Err(error) if error.failure == Failure::Denied && names.len() > 1 => HashMap::new(),
@@ -202,7 +203,7 @@ impl Manager {
                 return names
                     .iter()
                     .map(|name| {
-                        failed(
+                        failed_candidate(
                             name,
                             CallError {
                                 key: name.clone(),
@@ -227,7 +228,10 @@ impl Manager {
     }
 
     /// The result for each secret; the service may omit some.
-    async fn batch(&self, names: &[String]) -> Result<HashMap<String, Vec<Candidate>>, CallError> {
+    async fn fetch_batch(
+        &self,
+        names: &[String],
+    ) -> Result<HashMap<String, Vec<Candidate>>, CallError> {
         let key = format!(
             "{} secrets from {}",
             names.len(),
@@ -249,18 +253,18 @@ impl Manager {
         for value in output.secret_values.unwrap_or_default() {
             if let Some(name) = value.name {
                 let text = value.secret_string.map(Zeroizing::new);
-                let candidates = candidates(&name, text);
+                let candidates = candidates_from_secret(&name, text);
                 fetched.insert(name, candidates);
             }
         }
 
         for error in output.errors.unwrap_or_default() {
             if let Some(name) = error.secret_id.clone().filter(|name| names.contains(name)) {
-                let error = self.refused(&name, &error);
+                let error = self.batch_item_error(&name, &error);
                 // Omit a secret that failed with a retryable error. The caller then fetches it
                 // individually, with retries.
                 if !error.failure.is_retryable() {
-                    fetched.insert(name.clone(), vec![failed(&name, error)]);
+                    fetched.insert(name.clone(), vec![failed_candidate(&name, error)]);
                 }
             }
         }
@@ -268,7 +272,7 @@ impl Manager {
         Ok(fetched)
     }
 
-    fn refused(&self, name: &str, error: &ApiErrorType) -> CallError {
+    fn batch_item_error(&self, name: &str, error: &ApiErrorType) -> CallError {
         let code = error.error_code().unwrap_or("no code");
         let cause = format!("{code}: {}", error.message().unwrap_or("no message"));
         let call = Call {
@@ -276,10 +280,10 @@ impl Manager {
             key: name,
         };
 
-        aws::failed_with(
+        aws::error_with_hint(
             call,
             self.connection.endpoint(),
-            aws::by_code(code).unwrap_or(Failure::Refused),
+            aws::classify_code(code).unwrap_or(Failure::Refused),
             cause,
         )
     }
@@ -298,19 +302,22 @@ impl Manager {
             )
             .await
         {
-            Ok(output) => candidates(name, output.secret_string.map(Zeroizing::new)),
-            Err(error) => vec![failed(name, error)],
+            Ok(output) => candidates_from_secret(name, output.secret_string.map(Zeroizing::new)),
+            Err(error) => vec![failed_candidate(name, error)],
         }
     }
 }
 
-fn candidates(name: &str, text: Option<Zeroizing<String>>) -> Vec<Candidate> {
+fn candidates_from_secret(name: &str, text: Option<Zeroizing<String>>) -> Vec<Candidate> {
     match text {
-        Some(text) => secrets::keys_in(name, &text),
-        None => vec![secrets::invalid(name, "the secret is binary, not text")],
+        Some(text) => secrets::parse_keys(name, &text),
+        None => vec![secrets::invalid_candidate(
+            name,
+            "the secret is binary, not text",
+        )],
     }
 }
 
-fn failed(name: &str, error: CallError) -> Candidate {
+fn failed_candidate(name: &str, error: CallError) -> Candidate {
     Candidate::failed(name, None, error.into())
 }

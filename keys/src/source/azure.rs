@@ -6,8 +6,8 @@ use super::error::SourceError;
 use super::files::Warning;
 use super::paging::{self, Page};
 use super::remote::AzureVaultSource;
-use super::secrets::setup_failed;
-use crate::remote::cloud::session::{Hints, Session, number};
+use super::secrets::setup_error;
+use crate::remote::cloud::session::{Hints, Session, parse_number};
 use crate::remote::cloud::{azure, request};
 use crate::remote::guard::Call;
 use crate::remote::{AzureAuthMode, AzureVault, CallError, Failure, SecretText, http};
@@ -30,14 +30,14 @@ const HINTS: Hints<'_> = Hints {
 impl AzureVaultSource {
     /// Checks that the settings for a login are complete. Makes no request.
     pub fn check(&self) -> Result<(), Error> {
-        azure::service(&self.vault, &request::variable).map(drop)
+        azure::service(&self.vault, &request::env_variable).map(drop)
     }
 
     /// Fetches the listed secrets, except `skip`. A secret that cannot be read becomes a candidate
     /// that says why.
     pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
-        let client = Client::new(&self.vault).map_err(setup_failed)?;
-        let names = paging::list(skip, |next| client.page(&self.tags, next)).await?;
+        let client = Client::new(&self.vault).map_err(setup_error)?;
+        let names = paging::list(skip, |next| client.list_page(&self.tags, next)).await?;
         Ok(cloud::fetch_all(&client, names).await)
     }
 }
@@ -51,14 +51,14 @@ pub(super) struct Client {
 impl Client {
     fn new(vault: &AzureVault) -> Result<Self, Error> {
         Ok(Self {
-            session: Session::new(azure::service(vault, &request::variable)?)?,
+            session: Session::new(azure::service(vault, &request::env_variable)?)?,
             name: vault.name.clone(),
         })
     }
 
     /// A client for a key configuration file. The file may name any address only if it has its own
     /// credentials; otherwise it could capture this machine's token.
-    pub(super) fn of_key_file(vault: &AzureVault) -> Result<Self, Error> {
+    pub(super) fn for_key_config(vault: &AzureVault) -> Result<Self, Error> {
         let has_own_secret =
             vault.auth_mode == AzureAuthMode::ClientSecret && vault.client_secret.is_some();
         if vault.authority.is_some() && !has_own_secret {
@@ -69,7 +69,7 @@ impl Client {
 
         let client = Self::new(vault)?;
         if !has_own_secret {
-            client.session.check_vendor(&azure::DOMAINS)?;
+            client.session.check_vendor_host(&azure::DOMAINS)?;
         }
         Ok(client)
     }
@@ -100,7 +100,7 @@ struct Secret {
 }
 
 impl Client {
-    async fn page(
+    async fn list_page(
         &self,
         tags: &[(String, String)],
         next: Option<String>,
@@ -138,7 +138,7 @@ impl Client {
 }
 
 impl Store for Client {
-    async fn keys(&self, name: &str) -> Result<Vec<Candidate>, CallError> {
+    async fn fetch_keys(&self, name: &str) -> Result<Vec<Candidate>, CallError> {
         let url = http::join(self.session.address(), &["secrets", name], &[VERSION]);
         let secret: Secret = self
             .session
@@ -151,14 +151,15 @@ impl Store for Client {
                 &HINTS,
             )
             .await?;
-        let mut candidates = cloud::keys_in(name, secret.value.0.as_bytes());
+        let mut candidates = cloud::decode_and_parse_keys(name, secret.value.0.as_bytes());
 
         // The vault returns expired secrets and Web3Signer accepts them. Only warn, so that an
         // expiry date cannot stop a validator.
-        let time = |field: &str| number(&secret.attributes[field]);
+        let timestamp = |field: &str| parse_number(&secret.attributes[field]);
         let now = consigner_base::time::now_secs();
-        if (time("exp").is_some_and(|end| end <= now)
-            || time("nbf").is_some_and(|start| now < start))
+        let is_expired = timestamp("exp").is_some_and(|end| end <= now);
+        let is_not_yet_valid = timestamp("nbf").is_some_and(|start| now < start);
+        if (is_expired || is_not_yet_valid)
             && let Some(first) = candidates.first_mut()
         {
             let warning = format!(

@@ -12,18 +12,21 @@ const CONCURRENCY: usize = 8;
 /// A service with named secrets.
 pub(super) trait Store: Sync {
     /// The keys of a secret whose name is safe in a URL.
-    fn keys(&self, name: &str) -> impl Future<Output = Result<Vec<Candidate>, CallError>> + Send;
+    fn fetch_keys(
+        &self,
+        name: &str,
+    ) -> impl Future<Output = Result<Vec<Candidate>, CallError>> + Send;
 }
 
 /// The keys of these secrets, in order.
 pub(super) async fn fetch_all(store: &impl Store, names: Vec<String>) -> Vec<Candidate> {
-    let numbered =
+    let fetch_with_index =
         |(index, name): (usize, String)| async move { (index, fetch(store, &name).await) };
     // Fetch unordered, so that a failing secret does not hold up the rest. Otherwise its retries
     // would be the only calls, and would open the circuit breaker for all secrets.
     let fetched = stream::iter(names)
         .enumerate()
-        .map(numbered)
+        .map(fetch_with_index)
         .buffer_unordered(CONCURRENCY);
     fetched
         .collect::<BTreeMap<_, _>>()
@@ -35,22 +38,25 @@ pub(super) async fn fetch_all(store: &impl Store, names: Vec<String>) -> Vec<Can
 
 /// The keys of one secret, or why there are none.
 pub(super) async fn fetch(store: &impl Store, name: &str) -> Vec<Candidate> {
-    if let Err(error) = request::name("name of the secret", name, "-_") {
+    if let Err(error) = request::checked_name("name of the secret", name, "-_") {
         let origin = format!("{:.80}", name.escape_debug().to_string());
-        return vec![secrets::invalid(&origin, &error.to_string())];
+        return vec![secrets::invalid_candidate(&origin, &error.to_string())];
     }
 
     store
-        .keys(name)
+        .fetch_keys(name)
         .await
         .unwrap_or_else(|error| vec![Candidate::failed(name, None, error.into())])
 }
 
 /// The keys in the value of a secret, which may have been uploaded from a file of any editor.
-pub(super) fn keys_in(name: &str, value: &[u8]) -> Vec<Candidate> {
+pub(super) fn decode_and_parse_keys(name: &str, value: &[u8]) -> Vec<Candidate> {
     match consigner_base::text::decode(value) {
-        Ok(text) => secrets::keys_in(name, &text),
-        Err(_) => vec![secrets::invalid(name, "the secret is binary, not text")],
+        Ok(text) => secrets::parse_keys(name, &text),
+        Err(_) => vec![secrets::invalid_candidate(
+            name,
+            "the secret is binary, not text",
+        )],
     }
 }
 

@@ -75,12 +75,17 @@ impl Definitions {
             .map(str::parse::<PublicKey>)
             .transpose();
         let public_key =
-            public_key.map_err(|_| fields.wrong("voting_public_key", "not a public key"))?;
+            public_key.map_err(|_| fields.field_error("voting_public_key", "not a public key"))?;
         let keystore = fields
             .optional("voting_keystore_path")
             .map(|path| short_path(&self.resolve_path(path)));
 
-        for name in public_key.as_ref().map(by_key).into_iter().chain(keystore) {
+        for name in public_key
+            .as_ref()
+            .map(public_key_name)
+            .into_iter()
+            .chain(keystore)
+        {
             let index = self.by_name.entry(name).or_insert(self.definitions.len());
             // If a validator has several definitions, one that disables it wins.
             if !is_enabled {
@@ -107,7 +112,7 @@ impl Definitions {
     }
 
     /// Refuses the keystore of a disabled validator.
-    pub(super) fn check(
+    pub(super) fn check_enabled(
         &self,
         file: &KeystoreFile,
         public_key: Option<&PublicKey>,
@@ -125,14 +130,14 @@ impl Definitions {
         &self,
         file: &KeystoreFile,
         public_key: Option<&PublicKey>,
-        loose: LoosePermissions,
+        loose_policy: LoosePermissions,
     ) -> Result<Option<FoundPassword>, SourceError> {
         let Some(Definition { fields, .. }) = self.find_definition(file, public_key) else {
             return Ok(None);
         };
 
         if let Some(password) = fields.verbatim("voting_keystore_password") {
-            let warning = loose.check(&self.path, self.loose_mode)?;
+            let warning = loose_policy.check(&self.path, self.loose_mode)?;
             let warnings = warning
                 .filter(|_| !self.has_warned.replace(true))
                 .into_iter()
@@ -148,7 +153,7 @@ impl Definitions {
             .map(|path| self.resolve_path(path));
         // The password file may have been left on another machine.
         path.filter(|path| path.is_file())
-            .map(|path| passwords::read(&path, loose, Lines::All))
+            .map(|path| passwords::read(&path, loose_policy, Lines::All))
             .transpose()
     }
 
@@ -158,7 +163,7 @@ impl Definitions {
         public_key: Option<&PublicKey>,
     ) -> Option<&Definition> {
         let names = public_key
-            .map(by_key)
+            .map(public_key_name)
             .into_iter()
             .chain([short_path(&file.path)]);
         let found = names.filter_map(|name| self.definitions.get(*self.by_name.get(&name)?));
@@ -173,7 +178,7 @@ impl Definitions {
     }
 }
 
-fn by_key(public_key: &PublicKey) -> PathBuf {
+fn public_key_name(public_key: &PublicKey) -> PathBuf {
     public_key.to_string().into()
 }
 

@@ -30,13 +30,13 @@ impl DirectorySource {
             // Clients keep password folders next to the keystore directory. Folders inside that
             // directory need not be listed, because they are scanned with it.
             Passwords::Beside => {
-                let beside = match self.keystores.parent() {
+                let parent_directory = match self.keystores.parent() {
                     Some(parent) if self.keystores.file_name().is_some() => parent.to_owned(),
                     Some(_) | None => self.keystores.join(".."),
                 };
                 passwords::FOLDERS
                     .iter()
-                    .map(|folder| beside.join(folder))
+                    .map(|folder| parent_directory.join(folder))
                     .collect()
             }
             Passwords::Directory(path) | Passwords::File(path) => vec![path.clone()],
@@ -52,17 +52,17 @@ impl DirectorySource {
     /// Reads all keystores and passwords; decrypts nothing. Blocks on the file system.
     ///
     /// These become failed candidates: an unusable keystore or password; one that other users can
-    /// read, unless `loose` allows it; one that another signer has locked; and one that Lighthouse
-    /// has disabled, unless the source is that very file. Documents that are clearly something else
-    /// (a JSON list, an EIP-3076 interchange) are skipped.
-    pub fn read_with(&self, loose: LoosePermissions) -> Result<Vec<Candidate>, SourceError> {
+    /// read, unless `loose_policy` allows it; one that another signer has locked; and one that
+    /// Lighthouse has disabled, unless the source is that very file. Documents that are clearly
+    /// something else (a JSON list, an EIP-3076 interchange) are skipped.
+    pub fn read_with(&self, loose_policy: LoosePermissions) -> Result<Vec<Candidate>, SourceError> {
         let files = layout::find(&self.keystores)?;
-        let roots = distinct(files.iter().flat_map(roots));
+        let roots = distinct(files.iter().flat_map(search_roots));
         let mut scan = Scan {
-            finder: self.passwords.finder(&roots, loose)?,
+            finder: self.passwords.finder(&roots, loose_policy)?,
             definitions: Definitions::read(&roots)?,
             is_single_file: self.keystores.is_file(),
-            loose,
+            loose_policy,
             loose_keystores: Vec::new(),
         };
 
@@ -105,9 +105,9 @@ impl DirectorySource {
 
 /// The directories next to which a client keeps its passwords and definitions. A keystore that is
 /// named directly may be one level deeper, in the folder of its key.
-fn roots(file: &KeystoreFile) -> impl Iterator<Item = &Path> {
-    let above = layout::key_folder(&file.root).and_then(|_| file.root.parent());
-    std::iter::once(file.root.as_path()).chain(above)
+fn search_roots(file: &KeystoreFile) -> impl Iterator<Item = &Path> {
+    let parent_of_key_folder = layout::key_folder_name(&file.root).and_then(|_| file.root.parent());
+    std::iter::once(file.root.as_path()).chain(parent_of_key_folder)
 }
 
 /// If another signer has locked a key's keystore, also refuses all other copies of that key.
@@ -138,7 +138,7 @@ struct Scan {
     /// Whether the source is a single keystore file rather than a directory. Such a keystore is
     /// imported even if it is disabled.
     is_single_file: bool,
-    loose: LoosePermissions,
+    loose_policy: LoosePermissions,
     /// Keystores that others can read, with their modes; they get one warning together.
     loose_keystores: Vec<(PathBuf, u32)>,
 }
@@ -147,7 +147,7 @@ impl Scan {
     /// Reads one candidate; `None` if the file is clearly not a keystore.
     fn read_one(&mut self, file: &KeystoreFile) -> Option<Candidate> {
         let origin = file.path.display().to_string();
-        let named_key = file.name.parse::<PublicKey>().ok();
+        let key_from_name = file.name.parse::<PublicKey>().ok();
         let bytes_max = if file.is_wallet {
             WALLET_BYTES_MAX
         } else {
@@ -162,14 +162,14 @@ impl Scan {
             }
             Err(error) => {
                 let content = files::read(&file.path, bytes_max as u64).ok();
-                let named_key = named_key.or_else(|| Keystore::named_in(&content?.bytes));
-                return Some(Candidate::failed(origin, named_key, error));
+                let key_from_name = key_from_name.or_else(|| Keystore::named_in(&content?.bytes));
+                return Some(Candidate::failed(origin, key_from_name, error));
             }
         };
 
-        let public_key = keystore.public_key().or(named_key);
+        let public_key = keystore.public_key().or(key_from_name);
         let passwords::FoundPassword { password, warnings } =
-            match self.password(file, public_key.as_ref()) {
+            match self.check_and_find_password(file, public_key.as_ref()) {
                 Ok(found) => found,
                 Err(error) => return Some(Candidate::failed(origin, public_key, error)),
             };
@@ -212,29 +212,29 @@ impl Scan {
             keystore => keystore?,
         };
 
-        self.loose.check(path, content.loose_mode)?;
+        self.loose_policy.check(path, content.loose_mode)?;
         self.loose_keystores
             .extend(content.loose_mode.map(|mode| (path.to_owned(), mode)));
         Ok(Some(keystore))
     }
 
     /// Checks that the keystore is neither disabled nor locked, and finds its password.
-    fn password(
+    fn check_and_find_password(
         &self,
         file: &KeystoreFile,
         public_key: Option<&PublicKey>,
     ) -> Result<passwords::FoundPassword, SourceError> {
         if !self.is_single_file {
-            self.definitions.check(file, public_key)?;
+            self.definitions.check_enabled(file, public_key)?;
         }
-        lock::check(&file.path)?;
+        lock::check_not_in_use(&file.path)?;
 
         if let Some(found) = self.finder.find(file, public_key)? {
             return Ok(found);
         }
         self.definitions
-            .password(file, public_key, self.loose)?
-            .ok_or_else(|| self.finder.not_found(file, public_key))
+            .password(file, public_key, self.loose_policy)?
+            .ok_or_else(|| self.finder.not_found_error(file, public_key))
     }
 }
 
@@ -242,11 +242,12 @@ impl Scan {
 /// keys, deposit data), an interchange file, or a key manager API response.
 fn is_other_document(json: &str) -> bool {
     serde_json::from_str::<Value>(json).is_ok_and(|document| {
-        let interchange = document
+        let is_interchange = document
             .pointer("/metadata/interchange_format_version")
             .is_some();
         let has_list = document.get("data").is_some_and(Value::is_array);
-        document.is_array() || (interchange || has_list) && document.get("crypto").is_none()
+        let has_crypto = document.get("crypto").is_some();
+        document.is_array() || ((is_interchange || has_list) && !has_crypto)
     })
 }
 
@@ -254,6 +255,7 @@ fn is_other_document(json: &str) -> bool {
 /// history.
 fn starts_like_other_document(head: &str) -> bool {
     let fields = ["\"interchange_format_version\"", "\"data\""];
-    head.trim_start().starts_with('[')
-        || fields.iter().any(|field| head.contains(field)) && !head.contains("\"crypto\"")
+    let is_list = head.trim_start().starts_with('[');
+    let has_other_field = fields.iter().any(|field| head.contains(field));
+    is_list || (has_other_field && !head.contains("\"crypto\""))
 }

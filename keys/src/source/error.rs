@@ -71,9 +71,9 @@ impl SourceError {
         Self::Invalid(message.into())
     }
 
-    pub(super) fn wrong_public_key(named: PublicKey, actual: PublicKey) -> Self {
+    pub(super) fn wrong_public_key(declared: PublicKey, actual: PublicKey) -> Self {
         Self::Invalid(format!(
-            "the source declares the public key {named} but holds the key of {actual}"
+            "the source declares the public key {declared} but holds the key of {actual}"
         ))
     }
 

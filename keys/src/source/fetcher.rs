@@ -44,22 +44,26 @@ impl Clients {
                     secret_name: String::new(),
                     ..*spec.clone()
                 };
-                let manager =
-                    cached(&self.aws, &account, super::aws::Manager::of_key_file(spec)).await?;
+                let manager = get_or_connect(
+                    &self.aws,
+                    &account,
+                    super::aws::Manager::for_key_config(spec),
+                )
+                .await?;
                 Ok(manager.fetch(&spec.secret_name).await)
             }
             #[cfg(feature = "azure")]
             RemoteSecret::Azure(vault, name) => {
-                let client = cached(&self.azure, vault, async {
-                    super::azure::Client::of_key_file(vault)
+                let client = get_or_connect(&self.azure, vault, async {
+                    super::azure::Client::for_key_config(vault)
                 })
                 .await?;
                 Ok(super::cloud::fetch(&*client, name).await)
             }
             #[cfg(feature = "gcp")]
             RemoteSecret::Gcp(project, name) => {
-                let client = cached(&self.gcp, project, async {
-                    super::gcp::Client::of_key_file(project)
+                let client = get_or_connect(&self.gcp, project, async {
+                    super::gcp::Client::for_key_config(project)
                 })
                 .await?;
                 Ok(super::cloud::fetch(&*client, name).await)
@@ -71,8 +75,10 @@ impl Clients {
                     key_name: String::new(),
                     ..*spec.clone()
                 };
-                let session =
-                    cached(&self.vault, &server, async { super::vault::session(spec) }).await?;
+                let session = get_or_connect(&self.vault, &server, async {
+                    super::vault::open_session(spec)
+                })
+                .await?;
                 Ok(super::vault::fetch(&session, spec).await)
             }
             #[cfg(not(feature = "aws"))]
@@ -92,7 +98,7 @@ type Cache<K, C> = tokio::sync::Mutex<HashMap<K, Arc<C>>>;
 
 /// The client for `key`; `connect` runs only if there is none yet.
 #[cfg(feature = "services")]
-async fn cached<K: Clone + Eq + Hash, C>(
+async fn get_or_connect<K: Clone + Eq + Hash, C>(
     cache: &Cache<K, C>,
     key: &K,
     connect: impl Future<Output = Result<C, Error>>,
@@ -102,7 +108,7 @@ async fn cached<K: Clone + Eq + Hash, C>(
         return Ok(Arc::clone(client));
     }
 
-    let client = Arc::new(connect.await.map_err(super::secrets::setup_failed)?);
+    let client = Arc::new(connect.await.map_err(super::secrets::setup_error)?);
     clients.insert(key.clone(), Arc::clone(&client));
     Ok(client)
 }

@@ -30,7 +30,7 @@ pub enum Warning {
 
 impl Warning {
     /// A warning unless the keystore opened with its password as given.
-    pub(super) fn of_variant(origin: &str, variant: SecretVariant) -> Option<Self> {
+    pub(super) fn for_password_variant(origin: &str, variant: SecretVariant) -> Option<Self> {
         (variant != SecretVariant::Plain).then(|| {
             Self::Other(format!(
                 "{origin} could be decrypted only by using {variant}"
@@ -50,7 +50,8 @@ pub enum LoosePermissions {
 }
 
 impl LoosePermissions {
-    /// Refuses or warns of a secret file; `loose_mode` is its mode if that gives others access.
+    /// Refuses a secret file that others can access, or warns about it. `loose_mode` is the file's
+    /// mode if it gives others access, and `None` otherwise.
     pub(super) fn check(
         self,
         path: &Path,
@@ -77,18 +78,18 @@ pub(super) struct Content {
 impl Content {
     /// The content as text, however an editor saved it.
     pub(super) fn text(&self, path: &Path) -> Result<Text, SourceError> {
-        text::decode(&self.bytes).map_err(|error| not_text(path, error))
+        text::decode(&self.bytes).map_err(|error| not_text_error(path, error))
     }
 }
 
-pub(super) fn not_text(path: &Path, error: NotText) -> SourceError {
+pub(super) fn not_text_error(path: &Path, error: NotText) -> SourceError {
     SourceError::Invalid(format!("{}: {error}", path.display()))
 }
 
 /// Reads a file of at most `bytes_max`. Links are followed: mounted Kubernetes secrets are links.
 pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Content, SourceError> {
-    let failed = |source| SourceError::Read(path.to_owned(), source);
-    let (file, metadata) = crate::file::open(path).map_err(failed)?;
+    let read_error = |source| SourceError::Read(path.to_owned(), source);
+    let (file, metadata) = crate::file::open(path).map_err(read_error)?;
     if !metadata.is_file() {
         return Err(SourceError::Invalid(format!(
             "{} is not a regular file",
@@ -98,9 +99,10 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Content, SourceError> 
 
     let bytes = file::read_open(&file, bytes_max).map_err(|error| {
         if error.kind() != ErrorKind::FileTooLarge {
-            return failed(error);
+            return read_error(error);
         }
-        wrong_format(path).unwrap_or_else(|| SourceError::TooLarge(path.to_owned(), bytes_max))
+        binary_format_error(path)
+            .unwrap_or_else(|| SourceError::TooLarge(path.to_owned(), bytes_max))
     })?;
 
     Ok(Content {
@@ -115,7 +117,7 @@ pub(super) fn head(path: &Path) -> Option<Text> {
 }
 
 /// The error for a regular file that is an archive or a database.
-fn wrong_format(path: &Path) -> Option<SourceError> {
+fn binary_format_error(path: &Path) -> Option<SourceError> {
     let format = BinaryFormat::detect(&file::head(path).ok()?)?;
     Some(SourceError::Invalid(format!(
         "{}: {format}",
@@ -131,13 +133,13 @@ pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, SourceError> {
             "{} is a file: name the directory that holds it",
             directory.display()
         );
-        return Err(wrong_format(directory).unwrap_or(SourceError::Invalid(advice)));
+        return Err(binary_format_error(directory).unwrap_or(SourceError::Invalid(advice)));
     }
 
-    let failed = |source| SourceError::Read(directory.to_owned(), source);
+    let read_error = |source| SourceError::Read(directory.to_owned(), source);
     let mut paths = Vec::new();
-    for entry in fs::read_dir(directory).map_err(failed)? {
-        let entry = entry.map_err(failed)?;
+    for entry in fs::read_dir(directory).map_err(read_error)? {
+        let entry = entry.map_err(read_error)?;
         if !entry.file_name().as_bytes().starts_with(b".") {
             paths.push(entry.path());
         }

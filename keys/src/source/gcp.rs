@@ -6,8 +6,8 @@ use super::cloud::{self, Store};
 use super::error::SourceError;
 use super::paging::{self, Page};
 use super::remote::GcpSecretsSource;
-use super::secrets::setup_failed;
-use crate::remote::cloud::session::{Hints, Session, number};
+use super::secrets::setup_error;
+use crate::remote::cloud::session::{Hints, Session, parse_number};
 use crate::remote::cloud::{gcp, request};
 use crate::remote::guard::Call;
 use crate::remote::{CallError, Failure, GcpProject, SecretText, http};
@@ -31,14 +31,15 @@ const ACCESS_HINTS: Hints<'_> = Hints {
 impl GcpSecretsSource {
     /// Checks the credentials as far as possible without a request.
     pub fn check(&self) -> Result<(), Error> {
-        gcp::service(&self.project, &request::variable).map(drop)
+        gcp::service(&self.project, &request::env_variable).map(drop)
     }
 
     /// Fetches the listed secrets, except `skip`. A secret that cannot be read becomes a candidate
     /// that says why.
     pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
-        let client = Client::new(&self.project).map_err(setup_failed)?;
-        let names = paging::list(skip, |next| client.page(self.filter.as_deref(), next)).await?;
+        let client = Client::new(&self.project).map_err(setup_error)?;
+        let names =
+            paging::list(skip, |next| client.list_page(self.filter.as_deref(), next)).await?;
         Ok(cloud::fetch_all(&client, names).await)
     }
 }
@@ -52,14 +53,14 @@ pub(super) struct Client {
 impl Client {
     fn new(project: &GcpProject) -> Result<Self, Error> {
         Ok(Self {
-            session: Session::new(gcp::service(project, &request::variable)?)?,
+            session: Session::new(gcp::service(project, &request::env_variable)?)?,
             project: project.id.clone(),
         })
     }
 
-    pub(super) fn of_key_file(project: &GcpProject) -> Result<Self, Error> {
+    pub(super) fn for_key_config(project: &GcpProject) -> Result<Self, Error> {
         let client = Self::new(project)?;
-        client.session.check_vendor(&["googleapis.com"])?;
+        client.session.check_vendor_host(&["googleapis.com"])?;
         Ok(client)
     }
 }
@@ -92,7 +93,11 @@ struct Payload {
 }
 
 impl Client {
-    async fn page(&self, filter: Option<&str>, next: Option<String>) -> Result<Page, CallError> {
+    async fn list_page(
+        &self,
+        filter: Option<&str>,
+        next: Option<String>,
+    ) -> Result<Page, CallError> {
         let mut query = vec![("pageSize", "1000")];
         query.extend(filter.map(|filter| ("filter", filter)));
         query.extend(next.as_deref().map(|token| ("pageToken", token)));
@@ -121,7 +126,7 @@ impl Client {
 }
 
 impl Store for Client {
-    async fn keys(&self, name: &str) -> Result<Vec<Candidate>, CallError> {
+    async fn fetch_keys(&self, name: &str) -> Result<Vec<Candidate>, CallError> {
         let path = [
             "v1",
             "projects",
@@ -146,7 +151,9 @@ impl Store for Client {
 
         // Almost any 64 hex digits are a valid key, so without the checksum a corrupted secret
         // would be imported as another validator.
-        if !payload.checksum.is_null() && number(&payload.checksum) != Some(crc32c(&value).into()) {
+        if !payload.checksum.is_null()
+            && parse_number(&payload.checksum) != Some(crc32c(&value).into())
+        {
             return Err(call.failed(
                 Failure::Malformed,
                 "its CRC32C checksum does not match; read it again",
@@ -154,7 +161,7 @@ impl Store for Client {
             ));
         }
 
-        Ok(cloud::keys_in(name, &value))
+        Ok(cloud::decode_and_parse_keys(name, &value))
     }
 }
 

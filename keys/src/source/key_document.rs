@@ -110,7 +110,7 @@ impl KeyDocument {
     /// A field that must be there and not empty.
     pub(super) fn required(&self, field: &'static str) -> Result<&str, SourceError> {
         self.optional(field)
-            .ok_or_else(|| self.wrong(field, "missing"))
+            .ok_or_else(|| self.field_error(field, "missing"))
     }
 
     /// A field that may be absent; an empty one counts as absent.
@@ -138,7 +138,7 @@ impl KeyDocument {
     pub(super) fn number(&self, field: &'static str) -> Result<Option<u64>, SourceError> {
         let parse = |text: &str| {
             text.parse()
-                .map_err(|_| self.wrong(field, "not a whole number"))
+                .map_err(|_| self.field_error(field, "not a whole number"))
         };
         self.optional(field).map(parse).transpose()
     }
@@ -149,12 +149,12 @@ impl KeyDocument {
             None => Ok(None),
             Some("true") => Ok(Some(true)),
             Some("false") => Ok(Some(false)),
-            Some(_) => Err(self.wrong(field, "neither true nor false")),
+            Some(_) => Err(self.field_error(field, "neither true nor false")),
         }
     }
 
     /// The error for a field; it never quotes the value.
-    pub(super) fn wrong(&self, field: &'static str, problem: &str) -> SourceError {
+    pub(super) fn field_error(&self, field: &'static str, problem: &str) -> SourceError {
         SourceError::Invalid(format!("{field}: {problem}"))
     }
 

@@ -55,18 +55,18 @@ pub(super) fn find(path: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
         }]);
     }
 
-    let wallets = wallets(path);
+    let wallets = find_wallets(path);
     if !wallets.is_empty() {
         return Ok(wallets);
     }
 
-    let mut keystores = keystores(path)?;
+    let mut keystores = list_keystores(path)?;
     for folder in FOLDERS {
         let folder = path.join(folder);
         if folder.is_dir() && !keystores.iter().any(may_be_keystore) {
             // The other JSON files stay in the list: one may be a damaged keystore, which is
             // reported.
-            keystores.splice(..0, self::keystores(&folder)?);
+            keystores.splice(..0, list_keystores(&folder)?);
         }
     }
 
@@ -80,8 +80,9 @@ pub(super) fn find(path: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
     Ok(keystores)
 }
 
-/// False only for a file that is clearly other JSON. A damaged or half-written keystore must not
-/// cause a fallback to the folders beside it, whose keys may be retired.
+/// False only for a file that is clearly some other JSON document. A damaged or half-written
+/// keystore counts as a keystore. Otherwise [`find`] would fall back to the subfolders, whose keys
+/// may be retired.
 fn may_be_keystore(file: &KeystoreFile) -> bool {
     if file.path.parent() != Some(&file.root) {
         return true;
@@ -112,7 +113,7 @@ pub fn looks_like_history(text: &str) -> bool {
     .any(|field| text.contains(field))
 }
 
-fn wallets(path: &Path) -> Vec<KeystoreFile> {
+fn find_wallets(path: &Path) -> Vec<KeystoreFile> {
     let files = WALLET_PLACES
         .iter()
         .map(|place| path.join(place).join(WALLET_FILE));
@@ -125,13 +126,15 @@ fn wallets(path: &Path) -> Vec<KeystoreFile> {
         .collect()
 }
 
-fn keystores(directory: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
+fn list_keystores(directory: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
     let mut files = Vec::new();
     for entry in list(directory)? {
-        if is_candidate(&entry) {
+        if is_keystore_candidate(&entry) {
             files.push(keystore_file(entry, None));
-        } else if let Some(name) = key_folder(&entry) {
-            let inner = list(&entry)?.into_iter().filter(|file| is_candidate(file));
+        } else if let Some(name) = key_folder_name(&entry) {
+            let inner = list(&entry)?
+                .into_iter()
+                .filter(|file| is_keystore_candidate(file));
             files.extend(inner.map(|file| keystore_file(file, Some(&name))));
         }
         if files.len() > KEYSTORES_MAX {
@@ -144,17 +147,17 @@ fn keystores(directory: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
 
 /// Anything that ends in `.json` and is not a directory: a broken link must become an error, not be
 /// skipped.
-fn is_candidate(path: &Path) -> bool {
+fn is_keystore_candidate(path: &Path) -> bool {
     let is_other_file = OTHER_FILES
         .iter()
         .any(|file_name| is_named(path, file_name))
-        || name(path).starts_with(DEPOSIT_DATA_PREFIX);
+        || file_name_of(path).starts_with(DEPOSIT_DATA_PREFIX);
     path.extension() == Some(OsStr::new("json")) && !is_other_file && !path.is_dir()
 }
 
 /// The name of a folder that is named after a validator.
-pub(super) fn key_folder(path: &Path) -> Option<String> {
-    let name = name(path);
+pub(super) fn key_folder_name(path: &Path) -> Option<String> {
+    let name = file_name_of(path);
     (name.parse::<PublicKey>().is_ok() && path.is_dir()).then_some(name)
 }
 
@@ -180,7 +183,7 @@ fn keystore_file(path: PathBuf, folder: Option<&str>) -> KeystoreFile {
     }
 }
 
-fn name(path: &Path) -> String {
+fn file_name_of(path: &Path) -> String {
     path.file_name()
         .map(|name| name.to_string_lossy().into_owned())
         .unwrap_or_default()

@@ -5,7 +5,7 @@
 
 use super::definitions::{self, Definitions};
 use super::layout::{
-    KEYSTORES_MAX, OTHER_FILES, key_folder, looks_like_history, looks_like_keystore,
+    KEYSTORES_MAX, OTHER_FILES, key_folder_name, looks_like_history, looks_like_keystore,
 };
 use super::web3signer::{KeyConfigSource, is_configuration};
 use super::{Candidate, files};
@@ -221,7 +221,7 @@ impl LeftoverSearch {
         let folder = path
             .ancestors()
             .skip(1)
-            .find(|folder| key_folder(folder).is_none())
+            .find(|folder| key_folder_name(folder).is_none())
             .unwrap_or(&path)
             .to_owned();
         self.found.entry((kind, folder)).or_default().push(path);

@@ -84,7 +84,7 @@ impl Loading {
         };
 
         Self {
-            results: stream::iter(group(candidates))
+            results: stream::iter(group_by_public_key(candidates))
                 .map(load_group)
                 .buffered(concurrency)
                 .boxed(),
@@ -129,8 +129,10 @@ impl Loading {
         };
 
         self.progress.secrets += 1;
-        if let Some(of) = self.seen.get(&public_key) {
-            loaded.outcome = Outcome::Duplicate { of: of.clone() };
+        if let Some(first_origin) = self.seen.get(&public_key) {
+            loaded.outcome = Outcome::Duplicate {
+                of: first_origin.clone(),
+            };
         } else {
             self.seen.insert(public_key, loaded.origin.clone());
         }
@@ -138,7 +140,7 @@ impl Loading {
 }
 
 /// Groups the candidates that name the same public key, in order of first appearance.
-fn group(candidates: Vec<Candidate>) -> Vec<Vec<Candidate>> {
+fn group_by_public_key(candidates: Vec<Candidate>) -> Vec<Vec<Candidate>> {
     let mut groups: Vec<Vec<Candidate>> = Vec::with_capacity(candidates.len());
     let mut indices: HashMap<PublicKey, usize> = HashMap::new();
 

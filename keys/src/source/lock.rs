@@ -20,7 +20,7 @@ use std::time::Duration;
 const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 
 /// Refuses a keystore that another signer is using, because two signers with one key risk slashing.
-pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
+pub(super) fn check_not_in_use(keystore: &Path) -> Result<(), SourceError> {
     if is_locked(keystore) {
         return Err(SourceError::InUse {
             lock: keystore.to_owned(),
@@ -31,14 +31,14 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
     let mut name = keystore.as_os_str().to_owned();
     name.push(".lock");
     let path = PathBuf::from(name);
-    let unreadable = |source| SourceError::Read(path.clone(), source);
+    let read_error = |source| SourceError::Read(path.clone(), source);
     let metadata = match fs::metadata(&path) {
         Ok(metadata) => metadata,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(unreadable(error)),
+        Err(error) => return Err(read_error(error)),
     };
 
-    let in_use = |hint| {
+    let in_use_error = |hint| {
         Err(SourceError::InUse {
             lock: path.clone(),
             hint,
@@ -48,11 +48,11 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
         // A modification time in the future is due to another machine's clock and counts as fresh.
         let age = metadata
             .modified()
-            .map_err(unreadable)?
+            .map_err(read_error)?
             .elapsed()
             .unwrap_or_default();
         return if age < ABANDONED_AFTER {
-            in_use("")
+            in_use_error("")
         } else {
             Ok(())
         };
@@ -61,14 +61,16 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
     if metadata.len() > 0 {
         // The file holds a process ID. That process may run on another machine or in a container,
         // so checking whether the ID exists here would prove nothing.
-        return in_use("; if that signer was killed and is not running anywhere, delete the lock");
+        return in_use_error(
+            "; if that signer was killed and is not running anywhere, delete the lock",
+        );
     }
 
     // A shared lock, released at once, so that two imports do not mistake each other for a signer.
-    match File::open(&path).map_err(unreadable)?.try_lock_shared() {
+    match File::open(&path).map_err(read_error)?.try_lock_shared() {
         Ok(()) => Ok(()),
-        Err(TryLockError::WouldBlock) => in_use(""),
-        Err(TryLockError::Error(source)) => Err(unreadable(source)),
+        Err(TryLockError::WouldBlock) => in_use_error(""),
+        Err(TryLockError::Error(source)) => Err(read_error(source)),
     }
 }
 

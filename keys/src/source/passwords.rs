@@ -46,20 +46,20 @@ impl Passwords {
     pub(super) fn finder(
         &self,
         roots: &[&Path],
-        loose: LoosePermissions,
+        loose_policy: LoosePermissions,
     ) -> Result<PasswordFinder, SourceError> {
         match self {
-            Self::File(path) => read(path, loose, Lines::All).map(PasswordFinder::One),
+            Self::File(path) => read(path, loose_policy, Lines::All).map(PasswordFinder::One),
             Self::Directory(path) => {
                 files::list(path)?;
-                Ok(PasswordFinder::Each(vec![path.clone()], loose))
+                Ok(PasswordFinder::Each(vec![path.clone()], loose_policy))
             }
             Self::Beside => {
                 let directories = roots
                     .iter()
-                    .flat_map(|root| beside(root))
+                    .flat_map(|root| client_password_folders(root))
                     .filter(|path| path.is_dir());
-                Ok(PasswordFinder::Each(distinct(directories), loose))
+                Ok(PasswordFinder::Each(distinct(directories), loose_policy))
             }
         }
     }
@@ -74,21 +74,21 @@ impl PasswordFinder {
     ) -> Result<Option<FoundPassword>, SourceError> {
         match self {
             Self::One(found) => Ok(Some(found.clone())),
-            Self::Each(_, loose) => {
+            Self::Each(_, loose_policy) => {
                 // Skip directories, because a key's own folder has the same name as its password
                 // file. Accept a dangling symlink, so that reading it reports an error.
                 let exists = |path: &PathBuf| path.symlink_metadata().is_ok() && !path.is_dir();
                 self.paths(file, public_key)
                     .into_iter()
                     .find(exists)
-                    .map(|path| read(&path, *loose, Lines::All))
+                    .map(|path| read(&path, *loose_policy, Lines::All))
                     .transpose()
             }
         }
     }
 
     /// The error for a keystore without a password.
-    pub(super) fn not_found(
+    pub(super) fn not_found_error(
         &self,
         file: &KeystoreFile,
         public_key: Option<&PublicKey>,
@@ -110,7 +110,7 @@ impl PasswordFinder {
             return Vec::new();
         };
 
-        let names = names(file, public_key);
+        let names = password_file_names(file, public_key);
         directories
             .iter()
             .flat_map(|directory| names.iter().map(|name| directory.join(name)))
@@ -118,7 +118,7 @@ impl PasswordFinder {
     }
 }
 
-fn names(file: &KeystoreFile, public_key: Option<&PublicKey>) -> Vec<String> {
+fn password_file_names(file: &KeystoreFile, public_key: Option<&PublicKey>) -> Vec<String> {
     let mut names = vec![format!("{}.txt", file.name), file.name.clone()];
     if let Some(public_key) = public_key
         .map(ToString::to_string)
@@ -130,7 +130,7 @@ fn names(file: &KeystoreFile, public_key: Option<&PublicKey>) -> Vec<String> {
 }
 
 /// Folders with passwords of a client whose keystores are in `root`, the nearest first.
-fn beside(root: &Path) -> Vec<PathBuf> {
+fn client_password_folders(root: &Path) -> Vec<PathBuf> {
     let parent = match root.parent() {
         Some(parent) if root.file_name().is_some() => parent.to_path_buf(),
         Some(_) | None => root.join(".."),
@@ -158,11 +158,14 @@ pub(super) fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
 /// final line break does no harm, because EIP-2335 strips control codes.
 pub(super) fn read(
     path: &Path,
-    loose: LoosePermissions,
+    loose_policy: LoosePermissions,
     lines: Lines,
 ) -> Result<FoundPassword, SourceError> {
     let content = files::read(path, PASSWORD_BYTES_MAX)?;
-    let mut warnings: Vec<Warning> = loose.check(path, content.loose_mode)?.into_iter().collect();
+    let mut warnings: Vec<Warning> = loose_policy
+        .check(path, content.loose_mode)?
+        .into_iter()
+        .collect();
     let file = SecretFile::new(content.bytes);
     let display_path = path.display();
 
@@ -176,7 +179,8 @@ pub(super) fn read(
         )));
     }
 
-    let password = Password::of_file(&file, lines).map_err(|error| files::not_text(path, error))?;
+    let password =
+        Password::of_file(&file, lines).map_err(|error| files::not_text_error(path, error))?;
     if password.is_empty() {
         warnings.push(Warning::Other(format!(
             "the password file {display_path} is blank"

@@ -107,7 +107,9 @@ impl Resolver {
         let (payload, variant) = self.pool.decrypt_payload(keystore, password).await?;
         let mut keys = wallet::read(origin, &payload)?;
         if let Some(first) = keys.first_mut() {
-            first.warnings.extend(Warning::of_variant(origin, variant));
+            first
+                .warnings
+                .extend(Warning::for_password_variant(origin, variant));
         }
         Ok(keys)
     }
@@ -159,7 +161,7 @@ impl Resolver {
             (Material::Keystore { keystore, password }, None) => {
                 match self.pool.decrypt(*keystore, password).await {
                     Ok((secret, variant)) => {
-                        warnings.extend(Warning::of_variant(&origin, variant));
+                        warnings.extend(Warning::for_password_variant(&origin, variant));
                         self.verify(secret, &mut public_key)
                     }
                     Err(error) => Outcome::Failed(error.into()),
@@ -179,8 +181,8 @@ impl Resolver {
     fn verify(&self, secret: SecretKey, public_key: &mut Option<PublicKey>) -> Outcome {
         let actual = secret.public_key();
         match *public_key {
-            Some(named) if named != actual => {
-                Outcome::Failed(SourceError::wrong_public_key(named, actual))
+            Some(declared) if declared != actual => {
+                Outcome::Failed(SourceError::wrong_public_key(declared, actual))
             }
             Some(_) => Outcome::Secret(secret),
             None => {

@@ -9,7 +9,7 @@ use consigner_base::error::Error;
 pub(super) const SECRETS_MAX: usize = 200_000;
 
 /// One candidate for each line that is not blank; a line that is not a key becomes a failed one.
-pub(super) fn keys_in(origin: &str, text: &str) -> Vec<Candidate> {
+pub(super) fn parse_keys(origin: &str, text: &str) -> Vec<Candidate> {
     let lines: Vec<(usize, &str)> = text
         .lines()
         .map(str::trim)
@@ -17,12 +17,12 @@ pub(super) fn keys_in(origin: &str, text: &str) -> Vec<Candidate> {
         .filter(|(_, line)| !line.is_empty())
         .collect();
     if lines.is_empty() {
-        return vec![invalid(origin, "the secret is empty")];
+        return vec![invalid_candidate(origin, "the secret is empty")];
     }
 
-    let several = lines.len() > 1;
-    let candidate = |(index, line): (usize, &str)| {
-        let origin = if several {
+    let has_several_lines = lines.len() > 1;
+    let to_candidate = |(index, line): (usize, &str)| {
+        let origin = if has_several_lines {
             format!("{origin}, line {}", index + 1)
         } else {
             origin.to_owned()
@@ -33,14 +33,14 @@ pub(super) fn keys_in(origin: &str, text: &str) -> Vec<Candidate> {
         }
     };
 
-    lines.into_iter().map(candidate).collect()
+    lines.into_iter().map(to_candidate).collect()
 }
 
-pub(super) fn invalid(origin: &str, problem: &str) -> Candidate {
+pub(super) fn invalid_candidate(origin: &str, problem: &str) -> Candidate {
     Candidate::failed(origin, None, SourceError::invalid(problem))
 }
 
-pub(super) fn setup_failed(error: Error) -> SourceError {
+pub(super) fn setup_error(error: Error) -> SourceError {
     SourceError::Invalid(format!("setting up the client failed: {error}"))
 }
 
@@ -64,7 +64,7 @@ mod tests {
             "0".repeat(64)
         );
 
-        let candidates = keys_in("secret a", &text);
+        let candidates = parse_keys("secret a", &text);
         let origins: Vec<&str> = candidates
             .iter()
             .map(|candidate| candidate.origin.as_str())
@@ -92,9 +92,12 @@ mod tests {
             );
         }
 
-        assert_eq!(keys_in("b", &key(3))[0].origin, "b");
+        assert_eq!(parse_keys("b", &key(3))[0].origin, "b");
         for blank in ["", "\n", "  \r\n\t"] {
-            assert!(fails_with(&keys_in("c", blank)[0], "the secret is empty"));
+            assert!(fails_with(
+                &parse_keys("c", blank)[0],
+                "the secret is empty"
+            ));
         }
     }
 }

@@ -5,7 +5,7 @@
 use super::Candidate;
 use super::error::SourceError;
 use super::remote::{VaultKvSource, VaultSecretAuth, VaultSecretSpec};
-use super::secrets::{self, SECRETS_MAX, invalid};
+use super::secrets::{self, SECRETS_MAX, invalid_candidate};
 use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Workload};
 use crate::remote::vault::{self, Permission, Pins, Session};
 use crate::remote::{CallError, Failure, SecretText, VaultAuth, VaultConfig};
@@ -45,7 +45,7 @@ impl VaultKvSource {
     pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
         let mount = self.mount.trim_matches('/');
         let path = self.path.trim_matches('/');
-        if !vault::is_path(mount) || !(path.is_empty() || vault::is_path(path)) {
+        if !vault::is_safe_path(mount) || !(path.is_empty() || vault::is_safe_path(path)) {
             return Err(SourceError::Invalid(format!(
                 "{mount:?} and {path:?} are not a valid Vault mount and folder"
             )));
@@ -58,7 +58,7 @@ impl VaultKvSource {
             ATTEMPT_DEADLINE,
             Workload::Bulk,
         );
-        let session = session.map_err(secrets::setup_failed)?;
+        let session = session.map_err(secrets::setup_error)?;
         let engine = Engine {
             session: &session,
             mount,
@@ -76,7 +76,7 @@ impl VaultKvSource {
 
         secrets.retain(|path| !skip.contains(&format!("{mount}/{path}")));
         let candidates = stream::iter(secrets)
-            .map(|path| engine.read_any(path))
+            .map(|path| engine.read_secret_keys(path))
             .buffered(CONCURRENCY);
         Ok(candidates
             .collect::<Vec<_>>()
@@ -143,19 +143,20 @@ impl Engine<'_> {
 
         match self
             .session
-            .call(call, Permission::List(&path), request, vault::is_empty)
+            .call(call, Permission::List(&path), request, vault::is_empty_path)
             .await
         {
             Ok(list) => Ok(list
                 .map(|ListSecretsResponse { keys }| keys)
                 .unwrap_or_default()),
-            Err(error) => Err(self.explain(error).await),
+            Err(error) => Err(self.explain_error(error).await),
         }
     }
 
-    /// With another kind of engine, the paths of version 2 are missing or forbidden; report that
+    /// Converts a failed call to an error. If the mount is not a KV version 2 engine, the call
+    /// fails as not found or denied, so in those cases check the engine and report a wrong one
     /// instead.
-    async fn explain(&self, error: CallError) -> SourceError {
+    async fn explain_error(&self, error: CallError) -> SourceError {
         if matches!(error.failure, Failure::NotFound | Failure::Denied)
             && let Err(other_engine) = self.check_version().await
         {
@@ -209,7 +210,7 @@ impl Engine<'_> {
     }
 
     /// The fields of a secret; `None` if its latest version was deleted.
-    async fn fields(&self, path: &str) -> Result<Option<Fields>, CallError> {
+    async fn read_fields(&self, path: &str) -> Result<Option<Fields>, CallError> {
         #[derive(Deserialize)]
         struct Secret {
             data: Fields,
@@ -238,16 +239,18 @@ impl Engine<'_> {
         Ok(secret.map(|Secret { data }| data))
     }
 
-    async fn read_any(&self, path: String) -> Vec<Candidate> {
+    async fn read_secret_keys(&self, path: String) -> Vec<Candidate> {
         let origin = format!("{}/{path}", self.mount);
-        match self.fields(&path).await {
-            Ok(Some(fields)) if fields.0.contains_key(FIELD) => fields.keys(&origin, FIELD),
+        match self.read_fields(&path).await {
+            Ok(Some(fields)) if fields.0.contains_key(FIELD) => {
+                fields.keys_in_field(&origin, FIELD)
+            }
             Ok(Some(fields)) if fields.0.is_empty() => {
-                vec![invalid(&origin, "the secret has no field")]
+                vec![invalid_candidate(&origin, "the secret has no field")]
             }
             Ok(Some(fields)) => {
                 let field_keys =
-                    |name: &String| fields.keys(&format!("{origin}, field {name}"), name);
+                    |name: &String| fields.keys_in_field(&format!("{origin}, field {name}"), name);
                 fields.0.keys().flat_map(field_keys).collect()
             }
             Ok(None) => {
@@ -264,10 +267,14 @@ impl Engine<'_> {
     /// The keys in one field of one secret.
     async fn read_field(&self, path: &str, field: &str) -> Vec<Candidate> {
         let origin = format!("{}/{path}", self.mount);
-        match self.fields(path).await {
-            Ok(Some(fields)) => fields.keys(&origin, field),
-            Ok(None) => vec![invalid(&origin, "its latest version was deleted")],
-            Err(error) => vec![Candidate::failed(origin, None, self.explain(error).await)],
+        match self.read_fields(path).await {
+            Ok(Some(fields)) => fields.keys_in_field(&origin, field),
+            Ok(None) => vec![invalid_candidate(&origin, "its latest version was deleted")],
+            Err(error) => vec![Candidate::failed(
+                origin,
+                None,
+                self.explain_error(error).await,
+            )],
         }
     }
 }
@@ -334,11 +341,17 @@ impl<'de> Visitor<'de> for FieldVisitor {
 }
 
 impl Fields {
-    fn keys(&self, origin: &str, field: &str) -> Vec<Candidate> {
+    fn keys_in_field(&self, origin: &str, field: &str) -> Vec<Candidate> {
         match self.0.get(field) {
-            Some(Field::Text(text)) => secrets::keys_in(origin, text.expose()),
-            Some(Field::Other) => vec![invalid(origin, &format!("the field {field} is not text"))],
-            None => vec![invalid(origin, &format!("the secret has no field {field}"))],
+            Some(Field::Text(text)) => secrets::parse_keys(origin, text.expose()),
+            Some(Field::Other) => vec![invalid_candidate(
+                origin,
+                &format!("the field {field} is not text"),
+            )],
+            None => vec![invalid_candidate(
+                origin,
+                &format!("the secret has no field {field}"),
+            )],
         }
     }
 }
@@ -348,11 +361,11 @@ fn mount_and_path(spec: &VaultSecretSpec) -> Option<(&str, &str)> {
     let path = spec.key_path.trim_start_matches('/');
     let path = path.strip_prefix("v1/").unwrap_or(path);
     let (mount, path) = path.split_once("/data/")?;
-    (vault::is_path(mount) && vault::is_path(path)).then_some((mount, path))
+    (vault::is_safe_path(mount) && vault::is_safe_path(path)).then_some((mount, path))
 }
 
 /// A session for the server and login of a key configuration.
-pub(super) fn session(spec: &VaultSecretSpec) -> Result<Arc<Session>, Error> {
+pub(super) fn open_session(spec: &VaultSecretSpec) -> Result<Arc<Session>, Error> {
     let server = format!("{}:{}", spec.server_host, spec.server_port);
     let pins = spec
         .tls_known_servers_path
@@ -394,7 +407,7 @@ pub(super) fn session(spec: &VaultSecretSpec) -> Result<Arc<Session>, Error> {
 /// The keys that a key configuration refers to.
 pub(super) async fn fetch(session: &Session, spec: &VaultSecretSpec) -> Vec<Candidate> {
     let Some((mount, path)) = mount_and_path(spec) else {
-        return vec![invalid(
+        return vec![invalid_candidate(
             &spec.key_path,
             "keyPath is not of the form /v1/<mount>/data/<path> of KV version 2",
         )];

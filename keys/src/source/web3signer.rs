@@ -41,11 +41,11 @@ impl KeyConfigSource {
 
     /// Reads all files, and the keystores and passwords that they name; decrypts and fetches
     /// nothing. Blocks on the file system.
-    pub fn read_with(&self, loose: LoosePermissions) -> Result<Vec<Candidate>, SourceError> {
+    pub fn read_with(&self, loose_policy: LoosePermissions) -> Result<Vec<Candidate>, SourceError> {
         let mut candidates = Vec::new();
         for path in files::list(&self.directory)? {
             if is_configuration(&path) {
-                candidates.extend(self.read_file(&path, loose));
+                candidates.extend(self.read_file(&path, loose_policy));
             }
             if candidates.len() > KEYSTORES_MAX {
                 return Err(SourceError::too_many(&self.directory, KEYSTORES_MAX));
@@ -86,9 +86,9 @@ impl KeyConfigSource {
         named
     }
 
-    fn read_file(&self, path: &Path, loose: LoosePermissions) -> Vec<Candidate> {
+    fn read_file(&self, path: &Path, loose_policy: LoosePermissions) -> Vec<Candidate> {
         let origin = path.display().to_string();
-        let read = files::read(path, FILE_BYTES_MAX).and_then(|content| {
+        let parsed = files::read(path, FILE_BYTES_MAX).and_then(|content| {
             let documents: Vec<KeyDocument> = key_document::read(&content.text(path)?)?;
             if documents.is_empty() {
                 let reason = "the file is empty or holds only comments; write its key configuration, or remove it";
@@ -96,22 +96,22 @@ impl KeyConfigSource {
             }
             // A file that only refers to keys is not a secret.
             let holds_secret = documents.iter().any(KeyDocument::holds_secret);
-            let warning = if holds_secret { loose.check(path, content.loose_mode)? } else { None };
+            let warning = if holds_secret { loose_policy.check(path, content.loose_mode)? } else { None };
             Ok((documents, warning))
         });
-        let (documents, warning) = match read {
-            Ok(read) => read,
+        let (documents, warning) = match parsed {
+            Ok(parsed) => parsed,
             Err(error) => return vec![Candidate::failed(origin, None, error)],
         };
 
-        let several = documents.len() > 1;
+        let has_several_documents = documents.len() > 1;
         let to_candidate = |(index, document): (usize, &KeyDocument)| {
-            let origin = if several {
+            let origin = if has_several_documents {
                 format!("{origin}, document {}", index + 1)
             } else {
                 origin.clone()
             };
-            let candidate = self.candidate(&origin, document, loose);
+            let candidate = self.parse_candidate(&origin, document, loose_policy);
             let mut candidate =
                 candidate.unwrap_or_else(|error| Candidate::failed(origin, None, error));
             // One warning per file.
@@ -124,44 +124,44 @@ impl KeyConfigSource {
         documents.iter().enumerate().map(to_candidate).collect()
     }
 
-    fn candidate(
+    fn parse_candidate(
         &self,
         origin: &str,
         document: &KeyDocument,
-        loose: LoosePermissions,
+        loose_policy: LoosePermissions,
     ) -> Result<Candidate, SourceError> {
         check_key_type(document)?;
         let secret = match document.required("type")? {
-            "file-raw" => return Ok(Candidate::raw(origin, private_key(document)?)),
-            "file-keystore" => return self.keystore(origin, document, loose),
-            "hashicorp" => RemoteSecret::Vault(Box::new(self.vault(document)?)),
-            "aws-secret" => RemoteSecret::Aws(Box::new(aws(document)?)),
-            "azure-secret" => azure(document, &self.directory)?,
-            "gcp-secret" => gcp(document)?,
+            "file-raw" => return Ok(Candidate::raw(origin, parse_private_key(document)?)),
+            "file-keystore" => return self.read_keystore(origin, document, loose_policy),
+            "hashicorp" => RemoteSecret::Vault(Box::new(self.parse_vault_secret(document)?)),
+            "aws-secret" => RemoteSecret::Aws(Box::new(parse_aws_secret(document)?)),
+            "azure-secret" => parse_azure_secret(document, &self.directory)?,
+            "gcp-secret" => parse_gcp_secret(document)?,
             other => return Err(SourceError::Invalid(unsupported_type_message(other))),
         };
 
         Ok(Candidate::new(origin, None, Material::Remote(secret)))
     }
 
-    fn keystore(
+    fn read_keystore(
         &self,
         origin: &str,
         document: &KeyDocument,
-        loose: LoosePermissions,
+        loose_policy: LoosePermissions,
     ) -> Result<Candidate, SourceError> {
         let keystore_name = document.required("keystoreFile")?;
         let password_name = document.required("keystorePasswordFile")?;
-        let path = self.locate(keystore_name)?;
-        let password_file = self.locate(password_name)?;
+        let path = self.resolve_path(keystore_name)?;
+        let password_file = self.resolve_path(password_name)?;
 
         let content = files::read(&path, KEYSTORE_BYTES_MAX as u64)?;
-        loose.check(&path, content.loose_mode)?;
-        lock::check(&path)?;
+        loose_policy.check(&path, content.loose_mode)?;
+        lock::check_not_in_use(&path)?;
         let keystore = Box::new(Keystore::parse(&content.bytes)?);
         // Web3Signer takes the first line.
         let passwords::FoundPassword { password, warnings } =
-            passwords::read(&password_file, loose, Lines::First)?;
+            passwords::read(&password_file, loose_policy, Lines::First)?;
 
         let public_key = keystore.public_key();
         Ok(Candidate {
@@ -174,10 +174,10 @@ impl KeyConfigSource {
 
     /// Resolves a path of a configuration. A missing file is not looked for elsewhere: one of the
     /// same name may hold another key.
-    fn locate(&self, name: &str) -> Result<PathBuf, SourceError> {
+    fn resolve_path(&self, name: &str) -> Result<PathBuf, SourceError> {
         let path = self.directory.join(name);
-        let may_be_foreign = name.starts_with('/') || name.contains(['\\', ':']);
-        if may_be_foreign && matches!(path.try_exists(), Ok(false)) {
+        let may_be_from_another_machine = name.starts_with('/') || name.contains(['\\', ':']);
+        if may_be_from_another_machine && matches!(path.try_exists(), Ok(false)) {
             return Err(SourceError::Invalid(format!(
                 "cannot read {name}: there is no such file here. If the configuration comes from a container or \
                  another machine, mount the files at that path, or make the path relative to {}",
@@ -187,7 +187,7 @@ impl KeyConfigSource {
         Ok(path)
     }
 
-    fn vault(&self, document: &KeyDocument) -> Result<VaultSecretSpec, SourceError> {
+    fn parse_vault_secret(&self, document: &KeyDocument) -> Result<VaultSecretSpec, SourceError> {
         let path = |field| {
             document
                 .optional(field)
@@ -215,12 +215,13 @@ impl KeyConfigSource {
                 token_path: path("kubernetesServiceAccountTokenPath")
                     .unwrap_or_else(|| PathBuf::from(KUBERNETES_TOKEN_PATH_DEFAULT)),
             },
-            _ => return Err(document.wrong("authMethod", "neither TOKEN nor KUBERNETES")),
+            _ => return Err(document.field_error("authMethod", "neither TOKEN nor KUBERNETES")),
         };
 
         Ok(VaultSecretSpec {
             server_host: document.required("serverHost")?.to_owned(),
-            server_port: server_port.ok_or_else(|| document.wrong("serverPort", "not a port"))?,
+            server_port: server_port
+                .ok_or_else(|| document.field_error("serverPort", "not a port"))?,
             key_path: document.required("keyPath")?.to_owned(),
             key_name: text_or("keyName", VAULT_KEY_NAME_DEFAULT),
             timeout,
@@ -239,26 +240,28 @@ pub(super) fn is_configuration(path: &Path) -> bool {
     matches!(extension.as_deref(), Some("yaml" | "yml")) && !path.is_dir()
 }
 
-/// To YAML, `0x25..` without quotes is a number, and a program that saves the file again writes it
-/// in decimal.
-fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
+/// Parses `privateKey`, in hexadecimal or decimal. YAML treats an unquoted `0x25..` as a number, so
+/// a program that rewrites the file may save the key in decimal.
+fn parse_private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
     let text = document.required("privateKey")?;
-    let rounded = || {
+    let rounded_error = || {
         let problem = "a program saved it as a rounded number; copy the key from the original file, and \
              put it in quotes";
-        document.wrong("privateKey", problem)
+        document.field_error("privateKey", problem)
     };
 
-    // Up to 64 digits are hexadecimal; only one key in 10^12 is that short in decimal.
+    // Treat up to 64 digits as hexadecimal: only one key in 10^12 is that short in decimal.
     if text.len() <= 64 || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         let is_float = text.contains(['.', '+']) && text.parse::<f64>().is_ok();
         return if is_float {
-            Err(rounded())
+            Err(rounded_error())
         } else {
             Ok(text.parse()?)
         };
     }
 
+    // Convert from decimal: for each digit, multiply the big-endian number by ten and add the
+    // digit.
     let mut bytes = Zeroizing::new([0_u8; 32]);
     for digit in text.bytes() {
         let mut carry = u16::from(digit - b'0');
@@ -272,16 +275,16 @@ fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
         }
     }
 
-    // A number that went through a float ends in zeros, in decimal or in binary, and would pass for
-    // another validator.
+    // Reject a number that was rounded to a float, which ends in zeros in decimal or in binary. It
+    // would otherwise be imported as another validator's key.
     if text.ends_with("0000000000000000") || bytes.ends_with(&[0; 8]) {
-        return Err(rounded());
+        return Err(rounded_error());
     }
 
     Ok(SecretKey::from_bytes(&bytes)?)
 }
 
-fn aws(document: &KeyDocument) -> Result<AwsSecretSpec, SourceError> {
+fn parse_aws_secret(document: &KeyDocument) -> Result<AwsSecretSpec, SourceError> {
     let mode = document
         .optional("authenticationMode")
         .unwrap_or("SPECIFIED")
@@ -292,7 +295,11 @@ fn aws(document: &KeyDocument) -> Result<AwsSecretSpec, SourceError> {
             secret_access_key: document.secret("secretAccessKey")?,
         }),
         "ENVIRONMENT" => None,
-        _ => return Err(document.wrong("authenticationMode", "neither SPECIFIED nor ENVIRONMENT")),
+        _ => {
+            return Err(
+                document.field_error("authenticationMode", "neither SPECIFIED nor ENVIRONMENT")
+            );
+        }
     };
 
     Ok(AwsSecretSpec {
@@ -303,7 +310,10 @@ fn aws(document: &KeyDocument) -> Result<AwsSecretSpec, SourceError> {
     })
 }
 
-fn azure(document: &KeyDocument, directory: &Path) -> Result<RemoteSecret, SourceError> {
+fn parse_azure_secret(
+    document: &KeyDocument,
+    directory: &Path,
+) -> Result<RemoteSecret, SourceError> {
     let text = |field| document.optional(field).map(str::to_owned);
     let mode = document
         .optional("authenticationMode")
@@ -313,7 +323,7 @@ fn azure(document: &KeyDocument, directory: &Path) -> Result<RemoteSecret, Sourc
         .number("timeout")?
         .unwrap_or(AzureVault::TIMEOUT_DEFAULT.as_secs());
     if !(1..=86_400).contains(&seconds) {
-        return Err(document.wrong("timeout", "not between 1 and 86400 seconds"));
+        return Err(document.field_error("timeout", "not between 1 and 86400 seconds"));
     }
 
     let vault = AzureVault {
@@ -325,7 +335,7 @@ fn azure(document: &KeyDocument, directory: &Path) -> Result<RemoteSecret, Sourc
             .map(|file| directory.join(file)),
         auth_mode: mode.ok_or_else(|| {
             let modes = AzureAuthMode::NAMES.join(", ").to_uppercase();
-            document.wrong("authenticationMode", &format!("none of {modes}"))
+            document.field_error("authenticationMode", &format!("none of {modes}"))
         })?,
         tenant_id: text("tenantId"),
         client_id: text("clientId"),
@@ -340,7 +350,7 @@ fn azure(document: &KeyDocument, directory: &Path) -> Result<RemoteSecret, Sourc
     ))
 }
 
-fn gcp(document: &KeyDocument) -> Result<RemoteSecret, SourceError> {
+fn parse_gcp_secret(document: &KeyDocument) -> Result<RemoteSecret, SourceError> {
     let project = GcpProject {
         id: document.required("projectId")?.to_owned(),
         endpoint: document.optional("endpointOverride").map(str::to_owned),
@@ -360,7 +370,7 @@ fn check_key_type(document: &KeyDocument) -> Result<(), SourceError> {
                  (BLS) only";
             Err(SourceError::invalid(reason))
         }
-        Some(_) => Err(document.wrong("keyType", "neither BLS nor SECP256K1")),
+        Some(_) => Err(document.field_error("keyType", "neither BLS nor SECP256K1")),
     }
 }
 

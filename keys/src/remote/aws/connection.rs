@@ -48,25 +48,25 @@ pub(crate) struct Connection<C> {
     endpoint: String,
     /// Used instead of the default credential chain.
     credentials: Option<Credentials>,
-    make: fn(&SdkConfig) -> C,
+    make_client: fn(&SdkConfig) -> C,
     guard: Guard,
-    build: Mutex<Option<Build<C>>>,
+    pending_client: Mutex<Option<PendingClient<C>>>,
 }
 
 /// One attempt to build a client. It runs as a task, so it survives a cancelled caller.
 #[derive(Clone)]
-struct Build<C> {
-    began: Instant,
-    outcome: Shared<BoxFuture<'static, Built<C>>>,
+struct PendingClient<C> {
+    started_at: Instant,
+    outcome: Shared<BoxFuture<'static, CachedClient<C>>>,
 }
 
 #[derive(Clone)]
-struct Built<C> {
+struct CachedClient<C> {
     /// The client, or why there are no credentials.
     client: Result<C, String>,
     /// When to rebuild the client. This is wall-clock time, like the expiry of credentials, because
     /// the monotonic clock stops while a laptop sleeps.
-    until: SystemTime,
+    expires_at: SystemTime,
 }
 
 impl<C: Clone + Send + Sync + 'static> Connection<C> {
@@ -75,15 +75,14 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
         (service, title): (&'static str, &str),
         config: &AwsConfig,
         region: &str,
-        make: fn(&SdkConfig) -> C,
+        make_client: fn(&SdkConfig) -> C,
         workload: Workload,
         credentials: Option<Credentials>,
     ) -> Self {
+        let is_home_region = config.region.as_ref().is_none_or(|home| home == region);
         let endpoint = match &config.endpoint {
             None => format!("{title} of region {region}"),
-            Some(endpoint) if config.region.as_ref().is_none_or(|own| own == region) => {
-                endpoint.clone()
-            }
+            Some(endpoint) if is_home_region => endpoint.clone(),
             Some(endpoint) => format!("{endpoint} (asked for region {region})"),
         };
 
@@ -98,9 +97,9 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
             region: region.to_owned(),
             endpoint,
             credentials,
-            make,
+            make_client,
             guard,
-            build: Mutex::new(None),
+            pending_client: Mutex::new(None),
         }
     }
 
@@ -140,29 +139,33 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
     {
         let mut has_new_credentials = false;
         loop {
-            let started = Instant::now();
-            let build = self.current();
-            has_new_credentials |= build.began >= started;
-            let client = match timeout_at(build.began + CREDENTIALS_DEADLINE, build.outcome).await {
-                Ok(built) => built
+            let call_started_at = Instant::now();
+            let pending = self.current_or_new_client();
+            has_new_credentials |= pending.started_at >= call_started_at;
+            let deadline = pending.started_at + CREDENTIALS_DEADLINE;
+            let client = match timeout_at(deadline, pending.outcome).await {
+                Ok(cached) => cached
                     .client
                     .map_err(|reason| errors::no_credentials(call, reason))?,
-                Err(_) => return Err(errors::credentials_late(call, CREDENTIALS_DEADLINE)),
+                Err(_) => return Err(errors::credentials_timed_out(call, CREDENTIALS_DEADLINE)),
             };
 
             let checked_attempt = || async {
-                let response = attempt(client.clone()).await;
-                check(response.map_err(|error| errors::failed(call, &self.endpoint, &error))?)
+                let response = attempt(client.clone())
+                    .await
+                    .map_err(|error| errors::from_sdk_error(call, &self.endpoint, &error))?;
+                check(response)
             };
             let result = self.guard.call(call, checked_attempt).await;
 
-            let age = build.began.elapsed();
+            let age = pending.started_at.elapsed();
             let credentials_may_be_stale = result.as_ref().is_err_and(|error| {
                 (error.failure == Failure::Unauthenticated && age >= LIFETIME_MIN)
                     || (error.failure == Failure::Denied && age >= FRESH_CREDENTIALS_AGE)
             });
             if credentials_may_be_stale {
-                self.build().take_if(|current| current.began == build.began);
+                self.lock_pending_client()
+                    .take_if(|current| current.started_at == pending.started_at);
             }
 
             if !credentials_may_be_stale || has_new_credentials {
@@ -173,52 +176,57 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
     }
 
     /// The current client, or a new one.
-    fn current(&self) -> Build<C> {
-        let mut build = self.build();
-        build.take_if(|build| match build.outcome.clone().now_or_never() {
-            Some(built) => SystemTime::now() >= built.until,
-            None => build.began.elapsed() >= ABANDONED_AFTER,
+    fn current_or_new_client(&self) -> PendingClient<C> {
+        let mut pending_client = self.lock_pending_client();
+        // Discard a client that has expired, or a build that has hung for too long.
+        pending_client.take_if(|pending| match pending.outcome.clone().now_or_never() {
+            Some(cached) => SystemTime::now() >= cached.expires_at,
+            None => pending.started_at.elapsed() >= ABANDONED_AFTER,
         });
 
-        build.get_or_insert_with(|| self.start()).clone()
+        pending_client
+            .get_or_insert_with(|| self.spawn_client_build())
+            .clone()
     }
 
-    fn start(&self) -> Build<C> {
+    fn spawn_client_build(&self) -> PendingClient<C> {
         let config = self.config.clone();
         let credentials = self.credentials.clone();
-        let make = self.make;
+        let make_client = self.make_client;
         let task = tokio::spawn(timeout(ABANDONED_AFTER, async move {
-            match with_credentials(&config, credentials).await {
-                Ok((loaded, until)) => Built::new(Ok(make(&loaded)), until),
-                Err(reason) => Built::new(Err(reason), SystemTime::now()),
+            match resolve_credentials(&config, credentials).await {
+                Ok((sdk_config, expires_at)) => {
+                    CachedClient::new(Ok(make_client(&sdk_config)), expires_at)
+                }
+                Err(reason) => CachedClient::new(Err(reason), SystemTime::now()),
             }
         }));
 
-        let abandoned = || {
-            Built::new(
+        let outcome = task.map(|joined| match joined {
+            Ok(Ok(cached)) => cached,
+            // The task timed out, panicked or was cancelled.
+            Ok(Err(_)) | Err(_) => CachedClient::new(
                 Err("the search for credentials was abandoned".to_owned()),
                 SystemTime::now(),
-            )
-        };
-        let outcome =
-            task.map(move |joined| joined.ok().and_then(Result::ok).unwrap_or_else(abandoned));
+            ),
+        });
 
-        Build {
-            began: Instant::now(),
+        PendingClient {
+            started_at: Instant::now(),
             outcome: outcome.boxed().shared(),
         }
     }
 
-    fn build(&self) -> MutexGuard<'_, Option<Build<C>>> {
-        self.build.lock()
+    fn lock_pending_client(&self) -> MutexGuard<'_, Option<PendingClient<C>>> {
+        self.pending_client.lock()
     }
 }
 
-impl<C> Built<C> {
-    fn new(client: Result<C, String>, until: SystemTime) -> Self {
+impl<C> CachedClient<C> {
+    fn new(client: Result<C, String>, expires_at: SystemTime) -> Self {
         Self {
             client,
-            until: until.max(SystemTime::now() + LIFETIME_MIN),
+            expires_at: expires_at.max(SystemTime::now() + LIFETIME_MIN),
         }
     }
 }
@@ -230,14 +238,14 @@ impl AwsConfig {
             return Ok(region.clone());
         }
 
-        let loaded = timeout(REGION_DEADLINE, self.load()).await.ok();
-        loaded
-            .and_then(|loaded| loaded.region().map(Region::to_string))
+        let sdk_config = timeout(REGION_DEADLINE, self.load_sdk_config()).await.ok();
+        sdk_config
+            .and_then(|sdk_config| sdk_config.region().map(Region::to_string))
             .context("AWS region: neither configured nor in AWS_REGION, the profile or the instance's metadata")
     }
 
     /// Reads the environment and the shared configuration files.
-    async fn load(&self) -> SdkConfig {
+    async fn load_sdk_config(&self) -> SdkConfig {
         // Retries and timeout are for STS and SSO: one hanging request must not block every call.
         let timeouts = TimeoutConfig::builder()
             .operation_attempt_timeout(ATTEMPT_DEADLINE)
@@ -262,35 +270,32 @@ impl AwsConfig {
 }
 
 /// A configuration with resolved credentials, and when to replace them.
-async fn with_credentials(
+async fn resolve_credentials(
     config: &AwsConfig,
-    explicit: Option<Credentials>,
+    explicit_credentials: Option<Credentials>,
 ) -> Result<(SdkConfig, SystemTime), String> {
-    let loaded = config.load().await;
+    let sdk_config = config.load_sdk_config().await;
 
-    let provider = explicit
+    let provider = explicit_credentials
         .map(SharedCredentialsProvider::new)
-        .or_else(|| loaded.credentials_provider());
+        .or_else(|| sdk_config.credentials_provider());
     let provider = provider.ok_or("no provider of credentials")?;
     let credentials = provider
         .provide_credentials()
         .await
-        .map_err(|error| errors::with_causes(&error))?;
+        .map_err(|error| errors::describe_error_chain(&error))?;
 
-    let until = credentials.expiry().map_or_else(
+    let expires_at = credentials.expiry().map_or_else(
         || SystemTime::now() + LIFETIME_DEFAULT,
-        |end| end - EXPIRY_MARGIN,
+        |expiry| expiry - EXPIRY_MARGIN,
     );
 
     // The guard handles timeouts and retries for the service itself.
-    let loaded = loaded
+    let sdk_config = sdk_config
         .into_builder()
         .retry_config(RetryConfig::disabled())
-        .timeout_config(TimeoutConfig::builder().build());
-    Ok((
-        loaded
-            .credentials_provider(SharedCredentialsProvider::new(credentials))
-            .build(),
-        until,
-    ))
+        .timeout_config(TimeoutConfig::builder().build())
+        .credentials_provider(SharedCredentialsProvider::new(credentials))
+        .build();
+    Ok((sdk_config, expires_at))
 }

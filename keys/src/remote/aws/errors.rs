@@ -16,14 +16,16 @@ const HOP_LIMIT: &str =
     "a container on EC2 reaches the instance role only with a metadata hop limit of 2";
 
 /// The service's error code, such as `AccessDeniedException`.
-pub(crate) fn code<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> Option<&str> {
+pub(crate) fn error_code<E: ProvideErrorMetadata>(
+    error: &SdkError<E, HttpResponse>,
+) -> Option<&str> {
     error
         .as_service_error()
         .and_then(ProvideErrorMetadata::code)
 }
 
 /// Converts an SDK error. The name of the call is its IAM action.
-pub(super) fn failed<E>(
+pub(super) fn from_sdk_error<E>(
     call: Call<'_>,
     endpoint: &str,
     error: &SdkError<E, HttpResponse>,
@@ -31,9 +33,9 @@ pub(super) fn failed<E>(
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
-    let mut call_error = failed_with(call, endpoint, classify(error), cause(error));
+    let mut call_error = error_with_hint(call, endpoint, classify(error), describe_cause(error));
 
-    if code(error) == Some("KMSInvalidStateException") {
+    if error_code(error) == Some("KMSInvalidStateException") {
         call_error.hint =
             "check the key's state (aws kms describe-key): it may be pending deletion or pending \
              import, or its key store may be disconnected"
@@ -67,7 +69,7 @@ pub(super) fn no_credentials(call: Call<'_>, cause: String) -> CallError {
 }
 
 /// The error for a credential chain that timed out.
-pub(super) fn credentials_late(call: Call<'_>, deadline: Duration) -> CallError {
+pub(super) fn credentials_timed_out(call: Call<'_>, deadline: Duration) -> CallError {
     let seconds = deadline.as_secs();
     let hint = format!(
         "no AWS credentials within {seconds} s: credential_process, STS or SSO hangs; {HOP_LIMIT}"
@@ -76,7 +78,7 @@ pub(super) fn credentials_late(call: Call<'_>, deadline: Duration) -> CallError 
 }
 
 /// A failure with the hint that fits it.
-pub(crate) fn failed_with(
+pub(crate) fn error_with_hint(
     call: Call<'_>,
     endpoint: &str,
     failure: Failure,
@@ -115,19 +117,18 @@ fn classify<E: ProvideErrorMetadata + Error + 'static>(
             Failure::TimedOut(ATTEMPT_DEADLINE)
         }
         SdkError::DispatchFailure(_) => Failure::Unreachable,
-        SdkError::ResponseError(_) => by_status(error).unwrap_or(Failure::Malformed),
-        SdkError::ServiceError(_) => {
-            let code = code(error).and_then(by_code);
-            code.or_else(|| by_status(error))
-                .unwrap_or(Failure::Refused)
-        }
+        SdkError::ResponseError(_) => classify_status(error).unwrap_or(Failure::Malformed),
+        SdkError::ServiceError(_) => error_code(error)
+            .and_then(classify_code)
+            .or_else(|| classify_status(error))
+            .unwrap_or(Failure::Refused),
         // Variants that later SDK versions add count as a request that could not be made.
         SdkError::ConstructionFailure(_) | _ => Failure::Refused,
     }
 }
 
 /// The codes of KMS, Secrets Manager, STS and of AWS's front ends.
-pub(crate) fn by_code(code: &str) -> Option<Failure> {
+pub(crate) fn classify_code(code: &str) -> Option<Failure> {
     Some(match code {
         "AccessDeniedException" | "AccessDenied" | "NotAuthorized" => Failure::Denied,
         "UnrecognizedClientException"
@@ -160,7 +161,7 @@ pub(crate) fn by_code(code: &str) -> Option<Failure> {
     })
 }
 
-fn by_status<E>(error: &SdkError<E, HttpResponse>) -> Option<Failure> {
+fn classify_status<E>(error: &SdkError<E, HttpResponse>) -> Option<Failure> {
     match error.raw_response()?.status().as_u16() {
         // A success that could not be read.
         200..=299 => Some(Failure::Malformed),
@@ -174,7 +175,9 @@ fn by_status<E>(error: &SdkError<E, HttpResponse>) -> Option<Failure> {
 
 /// The service's error code and message, or else the chain of causes. Never uses `Debug`, which
 /// would include the response body.
-fn cause<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpResponse>) -> String {
+fn describe_cause<E: ProvideErrorMetadata + Error + 'static>(
+    error: &SdkError<E, HttpResponse>,
+) -> String {
     let text = match error.as_service_error() {
         Some(service) => {
             format!(
@@ -187,14 +190,14 @@ fn cause<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpResp
         None if matches!(error, SdkError::ResponseError(_)) => {
             "the response could not be read".to_owned()
         }
-        None => with_causes(error),
+        None => describe_error_chain(error),
     };
 
     printable(&text, CAUSE_CHARACTERS_MAX)
 }
 
 /// An error and its causes on one line.
-pub(super) fn with_causes(error: &dyn Error) -> String {
+pub(super) fn describe_error_chain(error: &dyn Error) -> String {
     let text = consigner_base::error::one_line(error);
     // The chain and each of its providers put this prefix before every reason.
     let text = text.replace("an error occurred while loading credentials: ", "");

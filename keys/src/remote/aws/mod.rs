@@ -6,4 +6,4 @@ mod http_client;
 pub(crate) mod relay;
 
 pub(crate) use connection::Connection;
-pub(crate) use errors::{by_code, code, failed_with};
+pub(crate) use errors::{classify_code, error_code, error_with_hint};

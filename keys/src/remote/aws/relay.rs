@@ -27,7 +27,7 @@ type Exchange = (
 
 /// Runs the single `Decrypt` call that `send` makes with the given client. If KMS returns 200, the
 /// keyholder keeps the decrypted data key and the SDK gets an empty response.
-pub(crate) async fn through<F: Future>(
+pub(crate) async fn call_via_keyholder<F: Future>(
     keyholder: &Keyholder,
     cluster_id: ClusterId,
     data_key: [u8; 16],
@@ -105,8 +105,8 @@ async fn relay(
         };
         let (call, bytes) = match progress {
             Progress::Relay { call, bytes } => (call, bytes),
-            Progress::Opened(()) => return response(200, "{}".to_owned()),
-            Progress::Refused { status, body } => return response(status, body),
+            Progress::Opened(()) => return sdk_response(200, "{}".to_owned()),
+            Progress::Refused { status, body } => return sdk_response(status, body),
         };
 
         socket.write_all(&bytes).await?;
@@ -119,7 +119,7 @@ async fn relay(
     }
 }
 
-fn response(status: u16, body: String) -> Result<HttpResponse, RelayError> {
+fn sdk_response(status: u16, body: String) -> Result<HttpResponse, RelayError> {
     Ok(HttpResponse::new(
         status.try_into().map_err(io::Error::other)?,
         body.into(),
@@ -164,11 +164,9 @@ async fn connect(url: &str, proxies: &Matcher) -> io::Result<TcpStream> {
         head.push(socket.read_u8().await?);
     }
 
-    match String::from_utf8_lossy(&head)
-        .split_whitespace()
-        .nth(1)
-        .and_then(|status| status.parse().ok())
-    {
+    let head = String::from_utf8_lossy(&head);
+    let status = head.split_whitespace().nth(1);
+    match status.and_then(|status| status.parse().ok()) {
         Some(200..=299_u16) => Ok(socket),
         Some(status) => Err(io::Error::other(format!(
             "HTTPS_PROXY refuses a tunnel to {address} with {status}"

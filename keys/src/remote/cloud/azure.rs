@@ -25,10 +25,10 @@ const TOKEN_FILE: &str = "AZURE_FEDERATED_TOKEN_FILE";
 pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Service, Error> {
     let default_endpoint = format!(
         "https://{}.{}",
-        request::name("name of the vault", &vault.name, "-")?,
+        request::checked_name("name of the vault", &vault.name, "-")?,
         DOMAINS[0]
     );
-    let address = request::address(
+    let address = request::checked_address(
         "endpoint of the vault",
         vault.endpoint.as_ref().unwrap_or(&default_endpoint),
     )?;
@@ -86,7 +86,7 @@ impl Identity<'_> {
         let secret = self.vault.client_secret.clone().or_else(from_env);
         let settings_to_set = "client-secret-file (clientSecret in a key file) or AZURE_CLIENT_SECRET, or another auth-mode";
         let secret: MakeSecret =
-            match secret.ok_or_else(|| missing("client secret", settings_to_set))? {
+            match secret.ok_or_else(|| missing_setting_error("client secret", settings_to_set))? {
                 ClientSecret::Text(text) => Box::new(move || Ok(text.clone())),
                 ClientSecret::File(path) => secret_from_file("client secret file", path)?,
             };
@@ -100,7 +100,7 @@ impl Identity<'_> {
             "{TOKEN_FILE} (in Kubernetes, the pod label azure.workload.identity/use sets it)"
         );
         let path = (self.variables)(TOKEN_FILE)
-            .ok_or_else(|| missing("federated token", &settings_to_set))?;
+            .ok_or_else(|| missing_setting_error("federated token", &settings_to_set))?;
 
         let assertion_type = (
             "client_assertion_type",
@@ -130,7 +130,7 @@ impl Identity<'_> {
             .clone()
             .or_else(|| (self.variables)("AZURE_TENANT_ID"));
         let tenant = tenant.ok_or_else(|| {
-            missing(
+            missing_setting_error(
                 "tenant id",
                 "tenant-id (tenantId in a key file) or AZURE_TENANT_ID",
             )
@@ -149,12 +149,12 @@ impl Identity<'_> {
             format!("https://{authority}")
         };
         let authority =
-            request::address("authorityHostOverride or AZURE_AUTHORITY_HOST", &authority)?;
+            request::checked_address("authorityHostOverride or AZURE_AUTHORITY_HOST", &authority)?;
 
         let url = http::join(
             &authority,
             &[
-                request::name("tenant id", &tenant, "-.")?,
+                request::checked_name("tenant id", &tenant, "-.")?,
                 "oauth2",
                 "v2.0",
                 "token",
@@ -196,7 +196,7 @@ impl Identity<'_> {
             // App Service provides its own token endpoint, and a secret header to send to it.
             (Some(endpoint), Some(header)) => (
                 token_url(
-                    request::metadata_address("IDENTITY_ENDPOINT", &endpoint)?,
+                    request::checked_metadata_address("IDENTITY_ENDPOINT", &endpoint)?,
                     &[],
                     "2019-08-01",
                 ),
@@ -207,7 +207,7 @@ impl Identity<'_> {
                 },
             ),
             (Some(_), None) => {
-                return Err(missing(
+                return Err(missing_setting_error(
                     "IDENTITY_HEADER",
                     "it together with IDENTITY_ENDPOINT; Azure Arc is not supported",
                 ));
@@ -219,7 +219,7 @@ impl Identity<'_> {
                     (self.variables)(host_variable).unwrap_or_else(|| METADATA_SERVICE.to_owned());
                 (
                     token_url(
-                        request::metadata_address(host_variable, &host)?,
+                        request::checked_metadata_address(host_variable, &host)?,
                         &["metadata", "identity", "oauth2", "token"],
                         "2018-02-01",
                     ),
@@ -246,7 +246,7 @@ impl Identity<'_> {
             .clone()
             .or_else(|| (self.variables)("AZURE_CLIENT_ID"));
         id.ok_or_else(|| {
-            missing(
+            missing_setting_error(
                 "client id",
                 "client-id (clientId in a key file) or AZURE_CLIENT_ID",
             )
@@ -257,12 +257,12 @@ impl Identity<'_> {
 // Returns a closure that rereads the secret from the file on each call. The file is also read once
 // now, so that an unusable file is reported early.
 fn secret_from_file(what: &'static str, path: PathBuf) -> Result<MakeSecret, Error> {
-    let read = move || files::text(what, &path).map(SecretText);
+    let read = move || files::read_line(what, &path).map(SecretText);
     read()?;
     Ok(Box::new(read))
 }
 
-fn missing(what: &'static str, settings_to_set: &str) -> Error {
+fn missing_setting_error(what: &'static str, settings_to_set: &str) -> Error {
     Error::new(format!("{what}: missing; set {settings_to_set}"))
 }
 

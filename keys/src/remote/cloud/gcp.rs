@@ -22,13 +22,13 @@ const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 const ASSERTION_SECONDS: u64 = 3600;
 /// The deadline of one request, including its login.
 const DEADLINE: Duration = Duration::from_secs(15);
-const FILE: &str = "credentials file of Google Cloud";
+const FILE_DESCRIPTION: &str = "credentials file of Google Cloud";
 
 /// Describes Secret Manager and its login. Reads the credentials, but makes no request.
 //= Google AIP-4110, "Application Default Credentials": the order of the places.
 pub(crate) fn service(project: &GcpProject, variables: Variables<'_>) -> Result<Service, Error> {
-    request::name("project id", &project.id, "-.:")?;
-    let address = request::address(
+    request::checked_name("project id", &project.id, "-.:")?;
+    let address = request::checked_address(
         "endpoint of Secret Manager",
         project.endpoint.as_deref().unwrap_or(ENDPOINT),
     )?;
@@ -62,24 +62,22 @@ pub(crate) fn service(project: &GcpProject, variables: Variables<'_>) -> Result<
 
 /// The file that `gcloud auth application-default login` writes.
 fn gcloud_file(variables: Variables<'_>) -> Option<PathBuf> {
-    let below_home = || Some(Path::new(&variables("HOME")?).join(".config/gcloud"));
+    let default_folder = || Some(Path::new(&variables("HOME")?).join(".config/gcloud"));
     let folder = variables("CLOUDSDK_CONFIG")
         .map(PathBuf::from)
-        .or_else(below_home)?;
+        .or_else(default_folder)?;
     Some(folder.join("application_default_credentials.json")).filter(|path| path.exists())
 }
 
 fn metadata_login(variables: Variables<'_>) -> Result<Login, Error> {
     let host_variable = "GCE_METADATA_HOST";
     let host = variables(host_variable).unwrap_or_else(|| GOOGLE_METADATA_HOST.to_owned());
-    let server = request::metadata_address(
-        host_variable,
-        &if host.contains("://") {
-            host
-        } else {
-            format!("http://{host}")
-        },
-    )?;
+    let address = if host.contains("://") {
+        host
+    } else {
+        format!("http://{host}")
+    };
+    let server = request::checked_metadata_address(host_variable, &address)?;
 
     Ok(Login {
         url: http::join(
@@ -123,11 +121,11 @@ struct Credentials {
 
 impl Credentials {
     fn read(path: &Path) -> Result<Self, Error> {
-        let text = consigner_base::text::decode(&files::bytes(FILE, path)?)
-            .map_err(|reason| unusable(path, reason))?;
+        let text = consigner_base::text::decode(&files::read_bytes(FILE_DESCRIPTION, path)?)
+            .map_err(|reason| credentials_file_error(path, reason))?;
         // Report only the line number, because the parser's message may quote a secret.
         serde_json::from_str(&text).map_err(|error| {
-            unusable(
+            credentials_file_error(
                 path,
                 format!(
                     "line {} is not the JSON of a Google credentials file",
@@ -138,15 +136,15 @@ impl Credentials {
     }
 
     fn login(self, path: &Path) -> Result<Login, Error> {
-        let missing = |field: &str| unusable(path, format!("{field} is missing"));
+        let missing = |field: &str| credentials_file_error(path, format!("{field} is missing"));
         let token_uri = self.token_uri.unwrap_or_else(|| TOKEN_URI.to_owned());
-        let url =
-            request::address("token_uri", &token_uri).map_err(|reason| unusable(path, reason))?;
+        let url = request::checked_address("token_uri", &token_uri)
+            .map_err(|reason| credentials_file_error(path, reason))?;
 
         let (credential, hint) = match self.kind.ok_or_else(|| missing("type"))?.as_str() {
             "service_account" => {
                 let email = self.client_email.ok_or_else(|| missing("client_email"))?;
-                let key = rsa_key(
+                let key = parse_rsa_key(
                     path,
                     &self.private_key.ok_or_else(|| missing("private_key"))?,
                 )?;
@@ -154,7 +152,7 @@ impl Credentials {
                     "grant_type",
                     "urn:ietf:params:oauth:grant-type:jwt-bearer".to_owned(),
                 )];
-                let secret = assertions(key, self.private_key_id, email, token_uri);
+                let secret = assertion_signer(key, self.private_key_id, email, token_uri);
                 let hint = "is the service account's key deleted, the account disabled, or the clock of \
                      this node wrong?";
                 (
@@ -196,7 +194,7 @@ impl Credentials {
                      service account of the machine",
                     other.escape_debug().to_string()
                 );
-                return Err(unusable(path, reason));
+                return Err(credentials_file_error(path, reason));
             }
         };
 
@@ -208,9 +206,9 @@ impl Credentials {
     }
 }
 
-fn rsa_key(path: &Path, pem: &SecretText) -> Result<RsaKeyPair, Error> {
+fn parse_rsa_key(path: &Path, pem: &SecretText) -> Result<RsaKeyPair, Error> {
     let invalid_key = || {
-        unusable(
+        credentials_file_error(
             path,
             "private_key is not an RSA key in PEM; create a new key for the service account",
         )
@@ -224,7 +222,7 @@ fn rsa_key(path: &Path, pem: &SecretText) -> Result<RsaKeyPair, Error> {
 }
 
 //= Google, "Using OAuth 2.0 for Server to Server Applications": header and claims of the JWT.
-fn assertions(
+fn assertion_signer(
     key: RsaKeyPair,
     key_id: Option<String>,
     email: String,
@@ -246,7 +244,7 @@ fn assertions(
             signing_input.as_bytes(),
             &mut signature,
         )
-        .map_err(|_| Error::new(format!("{FILE}: cannot sign with private_key")))?;
+        .map_err(|_| Error::new(format!("{FILE_DESCRIPTION}: cannot sign with private_key")))?;
 
         Ok([
             signing_input.as_str(),
@@ -258,8 +256,8 @@ fn assertions(
     })
 }
 
-fn unusable(path: &Path, reason: impl std::fmt::Display) -> Error {
-    Error::new(format!("{FILE}: {}: {reason}", path.display()))
+fn credentials_file_error(path: &Path, reason: impl std::fmt::Display) -> Error {
+    Error::new(format!("{FILE_DESCRIPTION}: {}: {reason}", path.display()))
 }
 
 #[cfg(test)]

@@ -23,19 +23,19 @@ pub(super) const GOOGLE_METADATA_HOST: &str = "metadata.google.internal";
 pub(crate) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// A variable of this process; an empty one counts as absent.
-pub(crate) fn variable(name: &str) -> Option<String> {
+pub(crate) fn env_variable(name: &str) -> Option<String> {
     let value = Zeroizing::new(std::env::var(name).ok()?);
     Some(value.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
 /// Parses an address that will receive credentials or tokens. Plain HTTP is allowed only to
 /// loopback.
-pub(super) fn address(what: &str, text: &str) -> Result<Url, Error> {
+pub(super) fn checked_address(what: &str, text: &str) -> Result<Url, Error> {
     parse_address(what, text, |_| false)
 }
 
 /// The address of a machine's metadata service, which speaks plain HTTP on a link-local address.
-pub(super) fn metadata_address(what: &str, text: &str) -> Result<Url, Error> {
+pub(super) fn checked_metadata_address(what: &str, text: &str) -> Result<Url, Error> {
     let is_link_local = |host: &str| {
         host.parse()
             .is_ok_and(|address: Ipv4Addr| address.is_link_local())
@@ -65,9 +65,13 @@ fn parse_address(
     }
 }
 
-/// Checks a name that becomes part of a URL: only letters, digits and these `punctuation`, and no leading
-/// dot.
-pub(crate) fn name<'t>(what: &str, text: &'t str, punctuation: &str) -> Result<&'t str, Error> {
+/// Checks a name that becomes part of a URL: only letters, digits and these `punctuation`, and no
+/// leading dot.
+pub(crate) fn checked_name<'t>(
+    what: &str,
+    text: &'t str,
+    punctuation: &str,
+) -> Result<&'t str, Error> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || punctuation.contains(c);
     if (1..=255).contains(&text.len()) && text.chars().all(is_allowed) && !text.starts_with('.') {
         return Ok(text);
@@ -80,18 +84,18 @@ pub(crate) fn name<'t>(what: &str, text: &'t str, punctuation: &str) -> Result<&
 }
 
 /// A client for one server.
-pub(super) fn client(server: &Url, ca: Option<PathBuf>) -> Result<Transport, Error> {
+pub(super) fn new_transport(server: &Url, ca: Option<PathBuf>) -> Result<Transport, Error> {
     let is_plain = server.scheme() == "http";
     Transport::new(move |builder| match &ca {
         // Bypass any proxy for plain HTTP, since it could read the credentials. No CA is needed
         // either.
         _ if is_plain => Ok(builder.no_proxy().tls_certs_only([])),
-        Some(file) => Ok(builder.tls_certs_only(authorities(file)?)),
+        Some(file) => Ok(builder.tls_certs_only(read_ca_file(file)?)),
         None => Ok(builder),
     })
 }
 
-fn authorities(path: &Path) -> Result<Vec<Certificate>, Error> {
+fn read_ca_file(path: &Path) -> Result<Vec<Certificate>, Error> {
     let bundle = pem::certificates(path).map_err(|error| files::pem_error("CA file", error))?;
     let malformed = |_| {
         Error::new(format!(
@@ -207,7 +211,7 @@ mod tests {
             "http://[::1]",
             "http://localhost",
         ] {
-            assert!(address("a", good).is_ok(), "{good}");
+            assert!(checked_address("a", good).is_ok(), "{good}");
         }
 
         for bad in [
@@ -218,17 +222,17 @@ mod tests {
             "ftp://localhost",
         ] {
             assert!(
-                address("a", bad).is_err() && metadata_address("a", bad).is_err(),
+                checked_address("a", bad).is_err() && checked_metadata_address("a", bad).is_err(),
                 "{bad}"
             );
         }
 
         assert!(
-            address("a", "http://169.254.0.1").is_err()
-                && metadata_address("a", "http://169.254.0.1").is_ok()
+            checked_address("a", "http://169.254.0.1").is_err()
+                && checked_metadata_address("a", "http://169.254.0.1").is_ok()
         );
         assert!(
-            address("a", "https://me:word@a.example")
+            checked_address("a", "https://me:word@a.example")
                 .is_err_and(|error| !error.to_string().contains("me:word"))
         );
     }

@@ -61,7 +61,7 @@ pub(super) enum Credential {
 
 impl Credential {
     /// Reinterprets a failure that occurred during login.
-    fn interpret(&self, failure: Failure) -> Failure {
+    fn reclassify_login_failure(&self, failure: Failure) -> Failure {
         match (self, failure) {
             // A metadata service fails for about a minute while it starts or is updated, and
             // Azure's returns 404 until a new identity has propagated. Treat both as throttling, so
@@ -128,8 +128,8 @@ struct Token {
 impl Session {
     /// Builds the HTTP clients without sending a request.
     pub(crate) fn new(service: Service) -> Result<Self, Error> {
-        let client = request::client(&service.address, service.ca.clone())?;
-        let login_client = request::client(&service.login.url, service.ca.clone())?;
+        let client = request::new_transport(&service.address, service.ca.clone())?;
+        let login_client = request::new_transport(&service.login.url, service.ca.clone())?;
 
         let [address, login] =
             [&service.address, &service.login.url].map(|url| url.origin().ascii_serialization());
@@ -148,7 +148,7 @@ impl Session {
     /// Refuses to send this machine's token anywhere but to the vendor's `domains` or to loopback.
     /// Otherwise, anyone who can add one key configuration file could capture the token and read
     /// all other keys.
-    pub(crate) fn check_vendor(&self, domains: &[&str]) -> Result<(), Error> {
+    pub(crate) fn check_vendor_host(&self, domains: &[&str]) -> Result<(), Error> {
         let host = self.address().host_str().unwrap_or_default();
         if http::is_loopback(self.address())
             || domains
@@ -188,11 +188,11 @@ impl Session {
         url: &Url,
         caller_hints: &Hints<'_>,
     ) -> Result<T, CallError> {
-        let token = self.token(call, None).await?;
-        let mut result = self.send(url, &token).await;
-        if is_rejected(&result) && !token.is_unverified.load(Ordering::Relaxed) {
-            let token = self.token(call, Some(&token)).await?;
-            result = self.send(url, &token).await;
+        let token = self.current_token(call, None).await?;
+        let mut result = self.send_with_token(url, &token).await;
+        if is_token_rejected(&result) && !token.is_unverified.load(Ordering::Relaxed) {
+            let token = self.current_token(call, Some(&token)).await?;
+            result = self.send_with_token(url, &token).await;
         }
 
         result.map_err(|error| {
@@ -213,11 +213,15 @@ impl Session {
                 .iter()
                 .find(|(failure, _)| *failure == error.failure)
                 .map_or("", |(_, hint)| hint);
-            call_error(error, call, self.address(), hint)
+            to_call_error(error, call, self.address(), hint)
         })
     }
 
-    async fn send<T: DeserializeOwned>(&self, url: &Url, token: &Token) -> Result<T, RequestError> {
+    async fn send_with_token<T: DeserializeOwned>(
+        &self,
+        url: &Url,
+        token: &Token,
+    ) -> Result<T, RequestError> {
         let mut request = Request::new(Method::GET, url.clone());
         request.headers_mut().clone_from(&self.service.headers);
         request
@@ -225,14 +229,14 @@ impl Session {
             .insert(AUTHORIZATION, token.header.clone());
 
         let result = request::send(&self.client, request, Some(&token.text)).await;
-        if !is_rejected(&result) {
+        if !is_token_rejected(&result) {
             token.is_unverified.store(false, Ordering::Relaxed);
         }
         result
     }
 
     /// The cached token, or a new one if that is about to expire or is the `rejected` one.
-    async fn token(
+    async fn current_token(
         &self,
         call: Call<'_>,
         rejected: Option<&Arc<Token>>,
@@ -269,7 +273,7 @@ impl Session {
         // If no metadata service answers, the login method is probably wrong, so the hint applies.
         let hint_applies =
             !error.failure.is_retryable() || matches!(credential, Credential::Header { .. });
-        let error = call_error(error, call, url, if hint_applies { hint } else { "" });
+        let error = to_call_error(error, call, url, if hint_applies { hint } else { "" });
         Err(CallError {
             call: format!(
                 "login at {}: {}",
@@ -283,7 +287,11 @@ impl Session {
     async fn log_in(&self, is_unverified: bool) -> Result<Arc<Token>, RequestError> {
         let began = Instant::now();
         let response = self.request_token().await.map_err(|mut error| {
-            error.failure = self.service.login.credential.interpret(error.failure);
+            error.failure = self
+                .service
+                .login
+                .credential
+                .reclassify_login_failure(error.failure);
             error
         })?;
 
@@ -328,11 +336,11 @@ impl Session {
             } => {
                 let secret = secret()
                     .map_err(|error| RequestError::new(Failure::Refused, &error.to_string()))?;
-                let plain = fields
+                let plain_fields = fields
                     .iter()
                     .map(|(name, value)| format!("{name}={}&", *request::form_encoded(value)));
                 let form = [
-                    plain.collect::<String>().as_str(),
+                    plain_fields.collect::<String>().as_str(),
                     secret_field,
                     "=",
                     &request::form_encoded(&secret.0),
@@ -353,7 +361,7 @@ impl Session {
 
 /// Converts a request error into a call error. Malformed responses get a generic hint, as does an
 /// unreachable server if `hint` is empty; otherwise `hint` is used.
-fn call_error(error: RequestError, call: Call<'_>, server: &Url, hint: &str) -> CallError {
+fn to_call_error(error: RequestError, call: Call<'_>, server: &Url, hint: &str) -> CallError {
     let server = server.origin().ascii_serialization();
     let hint = if error.failure == Failure::Unreachable && hint.is_empty() {
         format!(
@@ -369,14 +377,14 @@ fn call_error(error: RequestError, call: Call<'_>, server: &Url, hint: &str) -> 
     error.for_call(call, hint)
 }
 
-fn is_rejected<T>(result: &Result<T, RequestError>) -> bool {
+fn is_token_rejected<T>(result: &Result<T, RequestError>) -> bool {
     result
         .as_ref()
         .is_err_and(|error| error.failure == Failure::Unauthenticated)
 }
 
 /// A whole number, which both vendors write with or without quotes.
-pub(crate) fn number(value: &Value) -> Option<u64> {
+pub(crate) fn parse_number(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_str()?.parse().ok())
 }
 
@@ -394,12 +402,12 @@ struct TokenResponse {
 impl TokenResponse {
     /// How long the token can be used before it should be renewed.
     fn time_until_renewal(&self, now: u64) -> Duration {
-        let seconds = number(&self.expires_in)
-            .or_else(|| Some(number(&self.expires_on)?.saturating_sub(now)));
-        let life = seconds
+        let seconds = parse_number(&self.expires_in)
+            .or_else(|| Some(parse_number(&self.expires_on)?.saturating_sub(now)));
+        let lifetime = seconds
             .map_or(LIFETIME_MAX, Duration::from_secs)
             .min(LIFETIME_MAX);
-        life - RENEWAL_MARGIN.min(life / 2)
+        lifetime - RENEWAL_MARGIN.min(lifetime / 2)
     }
 }
 
@@ -430,7 +438,11 @@ mod tests {
                 value: String::new().into(),
                 is_secret: false,
             };
-            assert_eq!(credential.interpret(failure), meaning, "{name}: {failure}");
+            assert_eq!(
+                credential.reclassify_login_failure(failure),
+                meaning,
+                "{name}: {failure}"
+            );
         }
     }
 

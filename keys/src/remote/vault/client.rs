@@ -104,16 +104,16 @@ impl Client {
     ) -> Result<T, CallError> {
         self.exchange(call, endpoint)
             .await?
-            .map_err(|refusal| self.refused(call, permission, &refusal))
+            .map_err(|refusal| self.refusal_error(call, permission, &refusal))
     }
 
-    /// As [`Self::send`], but leaves a refusal to the caller.
+    /// Like [`Self::send`], but returns an error response unclassified, for the caller to inspect.
     pub(super) async fn exchange<T: DeserializeOwned>(
         &self,
         call: Call<'_>,
         endpoint: impl Endpoint,
     ) -> Result<Result<T, ErrorResponse>, CallError> {
-        let request = self.request(endpoint);
+        let request = self.build_request(endpoint);
         let request = request.map_err(|error| {
             RequestError::new(Failure::Refused, &error.to_string()).for_call(call, String::new())
         })?;
@@ -139,7 +139,7 @@ impl Client {
         })
     }
 
-    fn request(&self, endpoint: impl Endpoint) -> Result<Request, Error> {
+    fn build_request(&self, endpoint: impl Endpoint) -> Result<Request, Error> {
         let mut request = endpoint
             .with_middleware(&self.headers)
             .request(&self.address)?;
@@ -149,7 +149,7 @@ impl Client {
         Ok(Request::try_from(request)?)
     }
 
-    pub(super) fn refused(
+    pub(super) fn refusal_error(
         &self,
         call: Call<'_>,
         permission: Permission<'_>,
@@ -169,7 +169,7 @@ impl Drop for Client {
 }
 
 /// Checks the address, the namespace and the CA file. Credentials may appear later.
-pub(super) fn check(config: &VaultConfig, pins: Option<&Pins>) -> Result<(), Error> {
+pub(super) fn check_config(config: &VaultConfig, pins: Option<&Pins>) -> Result<(), Error> {
     let Ok(url) = Url::parse(&config.address) else {
         bail!("Vault address: not a URL")
     };
@@ -199,27 +199,28 @@ fn http_client(
     pins: Option<&Pins>,
     identity: Option<(PathBuf, PathBuf)>,
 ) -> Result<Transport, Error> {
-    let secure = Url::parse(&config.address).is_ok_and(|url| url.scheme() == "https");
+    let is_https = Url::parse(&config.address).is_ok_and(|url| url.scheme() == "https");
     let pins = pins.cloned();
     let ca = config.ca.clone();
 
     Transport::new(move |builder| {
-        let builder = builder.redirect(redirects(secure));
+        let builder = builder.redirect(redirect_policy(is_https));
         let trust = match &pins {
             Some(pins) => Trust::Pins(pins.clone()),
             // Without TLS no CA is needed, and a machine without any would refuse to build the
             // client.
-            None if !secure && ca.is_none() => return Ok(builder.tls_certs_only([])),
+            None if !is_https && ca.is_none() => return Ok(builder.tls_certs_only([])),
             None => Trust::authorities(ca.as_deref())?,
         };
         Ok(builder.tls_backend_preconfigured(tls::config(trust, identity.as_ref())?))
     })
 }
 
-/// As Vault's own client: never from https to http.
-fn redirects(secure: bool) -> Policy {
+/// Follows a few redirects but, like Vault's own client, never from HTTPS to HTTP.
+fn redirect_policy(is_https: bool) -> Policy {
     Policy::custom(move |attempt| {
-        if attempt.previous().len() > REDIRECTS_MAX || (secure && attempt.url().scheme() != "https")
+        if attempt.previous().len() > REDIRECTS_MAX
+            || (is_https && attempt.url().scheme() != "https")
         {
             attempt.stop()
         } else {

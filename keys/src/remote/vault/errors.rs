@@ -27,7 +27,7 @@ pub(crate) fn is_deleted(refusal: &ErrorResponse) -> bool {
 }
 
 /// Whether the engine has nothing at the path. A missing engine is a 404 too, but with a message.
-pub(crate) fn is_empty(refusal: &ErrorResponse) -> bool {
+pub(crate) fn is_empty_path(refusal: &ErrorResponse) -> bool {
     refusal.status == 404 && messages(refusal).is_some_and(|messages| messages.is_empty())
 }
 
@@ -74,7 +74,7 @@ pub(super) fn hint(
         Failure::NotFound if mentions(refusal, NO_KEY) => {
             "the transit engine has no key of this name; are name and namespace right?".to_owned()
         }
-        Failure::NotFound if is_empty(refusal) => format!("there is no secret at {path}"),
+        Failure::NotFound if is_empty_path(refusal) => format!("there is no secret at {path}"),
         Failure::NotFound => {
             format!("is {path} right, in this namespace, and is its engine mounted?")
         }

@@ -11,17 +11,17 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// A denial this soon after a login means a missing permission, not a revoked token.
-const TRUSTED_FOR: Duration = Duration::from_secs(5);
+const FRESH_LOGIN_AGE: Duration = Duration::from_secs(5);
 const RENEWAL_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The pause after a failed renewal.
-const POSTPONED_FOR: Duration = Duration::from_secs(5);
+const RENEWAL_RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// A client with a token.
 #[derive(Clone)]
 pub(super) struct Login {
     pub(super) client: Arc<Client>,
     /// When the server confirmed the token, if it did.
-    pub(super) confirmed: Option<Instant>,
+    pub(super) confirmed_at: Option<Instant>,
     /// `None` if the token does not expire.
     pub(super) lease: Option<Lease>,
 }
@@ -29,7 +29,8 @@ pub(super) struct Login {
 impl Login {
     /// Whether a denial may be due to the token rather than to its policy.
     pub(super) fn may_be_revoked(&self) -> bool {
-        self.confirmed.is_none_or(|at| at.elapsed() >= TRUSTED_FOR)
+        self.confirmed_at
+            .is_none_or(|at| at.elapsed() >= FRESH_LOGIN_AGE)
     }
 }
 
@@ -37,7 +38,7 @@ impl Login {
 pub(super) struct Lease {
     pub(super) duration: Duration,
     pub(super) renew_at: Instant,
-    pub(super) expires: Instant,
+    pub(super) expires_at: Instant,
     pub(super) renewable: bool,
 }
 
@@ -50,22 +51,21 @@ impl Lease {
         (seconds > 0).then_some(Self {
             duration,
             renew_at,
-            expires: now + duration,
+            expires_at: now + duration,
             renewable,
         })
     }
 
     /// Puts off the next renewal. Returns false if the token has expired.
-    pub(super) fn postpone(&mut self) -> bool {
+    pub(super) fn postpone_renewal(&mut self) -> bool {
         let now = Instant::now();
-        if now >= self.expires {
+        if now >= self.expires_at {
             return false;
         }
 
-        self.renew_at = now
-            + POSTPONED_FOR
-                .min((self.expires - now) / 2)
-                .max(RENEWAL_INTERVAL_MIN);
+        let remaining = self.expires_at - now;
+        let pause = RENEWAL_RETRY_PAUSE.min(remaining / 2);
+        self.renew_at = now + pause.max(RENEWAL_INTERVAL_MIN);
         true
     }
 }

@@ -18,7 +18,7 @@ impl Pins {
     pub(crate) fn read(path: &Path, server: &str) -> error::Result<Self> {
         let what = "file of known servers";
         let context = format!("{what}: {}", path.display());
-        let text = text::decode(&files::bytes(what, path)?).context(&context)?;
+        let text = text::decode(&files::read_bytes(what, path)?).context(&context)?;
         Self::parse(&text, server)
             .map_err(error::Error::new)
             .context(&context)
@@ -39,8 +39,11 @@ impl Pins {
             let Some(name) = words.next() else { continue };
 
             let mut pin = [0_u8; 32];
-            hex::decode_to_slice(words.next().unwrap_or_default().replace(':', ""), &mut pin).map_err(|_| {
-                format!("line {number}: expected HOST:PORT AA:BB:.. (SHA-256, 32 bytes in hexadecimal)")
+            let digits = words.next().unwrap_or_default().replace(':', "");
+            hex::decode_to_slice(digits, &mut pin).map_err(|_| {
+                format!(
+                    "line {number}: expected HOST:PORT AA:BB:.. (SHA-256, 32 bytes in hexadecimal)"
+                )
             })?;
             if normalize(name) == normalize(server) {
                 pins.push(pin);

@@ -26,7 +26,7 @@ use zeroize::Zeroizing;
 
 const LOGIN_RETRY: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(30));
 /// How long the background task sleeps when the token does not expire.
-const IDLE: Duration = Duration::from_secs(3600);
+const IDLE_SLEEP: Duration = Duration::from_secs(3600);
 const LOOKUP: &str = "vault:auth/token/lookup-self";
 
 /// A server and its current token.
@@ -51,7 +51,7 @@ impl Session {
         deadline: Duration,
         workload: Workload,
     ) -> Result<Arc<Self>, Error> {
-        client::check(&config, pins.as_ref())?;
+        client::check_config(&config, pins.as_ref())?;
 
         let guard = Guard::new(service, &config.address, deadline, workload);
         let (changed, changes) = watch::channel(());
@@ -86,11 +86,11 @@ impl Session {
             match client.exchange(call, request()).await? {
                 Ok(Data { data }) => Ok(Some(data)),
                 Err(refusal) if is_absent(&refusal) => Ok(None),
-                Err(refusal) => Err(client.refused(call, permission, &refusal)),
+                Err(refusal) => Err(client.refusal_error(call, permission, &refusal)),
             }
         };
 
-        let login = self.login().await?;
+        let login = self.current_login().await?;
         match self
             .guard
             .call(call, || attempt(Arc::clone(&login.client)))
@@ -107,12 +107,12 @@ impl Session {
             .lock()
             .await
             .take_if(|current| Arc::ptr_eq(&current.client, &login.client));
-        let login = self.login().await?;
+        let login = self.current_login().await?;
         self.guard
             .call(call, || attempt(Arc::clone(&login.client)))
             .await
             .map_err(|mut error| {
-                if login.confirmed.is_none() && error.failure == Failure::Denied {
+                if login.confirmed_at.is_none() && error.failure == Failure::Denied {
                     error.hint = format!("the token is expired or revoked, or {}", error.hint);
                 }
                 error
@@ -120,12 +120,12 @@ impl Session {
     }
 
     /// The current login, renewed if that is due, or a new one.
-    async fn login(&self) -> Result<Login, CallError> {
+    async fn current_login(&self) -> Result<Login, CallError> {
         let mut current = self.login.lock().await;
         if let Some(login) = current.as_mut() {
             let now = Instant::now();
             match login.lease {
-                Some(lease) if now >= lease.expires => {}
+                Some(lease) if now >= lease.expires_at => {}
                 Some(lease) if now >= lease.renew_at => {
                     if lease.renewable && self.renew(login, lease).await {
                         return Ok(login.clone());
@@ -144,7 +144,7 @@ impl Session {
         };
 
         if let Some(login) = current.as_mut()
-            && login.lease.as_mut().is_some_and(Lease::postpone)
+            && login.lease.as_mut().is_some_and(Lease::postpone_renewal)
         {
             tracing::warn!(%error, "a Vault token could not be renewed; it is still valid");
             return Ok(login.clone());
@@ -159,7 +159,7 @@ impl Session {
             key: "the token",
         };
         let attempt = || {
-            grant(
+            request_grant(
                 &login.client,
                 call,
                 "auth/token/renew-self",
@@ -186,7 +186,7 @@ impl Session {
     /// Credential files are read for each login, so that they can be rotated.
     async fn log_in(&self) -> Result<Login, CallError> {
         let read = |name, what, path| {
-            files::text(what, path).map_err(|error| self.no_credentials(name, &error))
+            files::read_line(what, path).map_err(|error| self.credentials_error(name, &error))
         };
         match &self.config.auth {
             VaultAuth::Token { file: Some(file) } => {
@@ -252,7 +252,7 @@ impl Session {
             return Err(call.failed(Failure::Unauthenticated, hint, None));
         }
 
-        let client = Arc::new(self.client(LOOKUP)?.with_token(&token));
+        let client = Arc::new(self.new_client(LOOKUP)?.with_token(&token));
         let attempt = || {
             client.send(
                 call,
@@ -266,13 +266,13 @@ impl Session {
                 data: Lookup { ttl, renewable },
             }) => Ok(Login {
                 client,
-                confirmed: Some(Instant::now()),
+                confirmed_at: Some(Instant::now()),
                 lease: Lease::new(ttl, renewable == Some(true)),
             }),
             // A token without the policy `default` cannot look itself up, but may be valid.
             Err(error) if error.failure == Failure::Denied => Ok(Login {
                 client,
-                confirmed: None,
+                confirmed_at: None,
                 lease: None,
             }),
             Err(error) => Err(error),
@@ -287,10 +287,10 @@ impl Session {
     ) -> Result<Login, CallError> {
         let path = format!("auth/{mount}");
         let call = Call { name, key: &path };
-        let client = self.client(name)?;
+        let client = self.new_client(name)?;
 
         let attempt = || async {
-            grant(&client, call, &path, request())
+            request_grant(&client, call, &path, request())
                 .await
                 .map_err(as_unauthenticated)
         };
@@ -298,18 +298,19 @@ impl Session {
 
         Ok(Login {
             lease: Lease::new(auth.lease_duration, auth.renewable),
-            confirmed: Some(Instant::now()),
+            confirmed_at: Some(Instant::now()),
             client: Arc::new(client.with_token(auth.client_token.expose())),
         })
     }
 
-    fn client(&self, name: &'static str) -> Result<Client, CallError> {
+    fn new_client(&self, name: &'static str) -> Result<Client, CallError> {
         Client::new(&self.config, self.pins.as_ref(), self.deadline)
-            .map_err(|error| self.no_credentials(name, &error))
+            .map_err(|error| self.credentials_error(name, &error))
     }
 
-    /// A missing file may appear later, so this is a failed call and not a configuration error.
-    fn no_credentials(&self, name: &'static str, error: &Error) -> CallError {
+    /// Reports unusable credential files as a failed call rather than a configuration error,
+    /// because a missing file may appear later.
+    fn credentials_error(&self, name: &'static str, error: &Error) -> CallError {
         Call {
             name,
             key: &self.config.address,
@@ -322,12 +323,12 @@ impl Session {
 async fn keep_alive(session: Weak<Session>, mut changes: watch::Receiver<()>) {
     let mut retry = LOGIN_RETRY;
     while let Some(session) = session.upgrade() {
-        let wake_at = match session.login().await {
+        let wake_at = match session.current_login().await {
             Ok(login) => {
                 retry.reset();
                 login
                     .lease
-                    .map_or_else(|| Instant::now() + IDLE, |lease| lease.renew_at)
+                    .map_or_else(|| Instant::now() + IDLE_SLEEP, |lease| lease.renew_at)
             }
             Err(error) => {
                 tracing::warn!(%error, "Vault login failed; retrying");
@@ -341,7 +342,7 @@ async fn keep_alive(session: Weak<Session>, mut changes: watch::Receiver<()>) {
 }
 
 /// Sends a login or a renewal.
-async fn grant(
+async fn request_grant(
     client: &Client,
     call: Call<'_>,
     path: &str,

@@ -34,8 +34,8 @@ impl Trust {
         };
 
         let mut roots = RootCertStore::empty();
-        let (_, malformed) = roots.add_parsable_certificates(certificates.iter().cloned());
-        if let Some(path) = file.filter(|_| malformed > 0) {
+        let (_, malformed_count) = roots.add_parsable_certificates(certificates.iter().cloned());
+        if let Some(path) = file.filter(|_| malformed_count > 0) {
             bail!(
                 "{} is not a {what}: a certificate is malformed",
                 path.display()
@@ -72,7 +72,7 @@ pub(super) fn config(
     };
 
     let what = "private key for Vault";
-    let private = pem::private_key_in(key, &files::bytes(what, key)?)
+    let private = pem::private_key_in(key, &files::read_bytes(what, key)?)
         .map_err(|error| pem_error(what, error))?;
     let Ok(private) = builder
         .crypto_provider()
@@ -86,17 +86,17 @@ pub(super) fn config(
     };
 
     let what = "client certificate for Vault";
-    let chain = pem::certificates_in(cert, &files::bytes(what, cert)?)
+    let chain = pem::certificates_in(cert, &files::read_bytes(what, cert)?)
         .map_err(|error| pem_error(what, error))?;
 
     // rustls's own check would reject an X.509 v1 certificate, but that is for the server to
     // decide.
-    if chain
+    let leaf_matches_key = chain
         .first()
         .and_then(|leaf| PublicKey::of(leaf))
         .map(|public| public.info)
-        != private.public_key()
-    {
+        == private.public_key();
+    if !leaf_matches_key {
         bail!(
             "the first certificate of {} is not for the key {}; use a matching certificate and key",
             cert.display(),
@@ -104,11 +104,8 @@ pub(super) fn config(
         );
     }
 
-    Ok(
-        builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(
-            chain, private,
-        )))),
-    )
+    let resolver = SingleCertAndKey::from(CertifiedKey::new(chain, private));
+    Ok(builder.with_client_cert_resolver(Arc::new(resolver)))
 }
 
 #[derive(Debug)]
@@ -140,8 +137,9 @@ impl ServerCertVerifier for Verifier {
             now,
             self.algorithms.all,
         ) {
-            // `openssl req -x509` marks a self-signed certificate as a CA, and Vault's own client
-            // takes it. Its dates have been checked by now.
+            // Accept a trusted CA certificate as the server's own certificate, as Vault's client
+            // does: `openssl req -x509` marks a self-signed certificate as a CA. webpki has already
+            // checked the validity period when it returns this error.
             Err(Error::InvalidCertificate(CertificateError::Other(fault)))
                 if fault.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity)
                     && trusted.iter().any(|trusted| trusted == leaf) => {}
