@@ -40,56 +40,65 @@ pub struct AccessArgs {
     pub json: bool,
 }
 
-const NO_CLUSTER_NAMED: &str = "no cluster specified: use --endpoint with --ca, --cert and --key (or CONSIGNER_ENDPOINT, \
+const NO_CLUSTER_SPECIFIED: &str = "no cluster specified: use --endpoint with --ca, --cert and --key (or CONSIGNER_ENDPOINT, \
      CONSIGNER_CA, CONSIGNER_CERT and CONSIGNER_KEY), --profile, or --dir of `consigner init` or \
      `consigner dev`";
 
 impl AccessArgs {
     /// A client with the operator's certificate.
-    pub fn admin(&self) -> CommandResult<ClusterClient> {
-        if let Some(deployment) = self.deployment()? {
+    pub fn admin_client(&self) -> CommandResult<ClusterClient> {
+        if let Some(deployment) = self.dev_deployment()? {
             return Ok(deployment.admin()?);
         }
 
-        let (endpoints, tls) = self.remote(true)?;
+        let (endpoints, tls) = self.endpoints_and_tls(true)?;
         Ok(ClusterClient::new(endpoints, &tls, 1)?)
     }
 
     /// Whether a cluster is specified in any way, for commands that also work without one. An
-    /// invalid profile counts as specified, so that [`Self::admin`] gets to report the error.
+    /// invalid profile counts as specified, so that [`Self::admin_client`] gets to report the error.
     #[must_use]
-    pub fn names_cluster(&self) -> bool {
-        self.dir.is_some()
-            || !self
-                .resolve_profile(true)
-                .is_ok_and(|profile| profile.endpoints.is_empty())
+    pub fn specifies_cluster(&self) -> bool {
+        if self.dir.is_some() {
+            return true;
+        }
+
+        match self.resolve_profile(true) {
+            Ok(profile) => !profile.endpoints.is_empty(),
+            Err(_) => true,
+        }
     }
 
     /// Whether command-line flags specify a cluster. Optional checks use this, so that they never
     /// contact an unrelated cluster that the environment or the default profile points to.
     #[must_use]
-    pub fn flags_name_cluster(&self) -> bool {
+    pub fn flags_specify_cluster(&self) -> bool {
         self.dir.is_some() || self.profile.is_some() || !self.endpoint.is_empty()
     }
 
     /// The development cluster in `--dir`, or `None` if `--dir` is absent or was written by
     /// `consigner init`.
-    pub(super) fn deployment(&self) -> CommandResult<Option<Deployment>> {
+    pub(super) fn dev_deployment(&self) -> CommandResult<Option<Deployment>> {
         match &self.dir {
             Some(_) if self.profile.is_some() => Err(usage(
                 "--dir and --profile both specify a cluster: use only one of them",
             )),
-            Some(dir) if self.names_dev_directory() => Ok(Some(Deployment::read(dir)?)),
+            Some(dir) if self.is_dev_directory() => Ok(Some(Deployment::read(dir)?)),
             Some(_) | None => Ok(None),
         }
     }
 
-    fn names_dev_directory(&self) -> bool {
-        self.dir.as_deref().is_some_and(|dir| !init::wrote(dir))
+    fn is_dev_directory(&self) -> bool {
+        self.dir
+            .as_deref()
+            .is_some_and(|dir| !init::is_init_directory(dir))
     }
 
     /// Resolves the endpoints and TLS files. With `use_default`, falls back to the default profile.
-    pub(super) fn remote(&self, use_default: bool) -> CommandResult<(Vec<String>, ClientTls)> {
+    pub(super) fn endpoints_and_tls(
+        &self,
+        use_default: bool,
+    ) -> CommandResult<(Vec<String>, ClientTls)> {
         match self.resolve_profile(use_default)? {
             Profile {
                 endpoints,
@@ -98,30 +107,30 @@ impl AccessArgs {
                 key: Some(key),
                 ..
             } if !endpoints.is_empty() => Ok((endpoints, ClientTls { cert, key, ca })),
-            profile if profile.endpoints.is_empty() => Err(usage(NO_CLUSTER_NAMED)),
-            profile => Err(usage(missing(&profile.missing()))),
+            profile if profile.endpoints.is_empty() => Err(usage(NO_CLUSTER_SPECIFIED)),
+            profile => Err(usage(describe_missing_options(&profile.missing()))),
         }
     }
 
     /// The cluster's initial members, as listed in the profile; empty for a development cluster.
-    pub(super) fn members(&self) -> CommandResult<Vec<InitMember>> {
-        if self.names_dev_directory() {
+    pub(super) fn initial_members(&self) -> CommandResult<Vec<InitMember>> {
+        if self.is_dev_directory() {
             return Ok(Vec::new());
         }
         Ok(self.resolve_profile(true)?.members)
     }
 
     /// The file with the cluster's initial policy, if the profile specifies one.
-    pub(super) fn first_policy(&self) -> CommandResult<Option<PathBuf>> {
-        if self.names_dev_directory() {
+    pub(super) fn initial_policy_file(&self) -> CommandResult<Option<PathBuf>> {
+        if self.is_dev_directory() {
             return Ok(None);
         }
         Ok(self.resolve_profile(true)?.policy)
     }
 
     /// The enclave measurements that the profile accepts; empty for a development cluster.
-    pub(super) fn enclave(&self) -> CommandResult<Measurements> {
-        if self.names_dev_directory() {
+    pub(super) fn enclave_measurements(&self) -> CommandResult<Measurements> {
+        if self.is_dev_directory() {
             return Ok(Measurements::default());
         }
         Ok(self.resolve_profile(true)?.enclave)
@@ -144,12 +153,10 @@ impl AccessArgs {
             ..Profile::default()
         };
 
-        let profile = self
-            .dir
-            .as_deref()
-            .map(init::admin_profile)
-            .transpose()?
-            .or(profile);
+        let profile = match &self.dir {
+            Some(dir) => Some(init::admin_profile(dir)?),
+            None => profile,
+        };
 
         flags
             .complete(profile.as_deref(), use_default, &|name| {
@@ -159,7 +166,7 @@ impl AccessArgs {
     }
 
     /// Prints the value and returns true if `--json` was given.
-    pub fn printed_json<T: serde::Serialize>(&self, value: &T) -> bool {
+    pub fn print_if_json<T: serde::Serialize>(&self, value: &T) -> bool {
         if self.json {
             output::json(value);
         }
@@ -167,7 +174,7 @@ impl AccessArgs {
     }
 }
 
-fn missing(keys: &[&str]) -> String {
+fn describe_missing_options(keys: &[&str]) -> String {
     let options = keys.iter().map(|key| {
         format!(
             "--{key} (or CONSIGNER_{}, or `{key}` in the profile)",

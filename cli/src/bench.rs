@@ -54,7 +54,7 @@ pub struct BenchArgs {
     #[arg(long)]
     compare_keyholder: bool,
     /// Compare with a temporary cluster of another consigner program, such as an earlier release
-    #[arg(long, value_name = "PROGRAM", value_parser = program)]
+    #[arg(long, value_name = "PROGRAM", value_parser = parse_program_path)]
     against: Option<PathBuf>,
     /// Also run N idle slots and N slots with duties in real time, 12 s each, and count all CPU
     /// time. Implies a comparison
@@ -77,7 +77,7 @@ const EXAMPLES: &str = "Examples:
 
 Exit codes: 0 every request was signed, 1 nothing was measured, 3 some requests failed.";
 
-fn program(text: &str) -> Result<PathBuf, String> {
+fn parse_program_path(text: &str) -> Result<PathBuf, String> {
     let path = std::path::absolute(text).ok().filter(|path| path.is_file());
     path.ok_or_else(|| "no such file: give the path of a consigner program".to_owned())
 }
@@ -115,13 +115,13 @@ async fn measure(args: BenchArgs) -> CommandResult {
             against: args.against,
             real_slots: args.real_slots,
         };
-        let comparison = compare::run(&options, &others, output::complain).await?;
+        let comparison = compare::run(&options, &others, output::stderr_line).await?;
         if args.json {
             output::json(&comparison);
         } else {
             output::line(&comparison.markdown());
         }
-        return Ok(exit(comparison.report.signatures, comparison.errors()));
+        return Ok(exit_code(comparison.report.signatures, comparison.errors()));
     }
 
     let report = bench::run(&options).await?;
@@ -130,10 +130,10 @@ async fn measure(args: BenchArgs) -> CommandResult {
     } else {
         output::line(&report.text());
     }
-    Ok(exit(report.signatures, report.errors))
+    Ok(exit_code(report.signatures, report.errors))
 }
 
-const fn exit(signatures: u64, errors: u64) -> Exit {
+const fn exit_code(signatures: u64, errors: u64) -> Exit {
     match (signatures, errors) {
         (0, _) => Exit::Failed,
         (_, 0) => Exit::Done,

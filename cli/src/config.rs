@@ -87,30 +87,30 @@ pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) 
     };
 
     let file = settings.origin("").to_string();
-    let starts = problems.is_empty();
+    let would_start = problems.is_empty();
 
     // Remarks do not count as warnings, because they can be about `CONSIGNER_` variables that other
     // commands or Kubernetes set for their own use.
     settings
         .remarks
         .iter()
-        .filter(|_| starts)
-        .for_each(|remark| output::complain(remark));
+        .filter(|_| would_start)
+        .for_each(|remark| output::stderr_line(remark));
 
     if json {
         let report = serde_json::json!({
-            "file": file, "user": user.name(), "starts": starts, "problems": problems, "warnings": warnings,
+            "file": file, "user": user.name(), "starts": would_start, "problems": problems, "warnings": warnings,
         });
         output::line(&format!("{report:#}"));
     } else {
         problems
             .iter()
-            .for_each(|problem| output::complain(problem));
+            .for_each(|problem| output::stderr_line(problem));
         warnings
             .iter()
-            .for_each(|warning| output::complain(&format!("warning: {warning}")));
+            .for_each(|warning| output::stderr_line(&format!("warning: {warning}")));
         match warnings.len() {
-            0 if starts => output::line(&format!("{file}: no problem found")),
+            0 if would_start => output::line(&format!("{file}: no problem found")),
             0 => {}
             count => output::line(&format!(
                 "{file}: the node would start, with {count} warning(s)"
@@ -121,7 +121,7 @@ pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) 
     let is_clean = warnings
         .iter()
         .all(|warning| warning.ends_with(config::Diagnostics::NOT_STRICT));
-    if starts && (is_clean || !strict) {
+    if would_start && (is_clean || !strict) {
         Exit::Done
     } else {
         Exit::Usage

@@ -11,13 +11,13 @@ use std::time::Duration;
 const PIPE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Asks the question, unless `yes` was given.
-pub(crate) fn confirmed(yes: bool, question: &str) -> CommandResult<()> {
+pub(crate) fn require_confirmation(yes: bool, question: &str) -> CommandResult<()> {
     if yes {
         return Ok(());
     }
 
-    output::complain(&format!("{question} Type \"yes\" to go on:"));
-    match answer() {
+    output::stderr_line(&format!("{question} Type \"yes\" to go on:"));
+    match read_answer() {
         Some(word) if word.trim() == "yes" => Ok(()),
         Some(_) => Err(failed("nothing was changed")),
         None => Err(usage(
@@ -27,17 +27,17 @@ pub(crate) fn confirmed(yes: bool, question: &str) -> CommandResult<()> {
 }
 
 /// A line of standard input; `None` if there is none.
-fn answer() -> Option<String> {
-    let read = || {
+fn read_answer() -> Option<String> {
+    let read_line = || {
         let mut line = String::new();
         let length = std::io::stdin().read_line(&mut line).ok()?;
         (length > 0).then_some(line)
     };
     if std::io::stdin().is_terminal() {
-        return read();
+        return read_line();
     }
 
     let (sender, receiver) = mpsc::channel();
-    std::thread::spawn(move || sender.send(read()));
+    std::thread::spawn(move || sender.send(read_line()));
     receiver.recv_timeout(PIPE_TIMEOUT).ok().flatten()
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 #[command(after_help = EXAMPLES)]
 pub struct ConnectArgs {
     /// Where the validator client connects, without TLS: IP:PORT or unix:PATH
-    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9900", value_parser = listen)]
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9900", value_parser = parse_listen)]
     listen: Listen,
     /// URLs of all nodes, comma-separated, e.g. https://node1.example:9000 [env:
     /// CONSIGNER_ENDPOINT]
@@ -44,10 +44,10 @@ pub struct ConnectArgs {
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert", "key"])]
     dir: Option<PathBuf>,
     /// Time limit of a request, retries included; keep it below the client's timeout (Nimbus: 3 s)
-    #[arg(long, value_name = "TIME", default_value = "2800ms", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "2800ms", value_parser = parse_duration)]
     deadline: Duration,
     /// How long to wait for one node before also asking another
-    #[arg(long, value_name = "TIME", default_value = "400ms", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "400ms", value_parser = parse_duration)]
     try_timeout: Duration,
     /// Follow redirects to nodes that are not among the endpoints, if the CA issued their
     /// certificates
@@ -61,10 +61,10 @@ pub struct ConnectArgs {
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     host_allowlist: Vec<String>,
     /// Serve metrics at http://IP:PORT/metrics
-    #[arg(long, value_name = "IP:PORT", value_parser = address)]
+    #[arg(long, value_name = "IP:PORT", value_parser = parse_address)]
     metrics_listen: Option<SocketAddr>,
     /// Lowest severity that is logged: error, warn, info, debug, trace
-    #[arg(long, value_name = "LEVEL", default_value = "info", env = "CONSIGNER_LOG_LEVEL", value_parser = level)]
+    #[arg(long, value_name = "LEVEL", default_value = "info", env = "CONSIGNER_LOG_LEVEL", value_parser = parse_log_level)]
     log_level: String,
     #[command(flatten)]
     keymanager: KeyManagerArgs,
@@ -77,7 +77,7 @@ pub struct ConnectArgs {
 struct KeyManagerArgs {
     /// Serve the key manager API without TLS: IP:PORT or unix:PATH, which may be the same as
     /// --listen. Anyone who connects there can import and delete keys
-    #[arg(long, value_name = "ADDRESS", value_parser = listen)]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_listen)]
     keymanager_listen: Option<Listen>,
     /// A certificate that may manage keys, PEM; used for these calls only [default with --dir: the
     /// administrator's]
@@ -125,9 +125,9 @@ Certificates and the token are read again when they change, and on SIGHUP; SIGTE
 Exit codes: 0 stopped as asked, 1 failed, 2 usage (also: an address that is not loopback).";
 
 /// The loopback host names, which are always on the host allowlist.
-const OWN_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
+const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
 
-fn listen(text: &str) -> Result<Listen, String> {
+fn parse_listen(text: &str) -> Result<Listen, String> {
     let listen = match text.strip_prefix("unix:") {
         Some(path) => (!path.is_empty()).then(|| Listen::Unix(path.into())),
         None => values::listen(text).map(Listen::Tcp),
@@ -135,16 +135,16 @@ fn listen(text: &str) -> Result<Listen, String> {
     listen.ok_or_else(|| "expected IP:PORT or unix:PATH".to_owned())
 }
 
-fn address(text: &str) -> Result<SocketAddr, String> {
+fn parse_address(text: &str) -> Result<SocketAddr, String> {
     values::listen(text).ok_or_else(|| "not IP:PORT".to_owned())
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
+fn parse_duration(text: &str) -> Result<Duration, String> {
     values::duration(text)
         .ok_or_else(|| "expected a duration with a unit, such as 400ms or 2s".to_owned())
 }
 
-fn level(text: &str) -> Result<String, String> {
+fn parse_log_level(text: &str) -> Result<String, String> {
     let known = values::word(text, &["error", "warn", "info", "debug", "trace"]);
     known
         .map(str::to_owned)
@@ -152,11 +152,11 @@ fn level(text: &str) -> Result<String, String> {
 }
 
 impl ConnectArgs {
-    fn options(self) -> CommandResult<ConnectOptions> {
-        let (endpoints, tls) = self.cluster()?;
+    fn into_options(self) -> CommandResult<ConnectOptions> {
+        let (endpoints, tls) = self.endpoints_and_tls()?;
         Ok(ConnectOptions {
-            hosts: self.hosts()?,
-            key_manager: self.key_manager(&endpoints, &tls)?,
+            hosts: self.build_host_allowlist()?,
+            key_manager: self.key_manager_options(&endpoints, &tls)?,
             listen: self.listen,
             metrics: self.metrics_listen,
             log_lines_dropped: logging::dropped,
@@ -170,8 +170,12 @@ impl ConnectArgs {
         })
     }
 
-    fn cluster(&self) -> CommandResult<(Vec<String>, ClientTls)> {
-        if let Some(dir) = self.dir.as_deref().filter(|dir| crate::init::wrote(dir)) {
+    fn endpoints_and_tls(&self) -> CommandResult<(Vec<String>, ClientTls)> {
+        if let Some(dir) = self
+            .dir
+            .as_deref()
+            .filter(|dir| crate::init::is_init_directory(dir))
+        {
             return Err(usage(format!(
                 "--dir {0} would sign with the administrator's certificate. Use a client's files \
                  instead: --endpoint, with --ca, --cert and --key from {0}/clients/NAME",
@@ -190,8 +194,8 @@ impl ConnectArgs {
         };
         // Do not fall back to the default profile. It holds an operator's certificate, which must
         // not end up behind an unauthenticated port by accident.
-        let Some(deployment) = access.deployment()? else {
-            return access.remote(false);
+        let Some(deployment) = access.dev_deployment()? else {
+            return access.endpoints_and_tls(false);
         };
 
         let endpoints = deployment.endpoints();
@@ -204,7 +208,7 @@ impl ConnectArgs {
         Ok((endpoints, ClientTls { cert, key, ca }))
     }
 
-    fn key_manager(
+    fn key_manager_options(
         &self,
         endpoints: &[String],
         signing: &ClientTls,
@@ -255,11 +259,11 @@ impl ConnectArgs {
 
     /// Builds the host allowlist from the loopback names, the listen addresses and
     /// `--host-allowlist`. A wildcard is passed on alone, because it must be the only entry.
-    fn hosts(&self) -> CommandResult<HostAllowlist> {
+    fn build_host_allowlist(&self) -> CommandResult<HostAllowlist> {
         let wildcard = matches!(self.host_allowlist.as_slice(), [only] if matches!(only.as_str(), "*" | "all"));
         let mut hosts = self.host_allowlist.clone();
         if !wildcard {
-            hosts.extend(OWN_HOSTS.map(str::to_owned));
+            hosts.extend(LOOPBACK_HOSTS.map(str::to_owned));
             let listeners = [
                 Some(&self.listen),
                 self.keymanager.keymanager_listen.as_ref(),
@@ -292,7 +296,7 @@ pub async fn main(args: ConnectArgs) -> CommandResult {
         tracing::warn!("{hardening}");
     }
 
-    let options = args.options()?;
+    let options = args.into_options()?;
     let announce = |sidecar: &connect::Sidecar| {
         let mut text = format!(
             "connect: listening on {}, {} nodes",
@@ -344,7 +348,7 @@ mod tests {
             ("[::ffff:10.0.0.1]:9900", false),
         ];
         for (text, expected) in cases {
-            assert_eq!(listen(text).unwrap().is_private(), expected, "{text}");
+            assert_eq!(parse_listen(text).unwrap().is_private(), expected, "{text}");
         }
     }
 
@@ -358,7 +362,7 @@ mod tests {
             "signer.example:9900",
             "http://127.0.0.1:9900",
         ] {
-            assert_eq!(listen(text).ok(), None, "{text:?}");
+            assert_eq!(parse_listen(text).ok(), None, "{text:?}");
         }
     }
 }

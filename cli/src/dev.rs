@@ -60,9 +60,9 @@ DIR/cluster.json says which processes run where and which certificates to use, e
   curl --cacert DIR/certs/ca.pem --cert DIR/certs/client.pem --key DIR/certs/client-key.pem https://127.0.0.1:9000/upcheck";
 
 impl DevArgs {
-    fn options(self) -> Result<DevOptions, String> {
-        let network = self.network.map(network).transpose()?;
-        let raw_keys = self.raw_keys.as_deref().map(absolute).transpose()?;
+    fn into_options(self) -> Result<DevOptions, String> {
+        let network = self.network.map(normalize_network).transpose()?;
+        let raw_keys = self.raw_keys.as_deref().map(canonical_path).transpose()?;
         Ok(DevOptions {
             dir: self.dir,
             nodes: self.nodes,
@@ -81,17 +81,17 @@ impl DevArgs {
 
 /// Normalises `--network` to a known name in lower case, or to the absolute path of an existing
 /// file.
-fn network(text: String) -> Result<String, String> {
+fn normalize_network(text: String) -> Result<String, String> {
     let lower = text.to_ascii_lowercase();
     if NETWORKS.contains(&lower.as_str()) {
         return Ok(lower);
     }
-    let file = absolute(Path::new(&text))
+    let file = canonical_path(Path::new(&text))
         .map_err(|error| format!("--network {error}; give {}", Form::Network.allowed()))?;
     Ok(file.display().to_string())
 }
 
-fn absolute(file: &Path) -> Result<PathBuf, String> {
+fn canonical_path(file: &Path) -> Result<PathBuf, String> {
     file.canonicalize()
         .map_err(|error| format!("{}: {error}", file.display()))
 }
@@ -100,7 +100,7 @@ fn absolute(file: &Path) -> Result<PathBuf, String> {
 pub async fn main(args: DevArgs) -> CommandResult {
     require_linux("dev")?;
 
-    match dev::run(args.options().map_err(usage)?).await {
+    match dev::run(args.into_options().map_err(usage)?).await {
         Ok(()) => Ok(Exit::Done),
         Err(DevError::Usage(error)) => Err(usage(error)),
         Err(DevError::Failed(error)) => Err(error.into()),

@@ -9,36 +9,39 @@ const DAYS_MAX: u16 = 3650;
 const DAY_SECONDS: u64 = 86_400;
 
 /// Parses a time of a second or more, such as `90s`, `10min`, `1h` or `2d`.
-pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_seconds(text: &str) -> Result<Duration, String> {
     let duration = time::parse_duration(text).filter(|duration| duration.as_secs() > 0);
     duration.ok_or_else(|| {
         format!("not a duration of at least 1s with a unit {DURATION_UNITS}, such as 90s or 10min")
     })
 }
 
-/// Parses like [`seconds`], but also accepts a bare number of seconds, as earlier releases did.
-pub(crate) fn seconds_or_number(text: &str) -> Result<Duration, String> {
+/// Parses like [`parse_seconds`], but also accepts a bare number of seconds, as earlier releases did.
+pub(crate) fn parse_seconds_or_number(text: &str) -> Result<Duration, String> {
     text.parse()
         .map(Duration::from_secs)
-        .or_else(|_| seconds(text))
+        .or_else(|_| parse_seconds(text))
 }
 
 /// Parses a time in whole days, or a bare number of them.
-pub(crate) fn days(text: &str) -> Result<u16, String> {
+pub(crate) fn parse_days(text: &str) -> Result<u16, String> {
     let seconds = time::parse_duration(text).map(|duration| duration.as_secs());
     let whole_days = seconds
         .filter(|seconds| seconds.is_multiple_of(DAY_SECONDS))
         .map(|seconds| seconds / DAY_SECONDS);
 
-    let days = text.parse().ok().or_else(|| whole_days?.try_into().ok());
+    let days = match text.parse::<u16>() {
+        Ok(bare_number) => Some(bare_number),
+        Err(_) => whole_days.and_then(|days| u16::try_from(days).ok()),
+    };
     days.filter(|days| (1..=DAYS_MAX).contains(days))
         .ok_or_else(|| format!("not a duration in whole days from 1d to {DAYS_MAX}d"))
 }
 
-/// Parses like [`seconds`], but also accepts a date, which gives the time from now until then.
-pub(crate) fn lifetime(text: &str) -> Result<Duration, String> {
+/// Parses like [`parse_seconds`], but also accepts a date, which gives the time from now until then.
+pub(crate) fn parse_lifetime(text: &str) -> Result<Duration, String> {
     let Some(end_ms) = time::parse(text) else {
-        return seconds(text).map_err(|error| {
+        return parse_seconds(text).map_err(|error| {
             format!("{error}, nor a date such as 2026-01-31 or 2026-01-31T12:00:00Z")
         });
     };
@@ -63,7 +66,11 @@ mod tests {
             ("1h", 3_600),
             ("2d", 172_800),
         ] {
-            assert_eq!(seconds(text), Ok(Duration::from_secs(expected)), "{text}");
+            assert_eq!(
+                parse_seconds(text),
+                Ok(Duration::from_secs(expected)),
+                "{text}"
+            );
         }
 
         for text in [
@@ -76,24 +83,34 @@ mod tests {
             "99999999999999999999d",
             "18446744073709551615d",
         ] {
-            assert!(seconds(text).is_err(), "{text}");
+            assert!(parse_seconds(text).is_err(), "{text}");
         }
     }
 
     #[test]
     fn flags_that_took_a_bare_number_take_a_unit_too() {
-        assert_eq!(seconds_or_number("600"), seconds_or_number("10min"));
-        assert_eq!(["90", "90d", "2160h"].map(days), [Ok(90), Ok(90), Ok(90)]);
+        assert_eq!(
+            parse_seconds_or_number("600"),
+            parse_seconds_or_number("10min")
+        );
+        assert_eq!(
+            ["90", "90d", "2160h"].map(parse_days),
+            [Ok(90), Ok(90), Ok(90)]
+        );
         for text in ["0", "3651", "12h", "3m"] {
-            assert!(days(text).is_err(), "{text}");
+            assert!(parse_days(text).is_err(), "{text}");
         }
     }
 
     #[test]
     fn a_lifetime_may_end_at_a_date() {
         let in_an_hour = time::format_ms(time::now_ms() + 3_600_000);
-        assert!((3_000..=3_600).contains(&lifetime(&in_an_hour).unwrap().as_secs()));
-        assert_eq!(lifetime("2m"), Ok(Duration::from_secs(120)));
-        assert!(lifetime("2020-01-31").unwrap_err().contains("has passed"));
+        assert!((3_000..=3_600).contains(&parse_lifetime(&in_an_hour).unwrap().as_secs()));
+        assert_eq!(parse_lifetime("2m"), Ok(Duration::from_secs(120)));
+        assert!(
+            parse_lifetime("2020-01-31")
+                .unwrap_err()
+                .contains("has passed")
+        );
     }
 }

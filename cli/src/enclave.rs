@@ -31,7 +31,7 @@ pub struct EnclaveArgs {
 
 impl EnclaveArgs {
     /// The measurements given by flags alone.
-    pub fn flags(&self) -> Measurements {
+    pub fn measurements_from_flags(&self) -> Measurements {
         Measurements {
             pcr0: self.pcr0.clone(),
             pcr8: self.pcr8,
@@ -43,12 +43,13 @@ impl EnclaveArgs {
     /// over the profile, unless the profile was named with `--profile`.
     pub fn measurements(&self, access: &AccessArgs) -> CommandResult<Measurements> {
         let environment = profile::enclave_in(&|name| std::env::var(name).ok()).map_err(usage)?;
-        let profile = access.enclave()?;
-        Ok(self.flags().or(if access.profile.is_some() {
+        let profile = access.enclave_measurements()?;
+        let fallback = if access.profile.is_some() {
             profile.or(environment)
         } else {
             environment.or(profile)
-        }))
+        };
+        Ok(self.measurements_from_flags().or(fallback))
     }
 
     /// The trust policy of a command that sends secrets.
@@ -129,7 +130,7 @@ pub enum TrustError {
     NoKeyholder,
     /// The node presents this attestation document, but the operator specified no measurement to
     /// compare it with.
-    Unnamed(Box<Document>),
+    NoExpectedMeasurement(Box<Document>),
     /// The node's keyholder is not the expected enclave.
     Distrusted(Distrust),
 }
@@ -142,12 +143,12 @@ impl std::fmt::Display for TrustError {
                 "an enclave is expected, but the node has no keyholder; set \
                  keys.keyholder.address there, or do not require an enclave",
             ),
-            Self::Unnamed(document) => write!(
+            Self::NoExpectedMeasurement(document) => write!(
                 formatter,
                 "its keyholder shows an attestation document with {}, but no expected \
                  measurement was given. Compare the document's measurements with what `consigner \
                  keyholder image` prints for your image, and pass the measurement with --pcr0",
-                measured(document)
+                format_measurements(document)
             ),
             Self::Distrusted(reason) => reason.fmt(formatter),
         }
@@ -155,7 +156,7 @@ impl std::fmt::Display for TrustError {
 }
 
 /// Formats the measurements of a document for display.
-pub fn measured(document: &Document) -> String {
+pub fn format_measurements(document: &Document) -> String {
     let signer =
         (document.pcr8 != [0; 48]).then(|| format!(", PCR8 {}", hex::encode(document.pcr8)));
     format!(
@@ -187,7 +188,7 @@ impl Trust {
     }
 
     /// Decides whether a node that presents this evidence may be sent secrets, and how.
-    pub fn judge(
+    pub fn verify_evidence(
         &self,
         KeyholderEvidence { nonce, report }: &KeyholderEvidence,
     ) -> Result<Accepted, TrustError> {
@@ -199,7 +200,7 @@ impl Trust {
             };
         };
 
-        let down = || {
+        let keyholder_down = || {
             TrustError::Down(
                 report
                     .error
@@ -207,7 +208,7 @@ impl Trust {
                     .unwrap_or_else(|| "its keyholder does not answer".to_owned()),
             )
         };
-        let identity = Identity::from(report.identity.as_ref().ok_or_else(down)?);
+        let identity = Identity::from(report.identity.as_ref().ok_or_else(keyholder_down)?);
         let has_expected_measurements =
             !self.expected.pcr0.is_empty() || self.expected.pcr8.is_some();
 
@@ -215,21 +216,21 @@ impl Trust {
             Ok(document) if has_expected_measurements => {
                 Ok(Accepted::Enclave(identity.recipient, Box::new(document)))
             }
-            Ok(document) => Err(TrustError::Unnamed(Box::new(document))),
+            Ok(document) => Err(TrustError::NoExpectedMeasurement(Box::new(document))),
             Err(Distrust::NotAttested) if !self.wants_enclave => {
                 Ok(Accepted::Process(identity.recipient))
             }
             // The operator specified neither a root CA nor measurements. Report the missing
             // measurements first, rather than the unknown certificate chain.
             Err(Distrust::Document(AttestationError::ForeignChain)) if !self.wants_enclave => {
-                Err(unnamed(&identity))
+                Err(missing_measurements_error(&identity))
             }
             Err(reason) => Err(TrustError::Distrusted(reason)),
         }
     }
 }
 
-fn unnamed(identity: &Identity) -> TrustError {
+fn missing_measurements_error(identity: &Identity) -> TrustError {
     match attestation::read_unverified(
         identity
             .document
@@ -239,7 +240,7 @@ fn unnamed(identity: &Identity) -> TrustError {
         Ok(document) if document.pcr0 == [0; 48] => {
             TrustError::Distrusted(AttestationError::DebugEnclave.into())
         }
-        Ok(document) => TrustError::Unnamed(Box::new(document)),
+        Ok(document) => TrustError::NoExpectedMeasurement(Box::new(document)),
         Err(error) => TrustError::Distrusted(error.into()),
     }
 }

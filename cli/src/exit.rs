@@ -56,7 +56,7 @@ pub fn usage(message: impl Display) -> CommandError {
 }
 
 /// Runs a command that talks over the network.
-pub(crate) fn blocking(command: impl Future<Output = CommandResult>) -> CommandResult {
+pub(crate) fn run_async(command: impl Future<Output = CommandResult>) -> CommandResult {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
@@ -80,7 +80,7 @@ impl Display for CommandError {
 impl CommandError {
     /// Prints the error, which has a line for each problem, and returns the exit code.
     pub fn report(&self) -> Exit {
-        self.message.lines().for_each(output::complain);
+        self.message.lines().for_each(output::stderr_line);
         self.exit
     }
 }

@@ -107,7 +107,7 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
     config::resolve(&node.settings).map_err(usage)?;
     if saved
         .as_ref()
-        .is_some_and(|saved| tree(saved) != tree(&node.settings))
+        .is_some_and(|saved| settings_tree(saved) != settings_tree(&node.settings))
     {
         let message = format!(
             "{} already exists with different settings: choose another directory with --to",
@@ -117,8 +117,8 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
     }
 
     let notes = node.notes(dir);
-    let yaml =
-        serde_saphyr::to_string(&tree(&node.settings)).with_context(|| write_failed(&file))?;
+    let yaml = serde_saphyr::to_string(&settings_tree(&node.settings))
+        .with_context(|| write_failed(&file))?;
     let comments: String = notes
         .iter()
         .map(|note| format!("# {}\n", note.replace(char::is_control, " ")))
@@ -130,15 +130,16 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
     }
 
     output::line(text.trim_end());
-    notes.iter().for_each(|note| output::complain(note));
+    notes.iter().for_each(|note| output::stderr_line(note));
 
     if dir.is_some() {
         // Web3Signer's own files may be on another machine, or in a container.
         let result = preflight::check(&config::gather(&file, [], &[]), &User::this_process());
-        let problems = result.err().into_iter().flat_map(|error| error.0);
-        problems.for_each(|problem| {
-            output::complain(&format!("fix this before starting the node: {problem}"))
-        });
+        if let Err(error) = result {
+            for problem in error.0 {
+                output::stderr_line(&format!("fix this before starting the node: {problem}"));
+            }
+        }
     }
 
     Ok(Exit::Done)
@@ -151,7 +152,7 @@ fn random_id() -> Result<String, getrandom::Error> {
 }
 
 /// The keys that are set, in the order of the example file.
-fn tree(settings: &Settings) -> Tree {
+fn settings_tree(settings: &Settings) -> Tree {
     let mut tree = Tree::map();
     for key in KEYS.iter().filter(|key| settings.is_set(key.path)) {
         let texts = settings.texts(key.path);
@@ -189,15 +190,15 @@ impl Node {
             settings.unset_all("keys.source.");
         }
 
-        let address = |key| settings.text(key).as_deref().and_then(values::listen);
-        let listen = address("api.listen").unwrap_or(loopback(0));
+        let listen_address = |key| settings.text(key).as_deref().and_then(values::listen);
+        let listen = listen_address("api.listen").unwrap_or(loopback(0));
         let api = if listen.ip().is_unspecified() {
             loopback(listen.port())
         } else {
             listen
         };
 
-        let metrics = address("metrics.listen").map(|metrics| metrics.port());
+        let metrics_port = listen_address("metrics.listen").map(|metrics_port| metrics_port.port());
         // Skips the two ports after the API's, where Web3Signer's metrics and ours are expected.
         let first_spare_port = listen
             .port()
@@ -205,7 +206,7 @@ impl Node {
             .filter(|port| (1024..65_000).contains(port))
             .unwrap_or(9003);
         let mut spare_addresses = (first_spare_port..)
-            .filter(|port| Some(*port) != metrics)
+            .filter(|port| Some(*port) != metrics_port)
             .map(loopback);
         let peer = spare_addresses.next().unwrap_or(api);
 
@@ -216,59 +217,59 @@ impl Node {
             take_over,
         };
 
-        node.fill("node.id", "1");
-        node.fill("node.name", NODE);
-        node.fill("node.data-dir", DATA);
-        node.fill("cluster.id", cluster_id);
-        node.fill("network", "mainnet");
-        node.fill("api.listen", &listen.to_string());
-        node.fill("api.admins", ADMIN);
-        node.fill("peer.listen", &peer.to_string());
-        node.fill_certificate("peer");
-        node.fill("peer.tls.ca", &format!("{CERTS}/ca.pem"));
-        node.fill("metrics.enabled", "false");
-        node.fill("keys.sealer.local.key-file", MASTER_KEY);
+        node.set_default("node.id", "1");
+        node.set_default("node.name", NODE);
+        node.set_default("node.data-dir", DATA);
+        node.set_default("cluster.id", cluster_id);
+        node.set_default("network", "mainnet");
+        node.set_default("api.listen", &listen.to_string());
+        node.set_default("api.admins", ADMIN);
+        node.set_default("peer.listen", &peer.to_string());
+        node.set_default_certificate("peer");
+        node.set_default("peer.tls.ca", &format!("{CERTS}/ca.pem"));
+        node.set_default("metrics.enabled", "false");
+        node.set_default("keys.sealer.local.key-file", MASTER_KEY);
 
         if node.settings.is_set("api.tls.known-clients") {
-            node.fill("api.clients", "*");
+            node.set_default("api.clients", "*");
             // Otherwise a known client could become an administrator through its name.
-            node.fill("api.tls.admin-ca", &format!("{CERTS}/ca.pem"));
+            node.set_default("api.tls.admin-ca", &format!("{CERTS}/ca.pem"));
         } else {
-            node.fill("api.clients", CLIENT);
-            node.fill("api.tls.client-ca", &format!("{CERTS}/ca.pem"));
+            node.set_default("api.clients", CLIENT);
+            node.set_default("api.tls.client-ca", &format!("{CERTS}/ca.pem"));
         }
         if !node.has_keystore() {
-            node.fill_certificate("api");
+            node.set_default_certificate("api");
         }
 
         let allows_api_host = HostAllowlist::parse(&node.settings.texts("api.host-allowlist"))
             .is_ok_and(|hosts| hosts.allows(&api.to_string()));
         if node.has_keystore() || !allows_api_host {
             node.admin = spare_addresses.next().unwrap_or(api);
-            node.fill("admin.listen", &node.admin.to_string());
-            node.fill_certificate("admin");
+            node.set_default("admin.listen", &node.admin.to_string());
+            node.set_default_certificate("admin");
         }
 
         if node.has_key_files() {
-            node.fill("keys.source.allow-loose-permissions", "true");
+            node.set_default("keys.source.allow-loose-permissions", "true");
         }
 
         node
     }
 
     /// Sets a setting, unless it was already set from Web3Signer's options.
-    fn fill(&mut self, path: &str, text: &str) {
+    fn set_default(&mut self, path: &str, text: &str) {
         if let Some(key) = keys::find(path).filter(|_| !self.settings.is_set(path)) {
             self.settings.set(key, text, Origin::COMMAND_LINE);
         }
     }
 
-    fn fill_certificate(&mut self, section: &str) {
-        self.fill(
+    fn set_default_certificate(&mut self, section: &str) {
+        self.set_default(
             &format!("{section}.tls.cert"),
             &format!("{CERTS}/{NODE}.pem"),
         );
-        self.fill(
+        self.set_default(
             &format!("{section}.tls.key"),
             &format!("{CERTS}/{NODE}-key.pem"),
         );
@@ -324,19 +325,19 @@ impl Node {
             notes.push(note.to_owned());
         }
 
-        let steps = self.steps(target_dir).into_iter().enumerate();
+        let steps = self.next_steps(target_dir).into_iter().enumerate();
         notes.extend(steps.map(|(index, step)| format!("step {}: {step}", index + 1)));
         notes
     }
 
-    fn steps(&self, target_dir: Option<&Path>) -> Vec<String> {
+    fn next_steps(&self, target_dir: Option<&Path>) -> Vec<String> {
         let dir = target_dir.unwrap_or(Path::new("DIR"));
         let path = |name: &str| dir.join(name).display().to_string();
         let profile = format!("--profile {}", path(PROFILE));
         let peer = self.settings.text("peer.listen").unwrap_or_default();
         let api = self.api;
 
-        let clients = if self.settings.is_set("api.tls.known-clients") {
+        let clients_step = if self.settings.is_set("api.tls.known-clients") {
             format!(
                 "point the validator clients at https://{api}, with the certificates that they have"
             )
@@ -355,7 +356,7 @@ impl Node {
             )
         };
 
-        let files = match target_dir {
+        let files_step = match target_dir {
             Some(_) => {
                 format!(
                     "keep a copy of {}: without it the keys in {} cannot be decrypted",
@@ -369,8 +370,9 @@ impl Node {
                 path(CONFIG)
             ),
         };
-        let run = format!("`consigner run --config {}`", path(CONFIG));
-        let init = format!("once: `consigner cluster init {profile} --member 1,{NODE},{peer}`");
+        let run_step = format!("`consigner run --config {}`", path(CONFIG));
+        let init_step =
+            format!("once: `consigner cluster init {profile} --member 1,{NODE},{peer}`");
 
         let mut steps = match &self.take_over {
             Some(flags) => {
@@ -380,21 +382,21 @@ impl Node {
                      --db-password-file FILE` with --db-ca FILE or --db-insecure; try --dry-run \
                      first"
                 );
-                vec![files, run, init, take_over]
+                vec![files_step, run_step, init_step, take_over]
             }
             None => {
-                let stop =
+                let stop_step =
                     "stop the validator clients, then every Web3Signer with these keys, for good"
                         .to_owned();
-                let history = format!(
+                let history_step = format!(
                     "import the signing history: `consigner history import {profile} --from \
                      FILE` with the interchange file from the keys' previous slashing protection"
                 );
-                vec![files, stop, run, init, history]
+                vec![files_step, stop_step, run_step, init_step, history_step]
             }
         };
 
-        steps.push(clients);
+        steps.push(clients_step);
         steps.push(
             "this is a cluster of one node on loopback; docs/getting-started/install.md says how to run three"
                 .to_owned(),

@@ -35,7 +35,7 @@ pub use exit::Exit;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use consigner_node::config::web3signer::{self, CommandLine};
-use exit::blocking;
+use exit::run_async;
 use std::ffi::OsString;
 
 /// A replicated remote signer for Ethereum validators.
@@ -129,12 +129,13 @@ impl Cli {
 
         // For one of our own `run` options, returns whether it takes a value; `None` for any other
         // option.
-        let is_ours = |name: &str| {
+        let own_option_takes_value = |name: &str| {
             let arg = run.get_arguments().find(|arg| arg.get_long() == Some(name));
             arg.map(|arg| arg.get_action().takes_values())
                 .or_else(|| matches!(name, "help" | "h").then_some(false))
         };
-        let (web3signer_line, own_args) = CommandLine::split(&words.split_off(2), is_ours);
+        let (web3signer_line, own_args) =
+            CommandLine::split(&words.split_off(2), own_option_takes_value);
         words.extend(own_args);
 
         let needs_file = !web3signer_line.replaces_config();
@@ -158,18 +159,18 @@ pub fn main() -> ! {
     let result = match cli.command {
         Command::Init(args) => init::main(&args),
         Command::Run(args) => run::main(&args),
-        Command::Dev(args) => blocking(dev::main(args)),
-        Command::Cluster(args) => blocking(cluster::main(args)),
-        Command::Keys(args) => blocking(keys::main(*args)),
+        Command::Dev(args) => run_async(dev::main(args)),
+        Command::Cluster(args) => run_async(cluster::main(args)),
+        Command::Keys(args) => run_async(keys::main(*args)),
         Command::Keyholder(args) => keyholder::main(*args),
-        Command::History(args) => blocking(history::main(args)),
-        Command::Archive(args) => blocking(archive::main(*args)),
-        Command::Audit(args) => blocking(audit::main(args)),
-        Command::Policy(args) => blocking(policy::main(*args)),
-        Command::Connect(args) => blocking(connect::main(args)),
+        Command::History(args) => run_async(history::main(args)),
+        Command::Archive(args) => run_async(archive::main(*args)),
+        Command::Audit(args) => run_async(audit::main(args)),
+        Command::Policy(args) => run_async(policy::main(*args)),
+        Command::Connect(args) => run_async(connect::main(args)),
         Command::Bench(args) => bench::main(args),
-        Command::Doctor(args) => blocking(doctor::command::main(args)),
-        Command::Health(args) => blocking(health::main(args)),
+        Command::Doctor(args) => run_async(doctor::command::main(args)),
+        Command::Health(args) => run_async(health::main(args)),
         Command::Config(args) => config::main(&args),
         Command::Completions(args) => Ok(manual::completions(&args, Cli::command())),
         Command::Man(args) => manual::man(&args, Cli::command()),

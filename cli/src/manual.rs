@@ -77,21 +77,22 @@ fn write_pages(command: &Command, dir: &Path) -> io::Result<usize> {
         .get_after_long_help()
         .or_else(|| command.get_after_help())
     {
-        examples(&text.to_string()).to_writer(&mut page)?;
+        examples_section(&text.to_string()).to_writer(&mut page)?;
     }
 
     std::fs::write(dir.join(man.get_filename()), page)?;
 
-    let subcommand = command
-        .get_subcommands()
-        .filter(|subcommand| !subcommand.is_hide_set());
-    Ok(1 + subcommand
-        .map(|subcommand| write_pages(subcommand, dir))
-        .sum::<io::Result<usize>>()?)
+    let mut page_count = 1;
+    for subcommand in command.get_subcommands() {
+        if !subcommand.is_hide_set() {
+            page_count += write_pages(subcommand, dir)?;
+        }
+    }
+    Ok(page_count)
 }
 
 /// Indented lines are commands and keep their form; the others are prose.
-fn examples(text: &str) -> Roff {
+fn examples_section(text: &str) -> Roff {
     let mut roff = Roff::new();
     roff.control("SH", ["EXAMPLES"]);
 

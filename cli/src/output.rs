@@ -3,7 +3,7 @@
 pub use consigner_base::output::{line, table};
 
 /// Prints one line to stderr, prefixed with the program's name.
-pub fn complain(text: &str) {
+pub fn stderr_line(text: &str) {
     consigner_node::serve::logging::plain(&format!("consigner: {text}"));
 }
 
@@ -11,7 +11,7 @@ pub fn complain(text: &str) {
 pub fn json(value: &impl serde::Serialize) {
     match serde_json::to_string_pretty(value) {
         Ok(text) => line(&text),
-        Err(error) => complain(&error.to_string()),
+        Err(error) => stderr_line(&error.to_string()),
     }
 }
 

@@ -10,7 +10,7 @@ const ROWS_MAX: usize = 3;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 /// Whether everything is signing, and if not, why and what to do.
-pub fn verdict(overview: &Overview) -> String {
+pub fn render_verdict(overview: &Overview) -> String {
     let verdict = &overview.verdict;
     let mut lines = vec![format!(
         "{}: {}. {}",
@@ -32,11 +32,11 @@ pub fn verdict(overview: &Overview) -> String {
         ]);
     }
 
-    printable(&lines)
+    join_escaped(&lines)
 }
 
 /// Renders the activity of the last hour, and the sections that follow it on the status page.
-pub fn facts(overview: &Overview) -> String {
+pub fn render_facts(overview: &Overview) -> String {
     let row = |name: &str, pick: fn(&Counts) -> u64| {
         let total = pick(&overview.total(overview.minutes.len()));
         vec![
@@ -51,7 +51,7 @@ pub fn facts(overview: &Overview) -> String {
         row("refused", |sum| sum.refused),
         row("failed", |sum| sum.failed),
     ];
-    let hour = output::table(
+    let hour_table = output::table(
         &["LAST HOUR", "TOTAL", "BY MINUTE (. none, ? incomplete)"],
         &rows,
     );
@@ -68,11 +68,11 @@ pub fn facts(overview: &Overview) -> String {
         validators.ahead,
         validators.unused
     ));
-    lines.extend(validators.idle.iter().take(ROWS_MAX).map(idle));
+    lines.extend(validators.idle.iter().take(ROWS_MAX).map(idle_line));
 
     lines.extend([
-        section("keys", &overview.keys),
-        section("archive", &overview.archive),
+        section_line("keys", &overview.keys),
+        section_line("archive", &overview.archive),
     ]);
     lines.extend(overview.certificates.first().map(|first| {
         format!(
@@ -114,11 +114,11 @@ pub fn facts(overview: &Overview) -> String {
             .refusals
             .iter()
             .take(ROWS_MAX)
-            .map(|each| refusal(each, overview)),
+            .map(|entry| refusal_line(entry, overview)),
     );
 
     lines.extend(overview.withheld.clone());
-    format!("{hour}\n{}", printable(&lines))
+    format!("{hour_table}\n{}", join_escaped(&lines))
 }
 
 fn sparkline(overview: &Overview, pick: fn(&Counts) -> u64) -> String {
@@ -140,7 +140,7 @@ fn sparkline(overview: &Overview, pick: fn(&Counts) -> u64) -> String {
     bars.collect()
 }
 
-fn idle(validator: &IdleValidator) -> String {
+fn idle_line(validator: &IdleValidator) -> String {
     format!(
         "  {} last epoch {}",
         validator.pubkey,
@@ -148,13 +148,13 @@ fn idle(validator: &IdleValidator) -> String {
     )
 }
 
-fn section(name: &str, section: &Section) -> String {
+fn section_line(name: &str, section: &Section) -> String {
     format!("{name}: {}. {}", section.summary, section.details.join(" "))
         .trim_end()
         .to_owned()
 }
 
-fn refusal(refusal: &Refusal, overview: &Overview) -> String {
+fn refusal_line(refusal: &Refusal, overview: &Overview) -> String {
     let times = if refusal.times > 1 {
         format!(" ({} times)", refusal.times)
     } else {
@@ -185,17 +185,17 @@ fn refusal(refusal: &Refusal, overview: &Overview) -> String {
 
 /// Joins lines, escaping control characters. Names and reasons contain text sent by callers, which
 /// must not be able to control the terminal or forge a line.
-pub fn printable(lines: &[impl AsRef<str>]) -> String {
-    let visible = |letter: char| {
-        if letter.is_control() {
-            letter.escape_default().collect()
+pub fn join_escaped(lines: &[impl AsRef<str>]) -> String {
+    let escape = |character: char| {
+        if character.is_control() {
+            character.escape_default().collect()
         } else {
-            letter.to_string()
+            character.to_string()
         }
     };
     lines
         .iter()
-        .map(|line| line.as_ref().chars().map(visible).collect::<String>())
+        .map(|line| line.as_ref().chars().map(escape).collect::<String>())
         .collect::<Vec<_>>()
         .join("\n")
 }

@@ -15,10 +15,10 @@ pub struct Progress {
     verb: &'static str,
     noun: &'static str,
     total: u64,
-    begun: Instant,
-    shown: Instant,
-    terminal: bool,
-    open_line: bool,
+    started_at: Instant,
+    last_shown_at: Instant,
+    is_terminal: bool,
+    has_open_line: bool,
 }
 
 impl Progress {
@@ -26,46 +26,46 @@ impl Progress {
     #[must_use]
     pub fn new(verb: &'static str, noun: &'static str, total: u64) -> Self {
         let now = Instant::now();
-        let terminal = std::io::stderr().is_terminal();
+        let is_terminal = std::io::stderr().is_terminal();
         Self {
             verb,
             noun,
             total,
-            begun: now,
-            shown: now,
-            terminal,
-            open_line: false,
+            started_at: now,
+            last_shown_at: now,
+            is_terminal,
+            has_open_line: false,
         }
     }
 
     /// Shows the count, the rate and the time left, if an update is due.
-    pub fn reached(&mut self, done: u64) {
+    pub fn update(&mut self, done: u64) {
         let Self {
             verb,
             noun,
             total,
-            begun,
+            started_at,
             ..
         } = *self;
-        self.show(|| text(verb, noun, done, total, begun.elapsed()));
+        self.show(|| format_progress(verb, noun, done, total, started_at.elapsed()));
     }
 
     /// Shows the caller's text, if an update is due.
     pub fn show(&mut self, text: impl FnOnce() -> String) {
-        let interval = if self.terminal {
+        let interval = if self.is_terminal {
             TERMINAL_INTERVAL
         } else {
             LOG_INTERVAL
         };
-        if self.shown.elapsed() < interval {
+        if self.last_shown_at.elapsed() < interval {
             return;
         }
 
-        self.shown = Instant::now();
+        self.last_shown_at = Instant::now();
         let text = text();
         let mut stderr = std::io::stderr().lock();
-        let _closed_by_the_reader = if self.terminal {
-            self.open_line = true;
+        let _closed_by_the_reader = if self.is_terminal {
+            self.has_open_line = true;
             // Returns to the start of the line, and erases the rest of the old text.
             write!(stderr, "\r{text}\u{1b}[K").and_then(|()| stderr.flush())
         } else {
@@ -75,7 +75,7 @@ impl Progress {
 
     /// Clears the line, so that further output starts on an empty one.
     pub fn finish(&mut self) {
-        if std::mem::take(&mut self.open_line) {
+        if std::mem::take(&mut self.has_open_line) {
             let mut stderr = std::io::stderr().lock();
             let _closed_by_the_reader = write!(stderr, "\r\u{1b}[K").and_then(|()| stderr.flush());
         }
@@ -93,7 +93,7 @@ impl Drop for Progress {
     clippy::cast_precision_loss,
     reason = "counts of keys are far below 2^52"
 )]
-fn text(verb: &str, noun: &str, done: u64, total: u64, elapsed: Duration) -> String {
+fn format_progress(verb: &str, noun: &str, done: u64, total: u64, elapsed: Duration) -> String {
     let head = format!("{verb} {done} of {total} {noun}");
     let seconds = elapsed.as_secs_f64();
     if done == 0 || seconds <= 0.0 {
@@ -104,13 +104,13 @@ fn text(verb: &str, noun: &str, done: u64, total: u64, elapsed: Duration) -> Str
     let left = total.saturating_sub(done) as f64 / rate;
     format!(
         "{head}, {rate:.1}/s, {} left",
-        human(Duration::from_secs_f64(left.min(1e9)))
+        format_duration(Duration::from_secs_f64(left.min(1e9)))
     )
 }
 
 /// `35 s`, `4 min 35 s`, `2 h 4 min`.
 #[must_use]
-pub fn human(duration: Duration) -> String {
+pub fn format_duration(duration: Duration) -> String {
     let seconds = duration.as_secs();
     match seconds {
         0..60 => format!("{seconds} s"),
@@ -125,8 +125,9 @@ mod tests {
 
     #[test]
     fn rate_and_remaining_time_are_told() {
-        let render =
-            |done, seconds| text("imported", "keys", done, 1000, Duration::from_secs(seconds));
+        let render = |done, seconds| {
+            format_progress("imported", "keys", done, 1000, Duration::from_secs(seconds))
+        };
         assert_eq!(render(0, 5), "imported 0 of 1000 keys");
         assert_eq!(
             render(100, 50),
@@ -136,6 +137,6 @@ mod tests {
             render(1000, 500),
             "imported 1000 of 1000 keys, 2.0/s, 0 s left"
         );
-        assert_eq!(human(Duration::from_secs(7_500)), "2 h 5 min");
+        assert_eq!(format_duration(Duration::from_secs(7_500)), "2 h 5 min");
     }
 }

@@ -8,12 +8,12 @@ use serde::Serialize;
 use std::collections::VecDeque;
 
 /// Prints a line that may hold text from a caller, or from a file that was tampered with.
-pub(crate) fn print_line(text: &str) {
+pub(crate) fn print_escaped(text: &str) {
     output::line(&escaped(text));
 }
 
 /// Prints a value as JSON if `json` is set, and returns `json`.
-pub(crate) fn printed_json(json: bool, value: &impl Serialize) -> bool {
+pub(crate) fn print_if_json(json: bool, value: &impl Serialize) -> bool {
     if json {
         print_json(serde_json::to_string_pretty(value));
     }
@@ -23,7 +23,7 @@ pub(crate) fn printed_json(json: bool, value: &impl Serialize) -> bool {
 pub(crate) fn print_json(text: serde_json::Result<String>) {
     match text {
         Ok(text) => output::line(&escaped_json(&text)),
-        Err(error) => output::complain(&error.to_string()),
+        Err(error) => output::stderr_line(&error.to_string()),
     }
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn verify_progress(unit: &'static str, size: u64) -> impl FnMut(u64, 
     move |done, total| {
         progress
             .get_or_insert_with(|| Progress::new("verified", unit, total / size))
-            .reached(done / size)
+            .update(done / size)
     }
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn keep_newest<T>(items: &mut VecDeque<T>, item: T, max: usize) {
 }
 
 /// Parses a time or an age such as `2h` into milliseconds since 1970.
-pub(crate) fn time_or_age(text: &str) -> Result<u64, &'static str> {
+pub(crate) fn parse_time_or_age(text: &str) -> Result<u64, &'static str> {
     let time = time::parse(text).or_else(|| Some(time::now_ms().saturating_sub(age_ms(text)?)));
     time.ok_or("expected a time (2026-01-31T12:00:00Z, 2026-01-31) or an age (90s, 15min, 2h, 7d)")
 }
@@ -99,9 +99,12 @@ mod tests {
 
     #[test]
     fn times_and_durations_are_understood() {
-        assert_eq!(time_or_age("2026-01-01"), Ok(1_767_225_600_000));
-        assert_eq!(time_or_age("2025-12-31T23:00:00Z"), Ok(1_767_222_000_000));
-        assert_eq!(time_or_age("99999999999d"), Ok(0));
+        assert_eq!(parse_time_or_age("2026-01-01"), Ok(1_767_225_600_000));
+        assert_eq!(
+            parse_time_or_age("2025-12-31T23:00:00Z"),
+            Ok(1_767_222_000_000)
+        );
+        assert_eq!(parse_time_or_age("99999999999d"), Ok(0));
 
         for (text, age) in [
             ("90s", 90_000),
@@ -111,7 +114,7 @@ mod tests {
             ("7d", 604_800_000),
         ] {
             let before = time::now_ms();
-            let parsed = time_or_age(text).unwrap();
+            let parsed = parse_time_or_age(text).unwrap();
             assert!(
                 (before..=time::now_ms()).contains(&(parsed + age)),
                 "{text}"
@@ -126,7 +129,7 @@ mod tests {
             "2026-01-32",
             "99999999999999999999d",
         ] {
-            assert!(time_or_age(wrong).is_err(), "{wrong}");
+            assert!(parse_time_or_age(wrong).is_err(), "{wrong}");
         }
     }
 

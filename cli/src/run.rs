@@ -106,7 +106,7 @@ not listed here are accepted with a note or refused with the reason (docs/gettin
 
 /// Loads a configuration, overridden by the environment, for commands that start no node. Its
 /// problems are usage errors.
-pub fn load(file: &Path) -> CommandResult<Loaded> {
+pub fn load_config(file: &Path) -> CommandResult<Loaded> {
     let mut loaded = config::load(file, config::environment(), &[]).map_err(usage)?;
     loaded
         .remarks
@@ -116,7 +116,7 @@ pub fn load(file: &Path) -> CommandResult<Loaded> {
 
 /// Logs why the node does not start, in its log format. Supervisors give up on exit code 2, so that
 /// code is only for problems that cannot go away by themselves.
-fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
+fn report_startup_error(settings: &Settings, error: &ConfigError) -> Exit {
     let problems = error.0.iter().map(ToString::to_string);
     let is_json = settings
         .text("log.format")
@@ -137,7 +137,7 @@ fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
     if is_json {
         problems.for_each(|error| tracing::error!(error, "the node cannot run"));
     } else {
-        problems.for_each(|problem| output::complain(&problem));
+        problems.for_each(|problem| output::stderr_line(&problem));
     }
 
     if error.is_transient() {
@@ -199,7 +199,7 @@ pub fn main(args: &RunArgs) -> CommandResult {
     };
     let mut prepared = match runtime.block_on(loading.boxed_local()) {
         Ok(prepared) => prepared,
-        Err(error) => return Ok(refuse(&settings, &error)),
+        Err(error) => return Ok(report_startup_error(&settings, &error)),
     };
 
     prepared.config.accept_digest = args.accept_digest;
@@ -217,7 +217,7 @@ pub fn main(args: &RunArgs) -> CommandResult {
         "off" => settings
             .warnings
             .iter()
-            .for_each(|warning| output::complain(warning)),
+            .for_each(|warning| output::stderr_line(warning)),
         _ => {}
     }
 

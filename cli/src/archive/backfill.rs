@@ -3,7 +3,7 @@
 
 use crate::access::AccessArgs;
 use crate::exit::CommandResult;
-use crate::records::printed_json;
+use crate::records::print_if_json;
 use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::archive;
@@ -33,14 +33,14 @@ List all nodes, since the leader does the work. Exit codes: 0 done, 1 failed or 
 gap was written.";
 
 pub(super) async fn main(args: &BackfillArgs) -> CommandResult {
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     let report = archive::backfill(&client, args.accept_gap).await?;
 
-    if !printed_json(
+    if !print_if_json(
         args.access.json,
         &json!({"complete": report.gaps.is_empty(), "done": report}),
     ) {
-        print(&report);
+        print_report(&report);
     }
 
     Ok(if report.gaps.is_empty() {
@@ -50,19 +50,19 @@ pub(super) async fn main(args: &BackfillArgs) -> CommandResult {
     })
 }
 
-fn print(report: &BackfillReport) {
-    let describe = |mark: Option<&consigner_api::wire::CursorView>| {
-        mark.map_or_else(
+fn print_report(report: &BackfillReport) {
+    let describe_cursor = |cursor: Option<&consigner_api::wire::CursorView>| {
+        cursor.map_or_else(
             || "nothing".to_owned(),
-            |mark| format!("log index {} ({} rows)", mark.index, mark.rows),
+            |cursor| format!("log index {} ({} rows)", cursor.index, cursor.rows),
         )
     };
 
     output::line(&format!(
         "the archive had {}, and has {} now; {} rows were written again, and the export \
          continues from there",
-        describe(report.before.as_ref()),
-        describe(report.after.as_ref()),
+        describe_cursor(report.before.as_ref()),
+        describe_cursor(report.after.as_ref()),
         report.rows
     ));
 

@@ -44,20 +44,20 @@ pub(super) async fn read_rows(
     };
 
     let mut progress = Progress::new("read", "rows", head.rows);
-    let mut after = 0;
+    let mut last_index = 0;
     let mut rows_read = 0;
 
     loop {
         let rows = archive
-            .rows_after(cluster, after, head.index, PAGE_ROWS)
+            .rows_after(cluster, last_index, head.index, PAGE_ROWS)
             .await?;
         let Some(last) = rows.last() else {
             return Ok(archive.gaps(cluster).await?);
         };
 
-        after = last.index;
+        last_index = last.index;
         rows_read += rows.len() as u64;
         rows.into_iter().try_for_each(&mut visit)?;
-        progress.reached(rows_read);
+        progress.update(rows_read);
     }
 }

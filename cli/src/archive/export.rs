@@ -9,7 +9,7 @@ use super::local::{Tail, read_rows};
 use super::source::{LocalArchive, Source, SourceArgs};
 use crate::exit::{CommandResult, usage};
 use crate::history::{Exporter, KeysArgs, Totals, floor_note};
-use crate::records::printed_json;
+use crate::records::print_if_json;
 use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::records::KeySelection;
@@ -56,7 +56,7 @@ const NO_ROOT: &str = "the segments do not identify their chain: give --genesis-
      chain: `curl BEACON-NODE/eth/v1/beacon/genesis`)";
 
 struct Export {
-    file: Exporter,
+    exporter: Exporter,
     /// Descriptions of the records that the file lacks.
     missing: Vec<String>,
     /// Notes on how recent the records are.
@@ -64,11 +64,11 @@ struct Export {
 }
 
 pub(super) async fn main(args: &ExportArgs) -> CommandResult {
-    let source = args.source.find()?;
+    let source = args.source.locate()?;
     let selection = args.keys.selection().map_err(usage)?;
 
     let Export {
-        file,
+        exporter,
         missing,
         notes,
     } = match source {
@@ -79,18 +79,18 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
     let Totals {
         validators,
         records,
-    } = file.finish()?;
+    } = exporter.finish()?;
 
     notes
         .iter()
         .chain(&missing)
-        .for_each(|text| output::complain(text));
+        .for_each(|text| output::stderr_line(text));
 
     let complete = missing.is_empty();
     if let Some(file) = &args.to {
         let report = json!({"file": file, "validators": validators, "records": records, "complete": complete,
             "missing": missing, "notes": notes});
-        if !printed_json(args.json, &report) {
+        if !print_if_json(args.json, &report) {
             output::line(&format!(
                 "{}: {records} records of {validators} validators",
                 file.display()
@@ -104,15 +104,15 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
 impl Export {
     fn new(args: &ExportArgs, root: Root, selection: &KeySelection) -> Result<Self> {
         Ok(Self {
-            file: Exporter::new(args.to.as_deref(), root, selection)?,
+            exporter: Exporter::new(args.to.as_deref(), root, selection)?,
             missing: Vec::new(),
             notes: Vec::new(),
         })
     }
 
-    /// Covers the floors in force, with a note if that raises any validator.
+    /// Raises the exported histories to the floors in force, and adds a note if that changes any.
     fn cover_floors(&mut self, state: Option<&State>) -> Result<()> {
-        let raised = self.file.cover_floors(state)?;
+        let raised = self.exporter.cover_floors(state)?;
         if raised > 0 {
             self.notes.push(floor_note(
                 raised,
@@ -144,11 +144,11 @@ async fn export_database(
     let mut origins = super::origin::Origins::default();
     for archived in &clusters {
         let cluster = &archived.cluster_id;
-        let mut last_ms = None;
+        let mut newest_row_ms = None;
         let gaps = read_rows(&mut archive, archived, |row| {
-            last_ms = Some(row.proposed_at_ms);
+            newest_row_ms = Some(row.proposed_at_ms);
             origins.add(&row.change);
-            export.file.add_change(&row.change)
+            export.exporter.add_change(&row.change)
         })
         .await?;
 
@@ -160,13 +160,14 @@ async fn export_database(
             )
         }));
 
-        // After a gap, validators may be known only from its baselines.
+        // Skip this check after a gap: a validator may then be known only from the gap's baseline.
         if export.missing.is_empty() {
-            let unknown = origins.missing(cluster, |key| export.file.wants(key));
-            export.missing.extend(unknown);
+            let missing_histories =
+                origins.describe_missing(cluster, |key| export.exporter.is_selected(key));
+            export.missing.extend(missing_histories);
         }
 
-        export.notes.extend(last_ms.map(|ms| {
+        export.notes.extend(newest_row_ms.map(|ms| {
             format!(
                 "cluster {cluster}: the newest row is from {}; later signatures are not included",
                 format_ms(ms)
@@ -174,10 +175,10 @@ async fn export_database(
         }));
     }
 
-    export.file.end_rows()?;
+    export.exporter.end_rows()?;
     let only_cluster = clusters.first().filter(|_| args.source.lineage.is_some());
     for history in archive.maxima(only_cluster).await? {
-        export.file.cover(&history)?;
+        export.exporter.cover(&history)?;
     }
 
     export.cover_floors(None)?;
@@ -200,12 +201,12 @@ fn export_local(
         .as_ref()
         .ok()
         .map(|disk| disk.identity.genesis_validators_root);
-    let root = match disk_root
+    let known_root = disk_root
         .or(args.genesis_validators_root)
-        .or(archive.genesis)
-    {
+        .or(archive.genesis);
+    let root = match known_root {
         Some(root) => root,
-        None => root_of(archive)?,
+        None => read_genesis_root(archive)?,
     };
 
     let mut export = Export::new(args, root, selection)?;
@@ -214,20 +215,20 @@ fn export_local(
     // read.
     let mut write_result = Ok(());
     let read_result = read_rows(archive, |row| {
-        write_result = export.file.add_change(&row.change);
+        write_result = export.exporter.add_change(&row.change);
         write_result.clone()
     });
     write_result?;
-    export.file.end_rows()?;
+    export.exporter.end_rows()?;
 
     match read_result {
         Ok(summary) => {
             let has_newest_rows =
-                summary.tail == Tail::Read || disk.is_ok() && summary.tail == Tail::Absent;
-            let tail = (!has_newest_rows).then(|| summary.tail_note());
+                summary.tail == Tail::Read || (disk.is_ok() && summary.tail == Tail::Absent);
+            let missing_tail = (!has_newest_rows).then(|| summary.tail_note());
             export
                 .missing
-                .extend(summary.faults.into_iter().chain(tail));
+                .extend(summary.faults.into_iter().chain(missing_tail));
         }
         Err(error) if disk.is_ok() => export.missing.push(error.to_string()),
         Err(error) => return Err(error),
@@ -237,7 +238,7 @@ fn export_local(
         Ok(disk) => {
             disk.state
                 .histories()
-                .try_for_each(|history| export.file.cover(&history))?;
+                .try_for_each(|history| export.exporter.cover(&history))?;
             export.missing.extend(disk_caveats(disk));
             export.notes.push(format!(
                 "{} was last written at {}, unless copying changed its file times: later \
@@ -274,7 +275,7 @@ fn disk_caveats(disk: &restore::Source) -> Vec<String> {
 }
 
 /// The genesis validators root in the cluster's first row.
-fn root_of(archive: &LocalArchive) -> Result<Root> {
+fn read_genesis_root(archive: &LocalArchive) -> Result<Root> {
     let mut root = None;
     read_rows(archive, |row| {
         if let Change::ClusterInitialised(identity) = &row.change {

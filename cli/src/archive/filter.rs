@@ -1,6 +1,6 @@
 //! The flags of `archive show` that select rows.
 
-use crate::records::time_or_age;
+use crate::records::parse_time_or_age;
 use clap::{Args, ValueEnum};
 use consigner_rules::{Network, PublicKey};
 use consigner_storage::archive::filter::{RowFilter, SHOWN_MAX};
@@ -49,13 +49,13 @@ pub(super) struct FilterArgs {
     #[arg(long, value_name = "PUBKEY")]
     pubkey: Option<PublicKey>,
     /// Attestations with this target, blocks in this epoch: a number, or FROM-TO
-    #[arg(long, value_name = "EPOCH", value_parser = range)]
+    #[arg(long, value_name = "EPOCH", value_parser = parse_range)]
     epoch: Option<RangeInclusive<u64>>,
     /// Blocks at this slot: a number, or FROM-TO
-    #[arg(long, value_name = "SLOT", value_parser = range, conflicts_with = "epoch")]
+    #[arg(long, value_name = "SLOT", value_parser = parse_range, conflicts_with = "epoch")]
     slot: Option<RangeInclusive<u64>>,
     /// Start time: a date (2026-01-31T12:00:00Z, 2026-01-31) or an age (90s, 15min, 2h, 7d)
-    #[arg(long, value_name = "TIME", value_parser = time_or_age)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time_or_age)]
     since: Option<u64>,
     /// Rows of these kinds, comma-separated
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
@@ -75,7 +75,7 @@ pub(super) struct FilterArgs {
 impl FilterArgs {
     /// Builds the row filter. The network is needed because `--epoch` also selects the blocks of
     /// that epoch, and the number of slots per epoch depends on the network.
-    pub(super) fn on(&self, network: Option<&str>) -> RowFilter {
+    pub(super) fn to_row_filter(&self, network: Option<&str>) -> RowFilter {
         let slots_per_epoch = network
             .and_then(Network::by_name)
             .map_or(SLOTS_PER_EPOCH, |network| network.slots_per_epoch());
@@ -102,7 +102,7 @@ impl FilterArgs {
 }
 
 /// Parses a single number (`7`) or an inclusive range (`7-9`).
-fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
+fn parse_range(text: &str) -> Result<RangeInclusive<u64>, String> {
     let number = |text: &str| {
         text.parse::<u64>()
             .map_err(|_| "expected a number or FROM-TO".to_owned())
@@ -172,13 +172,13 @@ mod tests {
         assert!(all.selects(&vote, &vote_columns) && all.selects(&block, &block_columns));
 
         let epoch = CommandLine::parse_from(["x", "--epoch", "4"]).filter;
-        let on_mainnet = epoch.on(Some("mainnet"));
+        let on_mainnet = epoch.to_row_filter(Some("mainnet"));
         assert!(
             on_mainnet.selects(&vote, &vote_columns) && on_mainnet.selects(&block, &block_columns),
             "slot 130 lies in epoch 4"
         );
 
-        let on_gnosis = epoch.on(Some("gnosis"));
+        let on_gnosis = epoch.to_row_filter(Some("gnosis"));
         assert!(
             on_gnosis.selects(&vote, &vote_columns) && !on_gnosis.selects(&block, &block_columns),
             "and on gnosis in epoch 8"
@@ -247,8 +247,10 @@ mod tests {
 
     #[test]
     fn ranges_are_numbers_in_order() {
-        assert_eq!(range("7"), Ok(7..=7));
-        assert_eq!(range("7-9"), Ok(7..=9));
-        assert!(range("9-7").is_err() && range("x").is_err() && range("").is_err());
+        assert_eq!(parse_range("7"), Ok(7..=7));
+        assert_eq!(parse_range("7-9"), Ok(7..=9));
+        assert!(
+            parse_range("9-7").is_err() && parse_range("x").is_err() && parse_range("").is_err()
+        );
     }
 }

@@ -4,7 +4,7 @@
 //! watermarks before  <=  maxima of the archive and of the rows after it  <=  watermarks after
 //! ```
 
-use crate::history::maxima::{Maxima, parse, parse_file};
+use crate::history::maxima::{Maxima, parse_field, parse_file};
 use consigner_api::client::records::{self, KeySelection};
 use consigner_api::client::{CallError, ClusterClient, archive};
 use consigner_api::wire::File;
@@ -19,9 +19,9 @@ const UNREACHABLE: &str = "cannot query the live cluster";
 
 /// The cluster's state before the archive was read.
 #[derive(Debug)]
-pub(super) struct Live {
+pub(super) struct LiveCluster {
     client: ClusterClient,
-    before: Maxima,
+    watermarks_before: Maxima,
     /// The committed archive cursor: the position up to which the archive must be complete.
     pub(super) mark: Option<ArchiveCursor>,
     /// The cluster id; older nodes do not report it.
@@ -51,19 +51,19 @@ impl Comparison {
     }
 }
 
-impl Live {
+impl LiveCluster {
     /// Captures the cluster's cursor and watermarks. Call this before reading the archive.
-    pub(super) async fn before(client: ClusterClient) -> Result<Self> {
+    pub(super) async fn capture(client: ClusterClient) -> Result<Self> {
         let mark = match archive::mark(&client).await.context(UNREACHABLE)? {
             Some(mark) => Some(ArchiveCursor {
                 index: mark.index,
                 rows: mark.rows,
-                chain: parse(&mark.chain)?,
+                chain: parse_field(&mark.chain)?,
             }),
             None => None,
         };
 
-        let before = watermarks(&client).await?;
+        let watermarks_before = fetch_watermarks(&client).await?;
         Ok(Self {
             #[cfg(feature = "postgres")]
             cluster_id: archive::look(&client)
@@ -71,7 +71,7 @@ impl Live {
                 .context(UNREACHABLE)?
                 .cluster_id,
             client,
-            before,
+            watermarks_before,
             mark,
         })
     }
@@ -89,11 +89,11 @@ impl Live {
             ..Comparison::default()
         };
 
-        let since = self.add_newer_rows(after, &mut archived).await?;
-        let current_watermarks = watermarks(&self.client).await?;
+        let complete_from = self.add_newer_rows(after, &mut archived).await?;
+        let current_watermarks = fetch_watermarks(&self.client).await?;
         comparison.validators = current_watermarks.len();
         comparison.invented = archived
-            .beyond(&current_watermarks, "in the archive, in the cluster")
+            .describe_higher_than(&current_watermarks, "in the archive, in the cluster")
             .take(LISTED_MAX)
             .collect();
 
@@ -103,17 +103,17 @@ impl Live {
                  signatures was skipped"
                     .to_owned(),
             );
-        } else if since > after.saturating_add(1) {
+        } else if complete_from > after.saturating_add(1) {
             comparison.notes.push(format!(
                 "no node has the rows of log indexes {} to {}, so the check for missing \
                  signatures was skipped",
                 after.saturating_add(1),
-                since.saturating_sub(1)
+                complete_from.saturating_sub(1)
             ));
         } else {
             comparison.missing = self
-                .before
-                .beyond(&archived, "in the cluster, in the archive")
+                .watermarks_before
+                .describe_higher_than(&archived, "in the cluster, in the archive")
                 .take(LISTED_MAX)
                 .collect();
         }
@@ -124,24 +124,27 @@ impl Live {
     /// Adds the rows after `after` from the most complete node. Returns the log index from which
     /// that node has all rows.
     async fn add_newer_rows(&self, after: u64, archived: &mut Maxima) -> Result<u64> {
-        let mut best = None;
+        let mut most_complete = None;
         let mut failure = CallError::NoEndpoint;
 
         for endpoint in self.client.endpoints() {
-            match recorded_after(&self.client.only(endpoint), after).await {
+            match fetch_records_after(&self.client.only(endpoint), after).await {
                 Ok((page_starts, files)) => {
                     // Use the highest start index of all pages: if the node fills a hole between
                     // two requests, the page fetched earlier still lacks those rows.
-                    let since = page_starts.iter().try_fold(0, |since: u64, start| {
-                        parse(start).map(|start| since.max(start))
-                    })?;
-                    if best
+                    let complete_from =
+                        page_starts
+                            .iter()
+                            .try_fold(0, |complete_from: u64, start| {
+                                parse_field(start).map(|start| complete_from.max(start))
+                            })?;
+                    if most_complete
                         .as_ref()
-                        .is_none_or(|(best_since, _)| since < *best_since)
+                        .is_none_or(|(best_complete_from, _)| complete_from < *best_complete_from)
                     {
-                        best = Some((since, files));
+                        most_complete = Some((complete_from, files));
                     }
-                    if since <= after.saturating_add(1) {
+                    if complete_from <= after.saturating_add(1) {
                         break;
                     }
                 }
@@ -149,17 +152,17 @@ impl Live {
             }
         }
 
-        let (since, files) = best.ok_or(failure).context(UNREACHABLE)?;
+        let (complete_from, files) = most_complete.ok_or(failure).context(UNREACHABLE)?;
         for file in &files {
             archived.add_file(&parse_file(file)?);
         }
-        Ok(since)
+        Ok(complete_from)
     }
 }
 
 /// Fetches a node's records after log index `after`, page by page. Also returns, for each page, the
 /// log index from which the node's records were complete.
-async fn recorded_after(
+async fn fetch_records_after(
     client: &ClusterClient,
     after: u64,
 ) -> std::result::Result<(Vec<String>, Vec<File>), CallError> {
@@ -179,11 +182,9 @@ async fn recorded_after(
     Ok((starts, files))
 }
 
-async fn watermarks(client: &ClusterClient) -> Result<Maxima> {
-    Maxima::from_watermarks(
-        &records::watermarks(client, &KeySelection::All)
-            .await
-            .context(UNREACHABLE)?
-            .data,
-    )
+async fn fetch_watermarks(client: &ClusterClient) -> Result<Maxima> {
+    let watermarks = records::watermarks(client, &KeySelection::All)
+        .await
+        .context(UNREACHABLE)?;
+    Maxima::from_watermarks(&watermarks.data)
 }

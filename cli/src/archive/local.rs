@@ -60,26 +60,26 @@ pub(super) fn read_rows(
     mut visit: impl FnMut(ArchiveRow) -> Result<()>,
 ) -> Result<ReadSummary> {
     let mut summary = ReadSummary::default();
-    let mut copy = None;
+    let mut store_copy = None;
     if let Some(data_dir) = archive
         .data_dir
         .as_ref()
         .filter(|dir| dir.join(STATE).is_dir())
     {
-        copy = StoreCopy::of(data_dir).context(UNREADABLE_STORE)?;
-        summary.tail = if copy.is_some() {
+        store_copy = StoreCopy::create(data_dir).context(UNREADABLE_STORE)?;
+        summary.tail = if store_copy.is_some() {
             Tail::Read
         } else {
             Tail::Running
         };
     }
 
-    let opened = copy
+    let opened_store = store_copy
         .as_ref()
-        .map(|copy| StateStore::open(&copy.0))
+        .map(|store_copy| StateStore::open(&store_copy.0))
         .transpose()
         .context(UNREADABLE_STORE)?;
-    let store = opened.as_ref().map(|(store, _)| store);
+    let store = opened_store.as_ref().map(|(store, _)| store);
     if let Some(store) = store {
         summary.in_store = store.outbox_coverage().context(UNREADABLE_STORE)?;
     }
@@ -95,14 +95,10 @@ pub(super) fn read_rows(
         // way to know where the rows should start: retention or a snapshot may have removed some.
         let since = store.outbox_since().context(UNREADABLE_STORE)?;
         if let Some(since) = since.filter(|since| segments_end > 0 && *since != u64::MAX) {
-            summary.faults.extend(
-                summary
-                    .in_store
-                    .gaps(segments_end, since)
-                    .as_slice()
-                    .iter()
-                    .map(missing_rows),
-            );
+            let gaps = summary.in_store.gaps(segments_end, since);
+            summary
+                .faults
+                .extend(gaps.as_slice().iter().map(describe_missing_rows));
         }
         summary.read_store(store, (summary.last, u64::MAX), &mut visit)?;
     }
@@ -110,7 +106,7 @@ pub(super) fn read_rows(
     Ok(summary)
 }
 
-pub(super) fn missing_rows(&(after, upto): &(u64, u64)) -> String {
+pub(super) fn describe_missing_rows(&(after, upto): &(u64, u64)) -> String {
     format!(
         "the rows of log indexes {} to {upto} are missing",
         after + 1
@@ -159,7 +155,7 @@ impl ReadSummary {
             }
 
             self.add_entry(index, &bytes, visit)?;
-            progress.reached(entries_read);
+            progress.update(entries_read);
         }
 
         holes.remove_all(&self.in_store);
@@ -170,7 +166,7 @@ impl ReadSummary {
                 .map(|fault| SegmentError::Fault(fault).to_string()),
         );
         self.faults
-            .extend(holes.as_slice().iter().map(missing_rows));
+            .extend(holes.as_slice().iter().map(describe_missing_rows));
 
         Ok(reader.end())
     }
@@ -224,11 +220,14 @@ struct StoreCopy(PathBuf);
 
 impl StoreCopy {
     /// Copies the store of `data_dir`. Returns `None` if a node is running on that directory.
-    fn of(data_dir: &Path) -> Result<Option<Self>> {
+    fn create(data_dir: &Path) -> Result<Option<Self>> {
         // A directory without a lock file is a copy; no node runs on it.
-        let lock = data_dir.join(LOCK);
-        let guard = lock.is_file().then(|| RealDisk.lock(&lock)).transpose();
-        let guard = guard.with_context(|| format!("locking {}", lock.display()))?;
+        let lock_file = data_dir.join(LOCK);
+        let lock_result = lock_file
+            .is_file()
+            .then(|| RealDisk.lock(&lock_file))
+            .transpose();
+        let guard = lock_result.with_context(|| format!("locking {}", lock_file.display()))?;
         // `Some(None)`: the lock file exists, but a running node holds the lock.
         if matches!(guard, Some(None)) {
             return Ok(None);
@@ -242,10 +241,10 @@ impl StoreCopy {
             .create(&path)
             .with_context(|| format!("making {}", path.display()))?;
 
-        let copied = Self(path);
+        let store_copy = Self(path);
         let state = data_dir.join(STATE);
-        copy(&state, &copied.0).with_context(|| format!("copying {}", state.display()))?;
-        Ok(Some(copied))
+        copy_dir(&state, &store_copy.0).with_context(|| format!("copying {}", state.display()))?;
+        Ok(Some(store_copy))
     }
 }
 
@@ -255,14 +254,14 @@ impl Drop for StoreCopy {
     }
 }
 
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
+fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(from)? {
         let entry = entry?;
         let target = to.join(entry.file_name());
         let kind = entry.file_type()?;
         if kind.is_dir() {
             std::fs::create_dir(&target)?;
-            copy(&entry.path(), &target)?;
+            copy_dir(&entry.path(), &target)?;
         } else if kind.is_file() {
             std::fs::copy(entry.path(), target)?;
         }
@@ -307,7 +306,7 @@ mod tests {
         drop(guard);
         assert_eq!(read_rows(&segments, |_| Ok(())).unwrap().tail, Tail::Read);
 
-        let copy = StoreCopy::of(&data_dir).unwrap().unwrap();
+        let copy = StoreCopy::create(&data_dir).unwrap().unwrap();
         let path = copy.0.clone();
         assert!(path.join("sled").is_dir());
         drop(copy);
@@ -346,7 +345,10 @@ mod tests {
             (changes, summary.unwrap().faults)
         };
         let all_changes = [1, 2, 3, 4, 7].map(Change::PolicyRenewed).to_vec();
-        assert_eq!(read(), (all_changes.clone(), vec![missing_rows(&(5, 6))]));
+        assert_eq!(
+            read(),
+            (all_changes.clone(), vec![describe_missing_rows(&(5, 6))])
+        );
 
         outbox.fill(5, 6, Vec::new()).unwrap();
         store.flush_durable().unwrap();

@@ -2,7 +2,7 @@
 
 use super::source::DbArgs;
 use crate::exit::{CommandResult, usage};
-use crate::records::printed_json;
+use crate::records::print_if_json;
 use clap::Args;
 use consigner_rules::primitives::ClusterId;
 use serde_json::json;
@@ -53,7 +53,7 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
         adopt: _,
         json,
     } = args;
-    printed_json(
+    print_if_json(
         *json,
         &json!({"error": super::source::NOT_COMPILED, "url": db.url}),
     );
@@ -74,7 +74,7 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
         // Two clusters that sign with the same keys get the validators slashed, so warn about the
         // other cluster that last wrote to this archive.
         match archive.other_writer(cluster, None).await {
-            Ok(Some(other)) => output::complain(&consigner_node::archive::one_must_stop(&other)),
+            Ok(Some(other)) => output::stderr_line(&consigner_node::archive::one_must_stop(&other)),
             Ok(None)
             | Err(ArchiveError {
                 kind: ErrorKind::Schema,
@@ -110,7 +110,7 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
         "grants": plan.grants,
         "adopted": args.adopt.map(|cluster| cluster.to_string()),
     });
-    if printed_json(args.json, &report) {
+    if print_if_json(args.json, &report) {
         return Ok(Exit::Done);
     }
 
@@ -148,10 +148,10 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
         plan.needed
     ));
 
-    for (role, writes) in &plan.roles {
+    for (role, may_write) in &plan.roles {
         output::line(&format!(
             "role {role}: {}",
-            if *writes {
+            if *may_write {
                 "may read and insert"
             } else {
                 "may read"

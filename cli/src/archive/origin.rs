@@ -44,7 +44,7 @@ impl Origins {
 
     /// Describes the histories that are missing, listing only validators that pass `is_wanted`.
     /// Call it after adding the last row of `cluster`.
-    pub(super) fn missing(
+    pub(super) fn describe_missing(
         &self,
         cluster: &ClusterId,
         is_wanted: impl Fn(&PublicKey) -> bool,
@@ -104,7 +104,7 @@ mod tests {
     fn missing(rows: &[Change]) -> Option<String> {
         let mut origins = Origins::default();
         rows.iter().for_each(|change| origins.add(change));
-        origins.missing(&CLUSTER, |key| *key != PublicKey([8; 48]))
+        origins.describe_missing(&CLUSTER, |key| *key != PublicKey([8; 48]))
     }
 
     #[test]

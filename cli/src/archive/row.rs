@@ -40,7 +40,7 @@ pub(super) struct ShownRow {
 }
 
 impl ShownRow {
-    pub(super) fn of(lineage: &str, row: &ArchiveRow) -> Self {
+    pub(super) fn new(lineage: &str, row: &ArchiveRow) -> Self {
         let columns = &Projection::of(&row.change);
         let to_text = |number: Option<u64>| number.map(|number| number.to_string());
         let Marks {
@@ -69,7 +69,7 @@ impl ShownRow {
             time: consigner_base::time::format_with_millis(row.proposed_at_ms),
             time_ms: row.proposed_at_ms,
             what: what.to_owned(),
-            duty: request.map(|request| duty(request.duty)),
+            duty: request.map(|request| duty_name(request.duty)),
             pubkey: columns.public_key().map(ToString::to_string),
             slot: to_text(slot),
             source_epoch: to_text(source_epoch),
@@ -84,7 +84,7 @@ impl ShownRow {
 
     /// The row's table cells, in the order of [`HEAD`].
     pub(super) fn cells(&self) -> Vec<String> {
-        let what = match self.duty {
+        let description = match self.duty {
             Some(duty) => format!("{} {duty}", self.what),
             None => self.what.clone(),
         };
@@ -104,15 +104,15 @@ impl ShownRow {
         let note = self
             .note
             .clone()
-            .or_else(|| self.signing_root.as_ref().map(|root| short(root)));
+            .or_else(|| self.signing_root.as_ref().map(|root| abbreviate(root)));
         let node = self.node.map(|node| node.to_string()).unwrap_or_default();
-        let key = self.pubkey.as_deref().map(short).unwrap_or_default();
+        let key = self.pubkey.as_deref().map(abbreviate).unwrap_or_default();
         let client = self.client.clone().unwrap_or_default();
 
         let cells = [
             self.time.clone(),
             self.log_index.to_string(),
-            what,
+            description,
             key,
             numbers,
             client,
@@ -134,7 +134,7 @@ pub(super) const HEAD: [&str; 8] = [
     "ROOT OR NOTE",
 ];
 
-const fn duty(duty: AgreedDuty) -> &'static str {
+const fn duty_name(duty: AgreedDuty) -> &'static str {
     match duty {
         AgreedDuty::Block { .. } => "block",
         AgreedDuty::Attestation { .. } => "attestation",
@@ -143,7 +143,7 @@ const fn duty(duty: AgreedDuty) -> &'static str {
 }
 
 /// Abbreviates to `0x93247f2209ab..`; --json has the full value.
-fn short(hex: &str) -> String {
+fn abbreviate(hex: &str) -> String {
     match hex.get(..14) {
         Some(head) if hex.len() > 16 => format!("{head}.."),
         Some(_) | None => hex.to_owned(),
@@ -178,7 +178,7 @@ mod tests {
             change,
         };
 
-        let line = ShownRow::of("c", &row);
+        let line = ShownRow::new("c", &row);
         let cells = line.cells();
 
         assert_eq!(
@@ -208,7 +208,7 @@ mod tests {
             change,
         };
 
-        let cells = ShownRow::of("c", &row).cells();
+        let cells = ShownRow::new("c", &row).cells();
         assert_eq!(
             (cells[2].as_str(), cells[7].as_str()),
             ("policy_renewed", "version 4")

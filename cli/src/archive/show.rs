@@ -38,9 +38,9 @@ Exit codes: 0 done (even if nothing matches), 1 failed, 2 usage, 3 some rows cou
 
 pub(super) async fn main(args: &ShowArgs) -> CommandResult {
     let mut rows = VecDeque::new();
-    let mut keep = |row| keep_newest(&mut rows, row, args.filter.last.into());
+    let mut keep_row = |row| keep_newest(&mut rows, row, args.filter.last.into());
 
-    let summary = match args.source.find()? {
+    let summary = match args.source.locate()? {
         #[cfg(feature = "postgres")]
         Source::Database(config) => {
             let mut database =
@@ -48,27 +48,27 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
             for cluster in &database.clusters {
                 let matching = database
                     .archive
-                    .show(cluster, &args.filter.on(Some(&cluster.network)))
+                    .show(cluster, &args.filter.to_row_filter(Some(&cluster.network)))
                     .await;
                 matching?
                     .iter()
-                    .for_each(|row| keep(ShownRow::of(&cluster.cluster_id.to_string(), row)));
+                    .for_each(|row| keep_row(ShownRow::new(&cluster.cluster_id.to_string(), row)));
             }
             super::local::ReadSummary::default()
         }
         Source::Local(archive) => {
             let cluster_id = archive.cluster_id.to_string();
-            let mut filter = args.filter.on(archive.network.as_deref());
-            let result = read_rows(&archive, |row| {
+            let mut filter = args.filter.to_row_filter(archive.network.as_deref());
+            let read_result = read_rows(&archive, |row| {
                 if let Change::ClusterInitialised(identity) = &row.change {
-                    filter = args.filter.on(Some(&identity.network));
+                    filter = args.filter.to_row_filter(Some(&identity.network));
                 }
                 if filter.selects(&row, &Projection::of(&row.change)) {
-                    keep(ShownRow::of(&cluster_id, &row));
+                    keep_row(ShownRow::new(&cluster_id, &row));
                 }
                 Ok(())
             });
-            result?
+            read_result?
         }
     };
 
@@ -76,7 +76,7 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
         rows.iter()
             .for_each(|row| print_json(serde_json::to_string(row)));
     } else if rows.is_empty() {
-        output::complain("no rows match");
+        output::stderr_line("no rows match");
     } else {
         output::line(&output::table(
             &HEAD,
@@ -87,9 +87,9 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
     summary
         .faults
         .iter()
-        .for_each(|fault| output::complain(fault));
+        .for_each(|fault| output::stderr_line(fault));
     if summary.tail == Tail::Running {
-        output::complain(&summary.tail_note());
+        output::stderr_line(&summary.tail_note());
     }
 
     Ok(if summary.faults.is_empty() {

@@ -3,7 +3,7 @@
 
 use crate::exit::{CommandResult, usage};
 use crate::output;
-use crate::run::load;
+use crate::run::load_config;
 use clap::{Args, ValueEnum};
 use consigner_base::error::one_line;
 use consigner_node::config::Config;
@@ -72,7 +72,7 @@ pub(super) struct DbArgs {
     #[arg(long, requires = "url", conflicts_with = "db_ca")]
     db_insecure_no_tls: bool,
     /// Timeout of each database call
-    #[arg(long, value_name = "TIME", default_value = "5min", value_parser = crate::durations::seconds_or_number)]
+    #[arg(long, value_name = "TIME", default_value = "5min", value_parser = crate::durations::parse_seconds_or_number)]
     db_deadline: Duration,
 }
 
@@ -115,7 +115,7 @@ impl DbArgs {
         // Override the node's deadline: it is sized for writes, and reading a whole archive takes
         // longer.
         let deadline = self.db_deadline;
-        if let Some(config) = self.configured()? {
+        if let Some(config) = self.node_config()? {
             return Ok(config.archive.postgres.map(|postgres| ArchiveDb {
                 deadline,
                 ..postgres.database
@@ -135,7 +135,9 @@ impl DbArgs {
                 }
             }
             (None, true) => {
-                output::complain("WARNING: connecting to the database without TLS, as requested");
+                output::stderr_line(
+                    "WARNING: connecting to the database without TLS, as requested",
+                );
                 ServerProof::None
             }
             (None, false) => {
@@ -168,18 +170,18 @@ impl DbArgs {
         }))
     }
 
-    fn configured(&self) -> CommandResult<Option<Config>> {
+    fn node_config(&self) -> CommandResult<Option<Config>> {
         let Some(file) = &self.config else {
             return Ok(None);
         };
-        Ok(Some(load(file)?.config))
+        Ok(Some(load_config(file)?.config))
     }
 }
 
 impl SourceArgs {
-    pub(super) fn find(&self) -> CommandResult<Source> {
+    pub(super) fn locate(&self) -> CommandResult<Source> {
         if let Some(dir) = &self.data_dir {
-            return in_directory(dir, self.lineage).map(Source::Local);
+            return locate_in_directory(dir, self.lineage).map(Source::Local);
         }
 
         if let Some(config) = self.db.database()? {
@@ -189,7 +191,7 @@ impl SourceArgs {
             return Err(usage(format!("{}: {NOT_COMPILED}", config.address())));
         }
 
-        let Some(config) = self.db.configured()? else {
+        let Some(config) = self.db.node_config()? else {
             return Err(usage(
                 "no archive specified: use --url or --config for a database, --data-dir for a \
                  node's local archive",
@@ -210,7 +212,7 @@ impl SourceArgs {
 
 /// Locates the archive in `dir`. A data directory records which cluster it belongs to; for a bare
 /// copy of segments, the cluster must be given as `expected`.
-fn in_directory(dir: &Path, expected: Option<ClusterId>) -> CommandResult<LocalArchive> {
+fn locate_in_directory(dir: &Path, expected: Option<ClusterId>) -> CommandResult<LocalArchive> {
     let segments_only = |cluster_id| LocalArchive {
         data_dir: None,
         dir: dir.to_owned(),
@@ -229,15 +231,12 @@ fn in_directory(dir: &Path, expected: Option<ClusterId>) -> CommandResult<LocalA
             dir: dir.join(SEGMENTS),
             ..segments_only(owner)
         }),
-        Err(error) => expected
-            .filter(|_| dir.is_dir())
-            .map(segments_only)
-            .ok_or_else(|| {
-                usage(format!(
-                    "{error}; for a copy of segments, specify their cluster with --lineage \
-                     CLUSTER_ID"
-                ))
-            }),
+        Err(error) => match expected {
+            Some(cluster_id) if dir.is_dir() => Ok(segments_only(cluster_id)),
+            Some(_) | None => Err(usage(format!(
+                "{error}; for a copy of segments, specify their cluster with --lineage CLUSTER_ID"
+            ))),
+        },
     }
 }
 
@@ -301,17 +300,17 @@ mod tests {
         let path = dir.path().display();
         assert_eq!(
             parsed(&format!("x --data-dir {path}"))
-                .find()
+                .locate()
                 .err()
                 .unwrap()
                 .report(),
             Exit::Usage
         );
-        assert_eq!(parsed("x").find().err().unwrap().report(), Exit::Usage);
+        assert_eq!(parsed("x").locate().err().unwrap().report(), Exit::Usage);
 
         let id = "00112233445566778899aabbccddeeff";
         let Ok(Source::Local(found)) =
-            parsed(&format!("x --data-dir {path} --lineage {id}")).find()
+            parsed(&format!("x --data-dir {path} --lineage {id}")).locate()
         else {
             unreachable!("a copy of segments")
         };

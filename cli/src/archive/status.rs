@@ -2,8 +2,8 @@
 
 use crate::access::AccessArgs;
 use crate::exit::CommandResult;
-use crate::progress::human;
-use crate::records::{print_line, printed_json};
+use crate::progress::format_duration;
+use crate::records::{print_escaped, print_if_json};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::archive::{self, NodeReply};
@@ -35,11 +35,11 @@ is paused, or an outbox is nearly full or has a hole.";
 struct NodeStatus {
     cells: Vec<String>,
     notes: Vec<String>,
-    is_fine: bool,
+    is_healthy: bool,
 }
 
 pub(super) async fn main(args: &StatusArgs) -> CommandResult {
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     let replies = archive::looks(&client).await;
     let exit = exit_code(&replies);
 
@@ -48,18 +48,23 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
         Err(error) => json!({"endpoint": reply.endpoint, "error": one_line(error)}),
     };
     let nodes: Vec<_> = replies.iter().map(to_json).collect();
-    if !printed_json(
+    if !print_if_json(
         args.access.json,
         &json!({"ok": exit == Exit::Done, "nodes": nodes}),
     ) {
-        print(&replies);
+        print_replies(&replies);
     }
 
     Ok(exit)
 }
 
 fn exit_code(replies: &[NodeReply]) -> Exit {
-    let is_healthy = |reply: &NodeReply| reply.view.as_ref().is_ok_and(|view| row(view).is_fine);
+    let is_healthy = |reply: &NodeReply| {
+        reply
+            .view
+            .as_ref()
+            .is_ok_and(|view| summarize_node(view).is_healthy)
+    };
     if replies.iter().all(|reply| reply.view.is_err()) {
         Exit::Failed
     } else if replies.iter().all(is_healthy) {
@@ -69,14 +74,14 @@ fn exit_code(replies: &[NodeReply]) -> Exit {
     }
 }
 
-fn print(replies: &[NodeReply]) {
+fn print_replies(replies: &[NodeReply]) {
     let mut rows = Vec::new();
     let mut notes = Vec::new();
 
     for reply in replies {
         match &reply.view {
             Ok(view) => {
-                let row = row(view);
+                let row = summarize_node(view);
                 rows.push(row.cells);
                 notes.extend(
                     row.notes
@@ -95,14 +100,14 @@ fn print(replies: &[NodeReply]) {
         ));
     }
     for note in notes {
-        print_line(&note);
+        print_escaped(&note);
     }
 }
 
-fn row(view: &ArchiveView) -> NodeStatus {
+fn summarize_node(view: &ArchiveView) -> NodeStatus {
     let outbox = &view.outbox;
     let mut notes = Vec::new();
-    let mut is_fine = true;
+    let mut is_healthy = true;
     let mut state = "keeps its own".to_owned();
     let mut lag = "-".to_owned();
 
@@ -112,11 +117,11 @@ fn row(view: &ArchiveView) -> NodeStatus {
         if exporter.lag_entries > 0 {
             lag = format!(
                 "{lag}, {}",
-                human(Duration::from_secs(exporter.lag_seconds))
+                format_duration(Duration::from_secs(exporter.lag_seconds))
             );
         }
 
-        is_fine &= exporter.state != ExporterState::Paused && exporter.trouble.is_none();
+        is_healthy &= exporter.state != ExporterState::Paused && exporter.trouble.is_none();
         notes.extend(
             exporter
                 .reason
@@ -153,7 +158,7 @@ fn row(view: &ArchiveView) -> NodeStatus {
     }
 
     for (after, upto) in &outbox.holes {
-        is_fine = false;
+        is_healthy = false;
         notes.push(format!(
             "the rows of the log indexes {} to {upto} are missing on this node",
             after.saturating_add(1)
@@ -161,7 +166,7 @@ fn row(view: &ArchiveView) -> NodeStatus {
     }
 
     if matches!(outbox.level, OutboxLevel::High | OutboxLevel::Full) {
-        is_fine = false;
+        is_healthy = false;
         notes.push(
             "its outbox uses 80 % of archive.outbox-share-percent or more; the node keeps \
              signing until the disk is full"
@@ -169,15 +174,15 @@ fn row(view: &ArchiveView) -> NodeStatus {
         );
     }
 
-    let limit = if outbox.limit_bytes == 0 {
+    let limit_suffix = if outbox.limit_bytes == 0 {
         String::new()
     } else {
-        format!(" of {}", size(outbox.limit_bytes))
+        format!(" of {}", format_bytes(outbox.limit_bytes))
     };
-    let kept = if outbox.kept_rows == 0 {
+    let kept_suffix = if outbox.kept_rows == 0 {
         String::new()
     } else {
-        format!("; {} kept", size(outbox.kept_bytes))
+        format!("; {} kept", format_bytes(outbox.kept_bytes))
     };
     let leader_suffix = if view.leader { " (leads)" } else { "" };
     let mark = view.mark.as_ref();
@@ -189,13 +194,17 @@ fn row(view: &ArchiveView) -> NodeStatus {
         mark.map_or_else(|| "-".to_owned(), |mark| mark.index.to_string()),
         mark.map_or_else(|| outbox.rows.to_string(), |mark| mark.rows.to_string()),
         lag,
-        format!("{} rows, {}{limit}{kept}", outbox.rows, size(outbox.bytes)),
+        format!(
+            "{} rows, {}{limit_suffix}{kept_suffix}",
+            outbox.rows,
+            format_bytes(outbox.bytes)
+        ),
     ];
 
     NodeStatus {
         cells,
         notes,
-        is_fine,
+        is_healthy,
     }
 }
 
@@ -208,24 +217,24 @@ const fn state_text(state: ExporterState) -> &'static str {
     }
 }
 
-fn describe_failure(when: &str, trouble: &ExportFailure) -> String {
+fn describe_failure(label: &str, failure: &ExportFailure) -> String {
     let ExportFailure {
         class,
         reason,
         since_ms,
         last_ms,
         times,
-    } = trouble;
+    } = failure;
     let format_time = consigner_base::time::format_with_millis;
     format!(
-        "{when} [{class}] {reason} ({times} times, {} to {})",
+        "{label} [{class}] {reason} ({times} times, {} to {})",
         format_time(*since_ms),
         format_time(*last_ms)
     )
 }
 
 /// Formats a byte count, e.g. `17 KiB`.
-fn size(bytes: u64) -> String {
+fn format_bytes(bytes: u64) -> String {
     match bytes {
         0..1024 => format!("{bytes} B"),
         1024..1_048_576 => format!("{} KiB", bytes >> 10),
@@ -285,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_line_says_how_far_and_how_full() {
-        let row = row(&view(ExporterState::Exporting));
+        let row = summarize_node(&view(ExporterState::Exporting));
         let expected = [
             "2 (leads)",
             "postgres",
@@ -296,7 +305,7 @@ mod tests {
             "3 rows, 2 KiB of 3072 MiB",
         ];
         assert_eq!(row.cells, expected);
-        assert!(row.notes.is_empty() && row.is_fine);
+        assert!(row.notes.is_empty() && row.is_healthy);
     }
 
     #[test]
@@ -304,7 +313,7 @@ mod tests {
         let fine = || look(Some(view(ExporterState::Exporting)));
         let paused = look(Some(view(ExporterState::Paused)));
         assert_eq!(
-            row(paused.view.as_ref().unwrap()).notes,
+            summarize_node(paused.view.as_ref().unwrap()).notes,
             ["PAUSED: the disk is full"]
         );
 
@@ -315,7 +324,7 @@ mod tests {
 
         let mut holed = view(ExporterState::Following);
         holed.outbox.holes = vec![(3, 5)];
-        assert!(row(&holed).notes[0].contains("4 to 5"));
+        assert!(summarize_node(&holed).notes[0].contains("4 to 5"));
         assert_eq!(exit_code(&[fine(), look(Some(holed))]), Exit::Partly);
     }
 }

@@ -1,13 +1,13 @@
 //! `consigner archive verify`.
 
-use super::live::{Comparison, Live};
-use super::local::{missing_rows, read_rows};
+use super::live::{Comparison, LiveCluster};
+use super::local::{describe_missing_rows, read_rows};
 use super::source::{LocalArchive, Source, SourceArgs};
 use crate::Exit;
 use crate::access::AccessArgs;
 use crate::exit::CommandResult;
 use crate::history::maxima::Maxima;
-use crate::records::{print_line, printed_json, verify_progress};
+use crate::records::{print_escaped, print_if_json, verify_progress};
 use clap::Args;
 use consigner_base::error::Result;
 use consigner_storage::verify_segments;
@@ -67,82 +67,82 @@ struct ClusterReport {
 }
 
 pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
-    let source = args.source.find()?;
+    let source = args.source.locate()?;
 
     let mut live = None;
-    if !args.offline && args.access.flags_name_cluster() {
-        let client = args.access.admin()?;
-        live = Some(Live::before(client).await?);
+    if !args.offline && args.access.flags_specify_cluster() {
+        let client = args.access.admin_client()?;
+        live = Some(LiveCluster::capture(client).await?);
     }
 
-    let verified = match source {
+    let reports = match source {
         #[cfg(feature = "postgres")]
         Source::Database(config) => verify_database(&config, args, live.as_ref()).await?,
         Source::Local(archive) => vec![verify_local(&archive, live.as_ref()).await?],
     };
 
-    let is_intact = |result: &ClusterReport| {
-        result.faults.is_empty()
-            && result.replaced_by.is_none()
-            && result.live.as_ref().is_none_or(Comparison::agrees)
+    let is_intact = |report: &ClusterReport| {
+        report.faults.is_empty()
+            && report.replaced_by.is_none()
+            && report.live.as_ref().is_none_or(Comparison::agrees)
     };
-    let ok = verified.iter().all(is_intact);
-    let complete = verified.iter().all(|result| result.gaps.is_empty());
+    let all_intact = reports.iter().all(is_intact);
+    let complete = reports.iter().all(|report| report.gaps.is_empty());
 
-    if !printed_json(
+    if !print_if_json(
         args.access.json,
-        &json!({"ok": ok, "complete": ok && complete, "lineages": verified}),
+        &json!({"ok": all_intact, "complete": all_intact && complete, "lineages": reports}),
     ) {
-        verified.iter().for_each(print);
+        reports.iter().for_each(print_report);
     }
 
-    Ok(match (ok, complete) {
+    Ok(match (all_intact, complete) {
         (false, _) => Exit::Failed,
         (true, false) => Exit::Partly,
         (true, true) => Exit::Done,
     })
 }
 
-/// The faults as text, with a last item that counts the `more` that were left out.
-fn listed(faults: &[impl ToString], more: u64) -> Vec<String> {
+/// The faults as text, with a last item that counts the `omitted` that were left out.
+fn describe_faults(faults: &[impl ToString], omitted: u64) -> Vec<String> {
     faults
         .iter()
         .map(ToString::to_string)
-        .chain((more > 0).then(|| format!("and {more} more")))
+        .chain((omitted > 0).then(|| format!("and {omitted} more")))
         .collect()
 }
 
-fn print(result: &ClusterReport) {
+fn print_report(result: &ClusterReport) {
     let ClusterReport {
         lineage,
         rows,
         upto,
         ..
     } = result;
-    let list = |label: &str, items: &[String]| {
+    let print_items = |label: &str, items: &[String]| {
         items
             .iter()
-            .for_each(|item| print_line(&format!("{label}: {item}")))
+            .for_each(|item| print_escaped(&format!("{label}: {item}")))
     };
 
-    list("BROKEN", &result.faults);
-    list("GAP", &result.gaps);
+    print_items("BROKEN", &result.faults);
+    print_items("GAP", &result.gaps);
     if let Some(newer) = &result.replaced_by {
-        print_line(&format!(
+        print_escaped(&format!(
             "REPLACED: cluster {lineage} is still running, although cluster {newer} was adopted \
              as its successor and writes to this archive: stop one of the two at once, or their \
              keys get slashed"
         ));
     }
-    list("note", &result.notes);
+    print_items("note", &result.notes);
 
     if let Some(live) = &result.live {
-        list("MISSING", &live.missing);
-        list("INVENTED", &live.invented);
-        list("note", &live.notes);
+        print_items("MISSING", &live.missing);
+        print_items("INVENTED", &live.invented);
+        print_items("note", &live.notes);
     }
 
-    let compared = match &result.live {
+    let comparison_suffix = match &result.live {
         Some(live) if live.agrees() && live.notes.is_empty() => {
             let mark = live.mark.map_or_else(String::new, |mark| {
                 format!(", its mark is at log index {mark}")
@@ -156,13 +156,13 @@ fn print(result: &ClusterReport) {
         None => "; not compared with a live cluster".to_owned(),
     };
 
-    let chain = if result.faults.is_empty() {
+    let headline = if result.faults.is_empty() {
         "the chain holds"
     } else {
         "the archive does NOT hold"
     };
-    print_line(&format!(
-        "{chain}: cluster {lineage}, {rows} rows up to log index {upto}{compared}"
+    print_escaped(&format!(
+        "{headline}: cluster {lineage}, {rows} rows up to log index {upto}{comparison_suffix}"
     ));
 }
 
@@ -170,7 +170,7 @@ fn print(result: &ClusterReport) {
 async fn verify_database(
     config: &consigner_storage::archive::ArchiveDb,
     args: &VerifyArgs,
-    live: Option<&Live>,
+    live: Option<&LiveCluster>,
 ) -> Result<Vec<ClusterReport>> {
     use super::database::Database;
     let Database {
@@ -178,7 +178,7 @@ async fn verify_database(
         clusters,
     } = Database::open(config, args.source.lineage).await?;
 
-    let mut verified = Vec::new();
+    let mut results = Vec::new();
     // A live cluster that does not report its id is assumed to be the newest.
     let live_id = live.and_then(|live| live.cluster_id.as_ref());
     let live_position = clusters
@@ -187,8 +187,11 @@ async fn verify_database(
 
     for (position, cluster) in clusters.iter().enumerate() {
         let is_newest = position + 1 == clusters.len();
-        let live = live
-            .filter(|_| live_position.map_or(is_newest, |live_position| live_position == position));
+        let is_live = match live_position {
+            Some(live_position) => live_position == position,
+            None => is_newest,
+        };
+        let live = live.filter(|_| is_live);
         let mark = live.and_then(|live| live.mark);
 
         let report = consigner_storage::archive::verify(
@@ -215,7 +218,7 @@ async fn verify_database(
             rows: report.rows,
             upto: report.head.map_or(0, |head| head.index),
             chain: report.head.map(|head| head.chain.to_string()),
-            faults: listed(&report.faults, report.more_faults),
+            faults: describe_faults(&report.faults, report.more_faults),
             gaps: gaps.collect(),
             details: serde_json::to_value(&report)?,
             ..ClusterReport::default()
@@ -232,29 +235,27 @@ async fn verify_database(
 
             let mut maxima = Maxima::default();
             for only_cluster in scopes {
-                archive
-                    .maxima(only_cluster)
-                    .await?
-                    .iter()
-                    .for_each(|history| maxima.add_history(history));
+                for history in archive.maxima(only_cluster).await? {
+                    maxima.add_history(&history);
+                }
             }
             result.live = Some(live.compare(maxima, result.upto, true).await?);
         }
 
         if live_position == Some(position) {
-            let newer = archive
+            let successor = archive
                 .successor(cluster, consigner_node::archive::SUCCESSOR_SILENT)
                 .await?;
-            result.replaced_by = newer.map(|newer| newer.to_string());
+            result.replaced_by = successor.map(|successor| successor.to_string());
         }
 
-        verified.push(result);
+        results.push(result);
     }
 
-    Ok(verified)
+    Ok(results)
 }
 
-async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<ClusterReport> {
+async fn verify_local(archive: &LocalArchive, live: Option<&LiveCluster>) -> Result<ClusterReport> {
     let mut report = if archive.dir.is_dir() {
         Some(verify_segments(
             &archive.dir,
@@ -286,10 +287,10 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Clu
     let mut read_faults = summary.faults;
     if let Some(report) = &report {
         result.chain = Some(report.mark.chain.to_string());
-        result.faults = listed(&report.damaged, report.more_faults);
+        result.faults = describe_faults(&report.damaged, report.more_faults);
         result
             .faults
-            .extend(report.holes.as_slice().iter().map(missing_rows));
+            .extend(report.holes.as_slice().iter().map(describe_missing_rows));
 
         // Reading the rows finds some of the faults that segment verification already reported;
         // drop those duplicates.

@@ -11,7 +11,7 @@ pub struct Anchors {
     /// The newest anchor for each node and key.
     pub anchors: Vec<AuditAnchor>,
     /// Nodes that did not answer, with the reason.
-    pub silent: Vec<String>,
+    pub unreachable: Vec<String>,
 }
 
 /// Fetches and merges the anchors of all endpoints, keeping the newest one per node and key.
@@ -19,17 +19,17 @@ pub struct Anchors {
 /// Every endpoint is queried, because an attacker who controls a node's disk may control that
 /// node's responses too. Fails if no endpoint answers, or if two report different hashes for one
 /// line.
-pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
+pub async fn fetch_anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
     let mut merged = Anchors::default();
     let mut newest: BTreeMap<(u64, [u8; 32]), AuditAnchor> = BTreeMap::new();
     let mut failure = CallError::NoEndpoint;
-    let mut answered = false;
+    let mut any_answered = false;
 
     for endpoint in client.endpoints() {
-        let anchors = match fetch_anchors(&client.only(endpoint)).await {
+        let anchors = match fetch_from_node(&client.only(endpoint)).await {
             Ok(anchors) => anchors,
             Err(error) => {
-                merged.silent.push(format!(
+                merged.unreachable.push(format!(
                     "{endpoint}: {}",
                     consigner_base::error::one_line(&error)
                 ));
@@ -38,7 +38,7 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
             }
         };
 
-        answered = true;
+        any_answered = true;
         for anchor in anchors {
             let existing = newest
                 .entry((anchor.node, anchor.public_key))
@@ -61,10 +61,14 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
     }
 
     merged.anchors = newest.into_values().collect();
-    if answered { Ok(merged) } else { Err(failure) }
+    if any_answered {
+        Ok(merged)
+    } else {
+        Err(failure)
+    }
 }
 
-async fn fetch_anchors(client: &ClusterClient) -> Result<Vec<AuditAnchor>, CallError> {
+async fn fetch_from_node(client: &ClusterClient) -> Result<Vec<AuditAnchor>, CallError> {
     let response = client.get_json(path::AUDIT_ANCHORS, QUICK_TIMEOUT).await?;
     let list: Data<AnchorEntry> = response.json()?;
 
@@ -81,12 +85,12 @@ async fn fetch_anchors(client: &ClusterClient) -> Result<Vec<AuditAnchor>, CallE
 fn parse_anchor(entry: &AnchorEntry) -> Option<AuditAnchor> {
     Some(AuditAnchor {
         node: entry.node,
-        public_key: bytes(&entry.public_key)?,
+        public_key: decode_hex32(&entry.public_key)?,
         sequence: entry.sequence,
-        hash: bytes(&entry.hash)?,
+        hash: decode_hex32(&entry.hash)?,
     })
 }
 
-fn bytes(hex: &str) -> Option<[u8; 32]> {
+fn decode_hex32(hex: &str) -> Option<[u8; 32]> {
     hex::decode(hex).ok()?.try_into().ok()
 }

@@ -2,7 +2,7 @@
 
 use super::source::SourceArgs;
 use crate::exit::{CommandResult, failed, usage};
-use crate::records::{escaped, escaped_json, keep_newest, time_or_age};
+use crate::records::{escaped, escaped_json, keep_newest, parse_time_or_age};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_storage::audit::{AuditError, read_lines};
@@ -20,13 +20,13 @@ pub(super) struct ShowArgs {
     #[arg(long, value_name = "DIR", conflicts_with_all = ["data_dir", "config"])]
     dir: Option<PathBuf>,
     /// Lines about this validator
-    #[arg(long = "pubkey", visible_alias = "key", value_name = "PUBKEY", value_parser = validator)]
+    #[arg(long = "pubkey", visible_alias = "key", value_name = "PUBKEY", value_parser = parse_pubkey)]
     key: Option<String>,
     /// Start time: a date (2026-01-31T12:00:00Z, 2026-01-31) or an age (90s, 15min, 2h, 7d)
-    #[arg(long, value_name = "TIME", value_parser = time_or_age)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time_or_age)]
     since: Option<u64>,
     /// End time, in the format of --since
-    #[arg(long, value_name = "TIME", value_parser = time_or_age)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time_or_age)]
     until: Option<u64>,
     /// Lines with this operation, e.g. BLOCK_V2, key_delete; key_* matches a prefix
     #[arg(long, value_name = "NAME")]
@@ -77,11 +77,11 @@ impl ShowArgs {
             && self
                 .operation
                 .as_ref()
-                .is_none_or(|pattern| matches(pattern, &line.operation))
+                .is_none_or(|pattern| matches_pattern(pattern, &line.operation))
             && self
                 .outcome
                 .as_ref()
-                .is_none_or(|pattern| matches(pattern, &line.outcome))
+                .is_none_or(|pattern| matches_pattern(pattern, &line.outcome))
             && self
                 .identity
                 .as_ref()
@@ -89,7 +89,7 @@ impl ShowArgs {
     }
 }
 
-fn matches(pattern: &str, text: &str) -> bool {
+fn matches_pattern(pattern: &str, text: &str) -> bool {
     match pattern.strip_suffix('*') {
         Some(prefix) => text
             .get(..prefix.len())
@@ -101,19 +101,19 @@ fn matches(pattern: &str, text: &str) -> bool {
 pub(super) fn main(args: &ShowArgs) -> CommandResult {
     let mut exit = Exit::Done;
     let mut lines = Vec::new();
-    let mut selected = 0;
+    let mut match_count = 0;
 
-    for source in args.source.find(args.dir.as_deref())? {
+    for source in args.source.locate(args.dir.as_deref())? {
         let mut newest = VecDeque::new();
         let result = read_lines(&source.dir, args.since, |line: FilterFields, text| {
             if args.selects(&line) {
-                selected += 1;
+                match_count += 1;
                 keep_newest(&mut newest, (line.time_ms, text.to_owned()), args.last);
             }
             ControlFlow::Continue(())
         });
 
-        let withheld = result.map_err(|error| {
+        let damaged_lines = result.map_err(|error| {
             if matches!(error, AuditError::Nothing(_)) {
                 usage(error)
             } else {
@@ -121,9 +121,9 @@ pub(super) fn main(args: &ShowArgs) -> CommandResult {
             }
         })?;
 
-        if withheld > 0 {
-            output::complain(&format!(
-                "{}: {withheld} lines are not shown: they cannot be read, or do not match their own hash; see \
+        if damaged_lines > 0 {
+            output::stderr_line(&format!(
+                "{}: {damaged_lines} lines are not shown: they cannot be read, or do not match their own hash; see \
                  `consigner audit verify`",
                 source.dir.display()
             ));
@@ -146,10 +146,10 @@ pub(super) fn main(args: &ShowArgs) -> CommandResult {
         });
     }
 
-    if selected > lines.len() {
-        output::complain(&format!(
-            "{} older lines match too; --last {selected} shows them",
-            selected - lines.len()
+    if match_count > lines.len() {
+        output::stderr_line(&format!(
+            "{} older lines match too; --last {match_count} shows them",
+            match_count - lines.len()
         ));
     }
 
@@ -234,7 +234,7 @@ fn json_field(line: &Value, name: &str) -> String {
 }
 
 /// Normalises a public key to the form used in audit lines: `0x` and lowercase hex.
-pub(super) fn validator(text: &str) -> Result<String, String> {
+pub(super) fn parse_pubkey(text: &str) -> Result<String, String> {
     let digits = text.strip_prefix("0x").unwrap_or(text).to_ascii_lowercase();
     let is_valid = digits.len() == 96 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     if is_valid {

@@ -1,7 +1,7 @@
 //! Finds audit logs from a data directory, a configuration, or a development cluster.
 
 use crate::exit::{CommandResult, usage};
-use crate::run::load;
+use crate::run::load_config;
 use clap::Args;
 use consigner_devnet::deployment::Deployment;
 use consigner_storage::audit::Expect;
@@ -31,9 +31,9 @@ pub(super) struct Source {
 }
 
 impl SourceArgs {
-    /// The log that the flags name, or else those of all nodes in `dev`, a directory of
+    /// The log that the flags name, or else those of all nodes in `dev_dir`, a directory of
     /// `consigner dev`.
-    pub(super) fn find(&self, dev: Option<&Path>) -> CommandResult<Vec<Source>> {
+    pub(super) fn locate(&self, dev_dir: Option<&Path>) -> CommandResult<Vec<Source>> {
         if let Some(dir) = &self.data_dir {
             let audit_subdir = dir.join(AUDIT);
             return Ok(vec![Source {
@@ -47,7 +47,7 @@ impl SourceArgs {
         }
 
         if let Some(file) = &self.config {
-            let config = load(file)?.config;
+            let config = load_config(file)?.config;
             let Some(audit) = config.audit else {
                 return Err(usage(format!(
                     "{}: audit.enabled is false; this node keeps no audit log",
@@ -68,13 +68,13 @@ impl SourceArgs {
             }]);
         }
 
-        let dev = dev.ok_or_else(|| {
+        let dev_dir = dev_dir.ok_or_else(|| {
             usage(
                 "no audit log specified: use --data-dir DIR, --config FILE, or --dir of \
                  `consigner dev`",
             )
         })?;
-        if crate::init::wrote(dev) {
+        if crate::init::is_init_directory(dev_dir) {
             return Err(usage(
                 "each node keeps its audit log on its own host: run this command on that host, \
                  with --config /etc/consigner/consigner.yaml. For one duty, `consigner history \
@@ -82,7 +82,7 @@ impl SourceArgs {
             ));
         }
 
-        let deployment = Deployment::read(dev).map_err(usage)?;
+        let deployment = Deployment::read(dev_dir).map_err(usage)?;
         let sources = deployment.nodes.iter().map(|node| Source {
             name: Some(format!("node {}", node.id)),
             dir: node.data_dir.join(AUDIT),

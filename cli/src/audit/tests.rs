@@ -1,16 +1,19 @@
-use super::show::{format_line, validator};
+use super::show::{format_line, parse_pubkey};
 use super::source::SourceArgs;
 use crate::Exit;
 
 #[test]
 fn public_keys_are_taken_in_any_case_and_with_or_without_their_prefix() {
     let key = "AB".repeat(48);
-    assert_eq!(validator(&key).unwrap(), format!("0x{}", "ab".repeat(48)));
     assert_eq!(
-        validator(&format!("0x{key}")).unwrap(),
-        validator(&key).unwrap()
+        parse_pubkey(&key).unwrap(),
+        format!("0x{}", "ab".repeat(48))
     );
-    assert!(validator("0xab").is_err());
+    assert_eq!(
+        parse_pubkey(&format!("0x{key}")).unwrap(),
+        parse_pubkey(&key).unwrap()
+    );
+    assert!(parse_pubkey("0xab").is_err());
 }
 
 #[test]
@@ -36,17 +39,17 @@ fn a_data_directory_or_the_lines_themselves_may_be_named() {
         data_dir: Some(dir.path().to_owned()),
         config: None,
     };
-    assert_eq!(args.find(None).unwrap()[0].dir, dir.path());
+    assert_eq!(args.locate(None).unwrap()[0].dir, dir.path());
 
     std::fs::create_dir(dir.path().join("audit")).unwrap();
-    assert_eq!(args.find(None).unwrap()[0].dir, dir.path().join("audit"));
+    assert_eq!(args.locate(None).unwrap()[0].dir, dir.path().join("audit"));
 
     assert_eq!(
         SourceArgs {
             data_dir: None,
             config: None
         }
-        .find(None)
+        .locate(None)
         .unwrap_err()
         .report(),
         Exit::Usage

@@ -4,7 +4,7 @@ use super::anchors::{self, Anchors};
 use super::source::{Source, SourceArgs};
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, failed};
-use crate::records::{escaped, print_line, printed_json, verify_progress};
+use crate::records::{escaped, print_escaped, print_if_json, verify_progress};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_base::error::one_line;
@@ -23,7 +23,7 @@ pub(super) struct VerifyArgs {
     offline: bool,
     /// The key that must have signed the checkpoints: the 64 digits of `key.pub`, from a copy that
     /// you keep elsewhere
-    #[arg(long, value_name = "HEX", value_parser = public_key)]
+    #[arg(long, value_name = "HEX", value_parser = parse_public_key)]
     public_key: Option<[u8; 32]>,
     /// Start at the first checkpoint at or after this line, to skip known damage
     #[arg(long, value_name = "SEQ")]
@@ -43,15 +43,14 @@ disk. Fetch the anchors from nodes other than the one that is being verified.
 Exit codes: 0 every log is intact, 1 a log is damaged (the file, line and sequence number are
 reported) or cannot be read, 2 usage.";
 
-type Verified = (Source, Result<VerifyReport, AuditError>);
+type VerifiedLog = (Source, Result<VerifyReport, AuditError>);
 
 pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
-    let sources = args.source.find(args.access.dir.as_deref())?;
-    let (anchors, unreachable) = cluster_anchors(args)
-        .await?
-        .map(|found| (found.anchors, found.silent))
-        .unzip();
-    let unreachable = unreachable.unwrap_or_default();
+    let sources = args.source.locate(args.access.dir.as_deref())?;
+    let (anchors, unreachable) = match fetch_cluster_anchors(args).await? {
+        Some(fetched) => (Some(fetched.anchors), fetched.unreachable),
+        None => (None, Vec::new()),
+    };
 
     let mut logs = Vec::new();
     for source in sources {
@@ -65,25 +64,25 @@ pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
         logs.push((source, result));
     }
 
-    let exit = exit(&logs);
+    let exit = exit_code(&logs);
     let objects: Vec<Value> = logs.iter().map(to_json).collect();
-    if !printed_json(
+    if !print_if_json(
         args.access.json,
         &json!({"ok": exit == Exit::Done, "silent": unreachable, "logs": objects}),
     ) {
         for endpoint in &unreachable {
-            output::complain(&escaped(&format!(
+            output::stderr_line(&escaped(&format!(
                 "could not fetch anchors from {endpoint}"
             )));
         }
-        logs.iter().for_each(print);
+        logs.iter().for_each(print_log);
     }
 
     Ok(exit)
 }
 
 /// A broken log takes precedence over a usage error.
-fn exit(logs: &[Verified]) -> Exit {
+fn exit_code(logs: &[VerifiedLog]) -> Exit {
     let errors = || logs.iter().filter_map(|(_, result)| result.as_ref().err());
     if errors().any(|error| !matches!(error, AuditError::Nothing(_) | AuditError::Options(_))) {
         return Exit::Failed;
@@ -97,13 +96,13 @@ fn exit(logs: &[Verified]) -> Exit {
 }
 
 /// Asks the cluster for its anchors, if the flags name one.
-async fn cluster_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchors>> {
+async fn fetch_cluster_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchors>> {
     let has_no_endpoint_flag = args.access.endpoint.is_empty();
-    if has_no_endpoint_flag && (args.offline || !args.access.flags_name_cluster()) {
+    if has_no_endpoint_flag && (args.offline || !args.access.flags_specify_cluster()) {
         return Ok(None);
     }
 
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     let hint = if has_no_endpoint_flag {
         "; --offline verifies the logs without it"
     } else {
@@ -116,10 +115,13 @@ async fn cluster_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchors>> {
             one_line(&error)
         ))
     };
-    anchors::anchors(&client).await.map(Some).map_err(to_error)
+    anchors::fetch_anchors(&client)
+        .await
+        .map(Some)
+        .map_err(to_error)
 }
 
-fn to_json((source, result): &Verified) -> Value {
+fn to_json((source, result): &VerifiedLog) -> Value {
     let mut object = json!({"dir": source.dir.to_string_lossy(), "ok": result.is_ok()});
     if let Some(name) = &source.name {
         object["name"] = json!(name);
@@ -132,7 +134,7 @@ fn to_json((source, result): &Verified) -> Value {
     object
 }
 
-fn print((source, result): &Verified) {
+fn print_log((source, result): &VerifiedLog) {
     let name = source
         .name
         .as_ref()
@@ -141,18 +143,18 @@ fn print((source, result): &Verified) {
 
     match result {
         Ok(report) => {
-            print_line(&format!("{name}{}", summary(report)));
+            print_escaped(&format!("{name}{}", format_summary(report)));
             report
                 .notices
                 .iter()
-                .for_each(|notice| print_line(&format!("  note: {notice}")));
+                .for_each(|notice| print_escaped(&format!("  note: {notice}")));
         }
-        Err(AuditError::Broken(fault)) => print_line(&format!("{name}BROKEN: {fault}")),
-        Err(error) => output::complain(&escaped(&format!("{name}{error}"))),
+        Err(AuditError::Broken(fault)) => print_escaped(&format!("{name}BROKEN: {fault}")),
+        Err(error) => output::stderr_line(&escaped(&format!("{name}{error}"))),
     }
 }
 
-fn summary(report: &VerifyReport) -> String {
+fn format_summary(report: &VerifyReport) -> String {
     let VerifyReport {
         node,
         files,
@@ -182,7 +184,7 @@ fn summary(report: &VerifyReport) -> String {
     )
 }
 
-fn public_key(text: &str) -> Result<[u8; 32], String> {
+fn parse_public_key(text: &str) -> Result<[u8; 32], String> {
     let bytes = hex::decode(text.trim()).map_err(|error| error.to_string())?;
     bytes
         .try_into()
@@ -202,10 +204,10 @@ mod tests {
             what: String::new(),
         };
 
-        assert_eq!(exit(&[good(), good()]), Exit::Done);
-        assert_eq!(exit(&[good(), absent()]), Exit::Usage);
+        assert_eq!(exit_code(&[good(), good()]), Exit::Done);
+        assert_eq!(exit_code(&[good(), absent()]), Exit::Usage);
         assert_eq!(
-            exit(&[
+            exit_code(&[
                 absent(),
                 (Source::default(), Err(AuditError::Broken(fault)))
             ]),

@@ -33,7 +33,7 @@ pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
         .post(path::ACCEPT_RESTART, &MemberId { id: args.id })
         .await?;
 
-    if !args.access.printed_json(&accepted) {
+    if !args.access.print_if_json(&accepted) {
         output::line(&format!(
             "node {} has rejoined; nodes that did not confirm that its disk is current: {}",
             args.id,
@@ -59,8 +59,8 @@ pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
 /// Returns a client for node `--id` alone, because only the waiting node can accept its own
 /// restart. Falls back to the given endpoints if that node's URL is unknown.
 async fn client_of_node(args: &AcceptRestartArgs) -> CommandResult<ClusterClient> {
-    let client = args.access.admin()?;
-    let node = match args.access.deployment()? {
+    let client = args.access.admin_client()?;
+    let node = match args.access.dev_deployment()? {
         Some(deployment) => deployment
             .node(args.id)
             .map(|node| client.only(&node.api_url)),

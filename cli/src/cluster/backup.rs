@@ -97,12 +97,13 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     }
 
     let file = if to.is_dir() {
-        backup_dir::new_file(to, now_ms())
+        backup_dir::new_backup_path(to, now_ms())
     } else {
         to.clone()
     };
-    let (summary, state) = write_backup(&args.access.admin()?, &file, passphrase_file).await?;
-    print(&file, &summary, &state, false, args.access.json);
+    let (summary, state) =
+        write_backup(&args.access.admin_client()?, &file, passphrase_file).await?;
+    print_summary(&file, &summary, &state, false, args.access.json);
 
     // Do not prune after a backup without keys: a cluster that was re-initialised on empty disks
     // would otherwise rotate out the real cluster's backups.
@@ -114,21 +115,24 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
 
 async fn write_backup(
     client: &ClusterClient,
-    to: &Path,
+    file: &Path,
     passphrase_file: &Path,
 ) -> Result<(BackupSummary, State)> {
     let passphrase = read_passphrase(passphrase_file)?;
     // Only a warning: a nightly backup must not fail over this.
     if !passphrase.is_as_typed() {
-        output::complain(&format!(
+        output::stderr_line(&format!(
             "warning: {} is not one line of 16 or more characters, so all its bytes are the \
              passphrase: keep this exact file",
             passphrase_file.display()
         ));
     }
 
-    if to.exists() {
-        bail!("{} exists; a backup never overwrites a file", to.display());
+    if file.exists() {
+        bail!(
+            "{} exists; a backup never overwrites a file",
+            file.display()
+        );
     }
 
     let response = client
@@ -142,39 +146,42 @@ async fn write_backup(
     let Ok(encrypted) = encrypted else {
         bail!("the encryption of the backup panicked")
     };
-    let ciphertext = encrypted.with_context(|| to.display().to_string())?;
+    let ciphertext = encrypted.with_context(|| file.display().to_string())?;
 
-    durable::create(to, &ciphertext, durable::SECRET)
-        .with_context(|| format!("{} cannot be written", to.display()))?;
+    durable::create(file, &ciphertext, durable::SECRET)
+        .with_context(|| format!("{} cannot be written", file.display()))?;
 
-    if read_file(to)? != ciphertext {
+    if read_file(file)? != ciphertext {
         bail!(
             "{} does not match what was written to it and is not a valid backup",
-            to.display()
+            file.display()
         );
     }
     Ok(backup)
 }
 
 async fn verify(args: &VerifyArgs) -> CommandResult {
-    let content = open(&args.file, &read_passphrase(&args.passphrase_file)?)?;
+    let content = read_and_decrypt(&args.file, &read_passphrase(&args.passphrase_file)?)?;
     let (summary, state) =
         read_backup(&content).with_context(|| args.file.display().to_string())?;
     let keys_opened = args
         .master_key
-        .try_on(&state, summary.identity.cluster_id)
+        .check_can_unseal(&state, summary.identity.cluster_id)
         .await?;
 
-    print(&args.file, &summary, &state, keys_opened, args.json);
+    print_summary(&args.file, &summary, &state, keys_opened, args.json);
     Ok(Exit::Done)
 }
 
 /// Reads and decrypts a backup file.
-pub(super) fn open(file: &Path, passphrase: &BackupPassphrase) -> Result<Zeroizing<Vec<u8>>> {
+pub(super) fn read_and_decrypt(
+    file: &Path,
+    passphrase: &BackupPassphrase,
+) -> Result<Zeroizing<Vec<u8>>> {
     let (content, variant) =
         decrypt(passphrase, &read_file(file)?).with_context(|| file.display().to_string())?;
     if variant != SecretVariant::Plain {
-        output::complain(&format!(
+        output::stderr_line(&format!(
             "warning: {} could be decrypted only by using {variant}",
             file.display()
         ));
@@ -194,7 +201,13 @@ pub(super) fn read_passphrase(path: &Path) -> Result<BackupPassphrase> {
     BackupPassphrase::new(&SecretFile::new(content)).with_context(|| path.display().to_string())
 }
 
-fn print(file: &Path, summary: &BackupSummary, state: &State, keys_opened: bool, json: bool) {
+fn print_summary(
+    file: &Path,
+    summary: &BackupSummary,
+    state: &State,
+    keys_opened: bool,
+    json: bool,
+) {
     let master_keys = needed_keys(state);
     if json {
         return output::json(&serde_json::json!({
@@ -215,9 +228,14 @@ fn print(file: &Path, summary: &BackupSummary, state: &State, keys_opened: bool,
         ..
     } = summary;
 
-    let at = position.map_or_else(
+    let position_text = position.map_or_else(
         || "nothing".to_owned(),
-        |at| format!("index {} of term {}", at.index, at.term),
+        |position_text| {
+            format!(
+                "index {} of term {}",
+                position_text.index, position_text.term
+            )
+        },
     );
 
     output::line(&format!("{}: the backup is good", file.display()));
@@ -229,7 +247,7 @@ fn print(file: &Path, summary: &BackupSummary, state: &State, keys_opened: bool,
     ));
     output::line(&format!("  chain     {}", identity.genesis_validators_root));
     output::line(&format!(
-        "  up to     {at}, {records} records, digest {digest}"
+        "  up to     {position_text}, {records} records, digest {digest}"
     ));
     output::line(&format!(
         "  made      {} by node {node}, version {version}",
@@ -239,18 +257,18 @@ fn print(file: &Path, summary: &BackupSummary, state: &State, keys_opened: bool,
 
     for NeededKey { sealer, name } in master_keys {
         let name = name.unwrap_or_else(|| "unknown to this build".to_owned());
-        let tried = if keys_opened {
+        let test_result = if keys_opened {
             "opens them"
         } else {
             "not tried: use `verify` with --key-file or --config"
         };
-        output::line(&format!("  master    {name} ({sealer}), {tried}"));
+        output::line(&format!("  master    {name} ({sealer}), {test_result}"));
     }
-    output::line(&format!("  signed    {}", describe(&summary.maxima)));
+    output::line(&format!("  signed    {}", describe_maxima(&summary.maxima)));
 }
 
 /// Describes the highest slot and epochs.
-pub(super) fn describe(maxima: &Maxima) -> String {
+pub(super) fn describe_maxima(maxima: &Maxima) -> String {
     let mark = |mark: Option<u64>| mark.map_or_else(|| "none".to_owned(), |mark| mark.to_string());
     let Maxima {
         validators,

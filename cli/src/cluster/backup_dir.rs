@@ -7,40 +7,40 @@ use std::path::{Path, PathBuf};
 
 /// The file name of a backup taken at `time_ms`. Colons are removed because `scp` and some file
 /// systems cannot handle them.
-fn name(time_ms: u64) -> String {
+fn backup_file_name(time_ms: u64) -> String {
     format!("backup-{}.consigner", format_ms(time_ms).replace(':', ""))
 }
 
 fn is_named_by_time(file_name: &str) -> bool {
     // Compare with a generated name after replacing every digit with zero.
-    let shape = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "0");
-    shape(file_name) == shape(&name(0))
+    let zero_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "0");
+    zero_digits(file_name) == zero_digits(&backup_file_name(0))
 }
 
-pub(super) fn new_file(dir: &Path, now_ms: u64) -> PathBuf {
-    dir.join(name(now_ms))
+pub(super) fn new_backup_path(dir: &Path, now_ms: u64) -> PathBuf {
+    dir.join(backup_file_name(now_ms))
 }
 
-/// Deletes the oldest backups until `keep` are left. The backup `new` is always kept, even if a
+/// Deletes the oldest backups until `keep` are left. The backup `new_backup` is always kept, even if a
 /// wrong clock gave it a name that sorts before the others.
-pub(super) fn prune(dir: &Path, new: &Path, keep: NonZeroUsize) -> Result<()> {
-    let unreadable = || {
+pub(super) fn prune(dir: &Path, new_backup: &Path, keep: NonZeroUsize) -> Result<()> {
+    let read_error = || {
         format!(
             "the backup is written, but {} cannot be read",
             dir.display()
         )
     };
 
-    let mut others = Vec::new();
-    for entry in std::fs::read_dir(dir).with_context(unreadable)? {
-        let entry = entry.with_context(unreadable)?;
-        if is_named_by_time(&entry.file_name().to_string_lossy()) && entry.path() != new {
-            others.push(entry.path());
+    let mut older_backups = Vec::new();
+    for entry in std::fs::read_dir(dir).with_context(read_error)? {
+        let entry = entry.with_context(read_error)?;
+        if is_named_by_time(&entry.file_name().to_string_lossy()) && entry.path() != new_backup {
+            older_backups.push(entry.path());
         }
     }
-    others.sort();
+    older_backups.sort();
 
-    for old in others.iter().rev().skip(keep.get() - 1) {
+    for old in older_backups.iter().rev().skip(keep.get() - 1) {
         std::fs::remove_file(old).with_context(|| {
             format!(
                 "the backup is written, but {} cannot be deleted",
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn only_the_oldest_scheduled_backups_are_deleted() {
         let dir = tempfile::tempdir().unwrap();
-        let scheduled = [1, 2, 3, 4].map(|day| new_file(dir.path(), day * DAY_MS));
+        let scheduled = [1, 2, 3, 4].map(|day| new_backup_path(dir.path(), day * DAY_MS));
         let by_hand = dir.path().join("backup-1970-before-upgrade.consigner");
         for file in scheduled.iter().chain([&by_hand]) {
             std::fs::write(file, "").unwrap();

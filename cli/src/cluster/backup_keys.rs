@@ -53,8 +53,8 @@ pub(super) struct MasterKeyArgs {
 impl MasterKeyArgs {
     /// Checks that every key of a backup can be unsealed. Returns `false`, without checking, if no
     /// master key was given.
-    pub async fn try_on(&self, state: &State, cluster: ClusterId) -> CommandResult<bool> {
-        let Some(sealers) = self.sealers(cluster).await? else {
+    pub async fn check_can_unseal(&self, state: &State, cluster: ClusterId) -> CommandResult<bool> {
+        let Some(sealers) = self.build_sealers(cluster).await? else {
             return Ok(false);
         };
 
@@ -76,9 +76,9 @@ impl MasterKeyArgs {
         Ok(true)
     }
 
-    async fn sealers(&self, cluster: ClusterId) -> CommandResult<Option<Sealers>> {
+    async fn build_sealers(&self, cluster: ClusterId) -> CommandResult<Option<Sealers>> {
         if let Some(file) = &self.key_file {
-            crate::keys::harden();
+            crate::keys::harden_or_warn();
             let sealer = LocalSealer::from_key_file(file)
                 .map_err(|error| usage(format!("--key-file: {}", one_line(&error))))?;
             return Ok(Some(Sealers::new(Arc::new(sealer), Vec::new())));
@@ -87,15 +87,15 @@ impl MasterKeyArgs {
         let Some(file) = &self.config else {
             return Ok(None);
         };
-        crate::keys::harden();
+        crate::keys::harden_or_warn();
         // Only the sealers' files are needed, so this also works on a machine that does not run a
         // node.
         let config = config::load(file, config::environment(), &[])
             .map_err(usage)?
             .config;
-        let sealers = sealers::build(&config.keys.sealer, cluster, None).await;
-        Ok(Some(sealers.map_err(|error| {
-            usage(format!("{}: {}", file.display(), one_line(&error)))
-        })?))
+        let sealers = sealers::build(&config.keys.sealer, cluster, None)
+            .await
+            .map_err(|error| usage(format!("{}: {}", file.display(), one_line(&error))))?;
+        Ok(Some(sealers))
     }
 }

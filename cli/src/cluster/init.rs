@@ -25,7 +25,7 @@ pub(super) struct InitArgs {
     members: Vec<InitMember>,
     /// Retry for up to this long (90s, 10m) until all endpoints and members answer; also succeed if
     /// they already form a cluster
-    #[arg(long, value_name = "TIME", value_parser = durations::seconds)]
+    #[arg(long, value_name = "TIME", value_parser = durations::parse_seconds)]
     wait: Option<Duration>,
     /// The policy to start with; a cluster that has a policy or keys is left as it is [default:
     /// `policy` of the profile]
@@ -55,7 +55,7 @@ enum Outcome {
 
 pub(super) async fn main(args: &InitArgs) -> CommandResult {
     let members = if args.members.is_empty() {
-        args.access.members()?
+        args.access.initial_members()?
     } else {
         args.members.clone()
     };
@@ -63,19 +63,22 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
         return Err(usage(NO_MEMBERS));
     }
 
-    let policy_file = args.policy.clone().or(args.access.first_policy()?);
+    let policy_file = args.policy.clone().or(args.access.initial_policy_file()?);
     let policy = policy_file.map(FirstPolicy::read).transpose()?;
 
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     let outcome = match args.wait {
-        Some(wait) => form_within(wait, &client, &members).await?,
-        None => form_without_retry(&client, &members, !args.access.members()?.is_empty()).await?,
+        Some(wait) => form_with_retry(wait, &client, &members).await?,
+        None => {
+            let all_must_answer = !args.access.initial_members()?.is_empty();
+            form_without_retry(&client, &members, all_must_answer).await?
+        }
     };
     let is_in_use = matches!(&outcome, Outcome::Found { status, .. } if holds_keys(status));
-    let (cluster, state) = match outcome {
+    let (cluster, state_text) = match outcome {
         Outcome::Formed(cluster) => (cluster, "is initialised"),
         Outcome::Found { url, status } if args.wait.is_some() => (
-            same_cluster(&client, &url, &status, &members).await?,
+            check_existing_cluster(&client, &url, &status, &members).await?,
             "was initialised before",
         ),
         Outcome::Found { url, .. } => {
@@ -91,9 +94,9 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
         policy.apply(&client, is_in_use).await?;
     }
 
-    if !args.access.printed_json(&cluster) {
+    if !args.access.print_if_json(&cluster) {
         output::line(&format!(
-            "cluster {} of {} members {state}",
+            "cluster {} of {} members {state_text}",
             cluster.cluster_id,
             cluster.members.len()
         ));
@@ -115,7 +118,7 @@ async fn form_without_retry(
     members: &[InitMember],
     all_must_answer: bool,
 ) -> CommandResult<Outcome> {
-    match existing(client, members).await {
+    match find_existing_cluster(client, members).await {
         Ok(Some(found)) => Ok(found),
         Err(error) if all_must_answer => Err(failed(format!(
             "{}. That node may already belong to a cluster, so no new cluster was formed: start \
@@ -126,7 +129,7 @@ async fn form_without_retry(
     }
 }
 
-async fn form_within(
+async fn form_with_retry(
     wait: Duration,
     client: &ClusterClient,
     members: &[InitMember],
@@ -135,7 +138,7 @@ async fn form_within(
     let is_transient = |error: &CallError| {
         let reason = one_line(error);
         if error.is_transient() && last_reason.replace(reason.clone()) != reason {
-            output::complain(&format!("waiting: {reason}"));
+            output::stderr_line(&format!("waiting: {reason}"));
         }
         error.is_transient()
     };
@@ -155,21 +158,22 @@ async fn form_within(
 }
 
 async fn try_to_form(client: &ClusterClient, members: &[InitMember]) -> Result<Outcome, CallError> {
-    if let Some(found) = existing(client, members).await? {
+    if let Some(found) = find_existing_cluster(client, members).await? {
         return Ok(found);
     }
 
     // Always use the same node, because only the node that began an interrupted attempt can finish
     // it.
-    let first = client.only(client.endpoints().first().ok_or(CallError::NoEndpoint)?);
-    match admin::initialise(&first, members).await {
+    let first_url = client.endpoints().first().ok_or(CallError::NoEndpoint)?;
+    let first_node = client.only(first_url);
+    match admin::initialise(&first_node, members).await {
         // Another run of this command may have been faster.
         Err(
             error @ CallError::Status {
                 status: StatusCode::CONFLICT | StatusCode::BAD_REQUEST,
                 ..
             },
-        ) => existing(client, members).await?.ok_or(error),
+        ) => find_existing_cluster(client, members).await?.ok_or(error),
         formed => formed.map(Outcome::Formed),
     }
 }
@@ -178,19 +182,19 @@ async fn try_to_form(client: &ClusterClient, members: &[InitMember]) -> Result<O
 ///
 /// The node that forms a cluster checks only the members, so the endpoints must be checked here. If
 /// no cluster is found but an endpoint is unreachable, this fails: that endpoint may belong to one.
-async fn existing(
+async fn find_existing_cluster(
     client: &ClusterClient,
     members: &[InitMember],
 ) -> Result<Option<Outcome>, CallError> {
     let endpoints = client.endpoints();
-    let others = members
+    let other_member_urls = members
         .iter()
         .map(|member| &member.api_url)
         .filter(|url| !url.is_empty() && !endpoints.contains(url));
     let requests = endpoints
         .iter()
-        .chain(others)
-        .map(async |url| (url, cluster_at(&client.only(url)).await));
+        .chain(other_member_urls)
+        .map(async |url| (url, fetch_cluster_status(&client.only(url)).await));
 
     let mut first_error = None;
     for (url, result) in futures::future::join_all(requests).await {
@@ -209,7 +213,7 @@ async fn existing(
     first_error.map_or(Ok(None), Err)
 }
 
-async fn cluster_at(node: &ClusterClient) -> Result<Option<ClusterStatus>, CallError> {
+async fn fetch_cluster_status(node: &ClusterClient) -> Result<Option<ClusterStatus>, CallError> {
     let response = node.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
     let status: ClusterStatus = response.json()?;
     // Nodes of the first release do not mark their responses as coming from an empty node, so check
@@ -220,7 +224,7 @@ async fn cluster_at(node: &ClusterClient) -> Result<Option<ClusterStatus>, CallE
 
 /// Checks that the existing cluster is the only one and contains all of `members`. Additional
 /// members are allowed, because the cluster may have grown since it was formed.
-async fn same_cluster(
+async fn check_existing_cluster(
     client: &ClusterClient,
     url: &str,
     status: &ClusterStatus,
@@ -257,7 +261,7 @@ async fn same_cluster(
 
     for MemberStatus { id, error, .. } in &status.nodes {
         if let Some(reason) = error {
-            output::complain(&format!(
+            output::stderr_line(&format!(
                 "warning: node {id} is not participating: {reason}"
             ));
         }

@@ -1,10 +1,10 @@
 //! `consigner cluster join-token`.
 
 use crate::access::AccessArgs;
-use crate::durations::lifetime;
+use crate::durations::parse_lifetime;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
-use crate::progress::human;
+use crate::progress::format_duration;
 use clap::Args;
 use consigner_api::client::{CallError, ClusterClient};
 use consigner_api::wire::{
@@ -26,7 +26,7 @@ pub(super) struct JoinTokenArgs {
     #[arg(conflicts_with_all = ["list", "revoke"])]
     id: Option<u64>,
     /// The token's lifetime (10m, 2d), or when it expires (2026-01-31T12:00:00Z)
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = lifetime)]
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_lifetime)]
     expires: Duration,
     /// Write the token to this new file (mode 0600) instead of printing it
     #[arg(long, value_name = "FILE", requires = "id")]
@@ -49,7 +49,7 @@ The token is printed once. Set the new node's cluster.join-token-file to the tok
 Exit codes: 0 done, 1 failed, 2 usage, 3 nothing to revoke.";
 
 pub(super) async fn main(args: &JoinTokenArgs) -> CommandResult {
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     if let Some(node) = args.id {
         return create(args, &client, node).await;
     }
@@ -58,7 +58,7 @@ pub(super) async fn main(args: &JoinTokenArgs) -> CommandResult {
         let status = revoke(&client, id).await?.status;
         if !args
             .access
-            .printed_json(&json!({"id": id, "status": status}))
+            .print_if_json(&json!({"id": id, "status": status}))
         {
             output::line(&format!("join token {id}: {status}"));
         }
@@ -70,10 +70,10 @@ pub(super) async fn main(args: &JoinTokenArgs) -> CommandResult {
     }
 
     let tokens: Data<JoinTokenEntry> = client.get(path::JOIN_TOKENS).await?;
-    if !args.access.printed_json(&tokens) {
+    if !args.access.print_if_json(&tokens) {
         output::print_table(
             &["TOKEN", "NODE", "STATE", "ENDS"],
-            tokens.data.iter().map(row),
+            tokens.data.iter().map(token_row),
         );
     }
     Ok(Exit::Done)
@@ -94,7 +94,7 @@ async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> Comm
     } = &created;
 
     let Some(file) = &args.to else {
-        if !args.access.printed_json(&created) {
+        if !args.access.print_if_json(&created) {
             output::line(&token.0);
         }
         return Ok(Exit::Done);
@@ -102,7 +102,7 @@ async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> Comm
 
     if let Err(error) = durable::create(file, format!("{}\n", token.0).as_bytes(), durable::SECRET)
     {
-        output::complain(&format!("{}: {error}", file.display()));
+        output::stderr_line(&format!("{}: {error}", file.display()));
         // The secret could not be saved, so the token is useless; revoke it.
         revoke(client, id).await?;
         return Ok(Exit::Failed);
@@ -110,7 +110,7 @@ async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> Comm
 
     if !args
         .access
-        .printed_json(&json!({"id": id, "node": node, "expires_ms": expires_ms, "file": file}))
+        .print_if_json(&json!({"id": id, "node": node, "expires_ms": expires_ms, "file": file}))
     {
         let expires = format_ms(*expires_ms);
         output::line(&format!(
@@ -127,12 +127,12 @@ async fn revoke(client: &ClusterClient, id: &str) -> Result<TokenRevoked, CallEr
         .await
 }
 
-fn row(token: &JoinTokenEntry) -> Vec<String> {
+fn token_row(token: &JoinTokenEntry) -> Vec<String> {
     let valid_for = Duration::from_millis(token.expires_ms.saturating_sub(token.created_ms));
     let state = if token.expired {
         "expired".to_owned()
     } else {
-        format!("made for {}", human(valid_for))
+        format!("made for {}", format_duration(valid_for))
     };
     vec![
         token.id.clone(),

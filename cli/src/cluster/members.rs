@@ -1,7 +1,7 @@
 //! `consigner cluster add|replace|move|promote|remove|transfer-leader`.
 
 use crate::access::AccessArgs;
-use crate::durations::seconds;
+use crate::durations::parse_seconds;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
@@ -26,10 +26,10 @@ struct NewNode {
     )]
     api_url: String,
     /// How long the node may take to catch up before it is removed again
-    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = seconds)]
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_seconds)]
     catch_up: Duration,
     /// Retry this long (90s, 10m) while the node is still starting, or the cluster is unavailable
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     wait: Option<Duration>,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct AddArgs {
     #[arg(long, value_name = "ID")]
     id: u64,
     /// Where the other nodes reach it
-    #[arg(long, value_name = "HOST:PORT", value_parser = host_port)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_port)]
     peer_addr: String,
     #[command(flatten)]
     new: NewNode,
@@ -73,7 +73,7 @@ pub(super) struct ReplaceArgs {
     #[arg(long, value_name = "NEW")]
     with: u64,
     /// Where the other nodes reach it [default: the old node's address]
-    #[arg(long, value_name = "HOST:PORT", value_parser = host_port)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_port)]
     peer_addr: Option<String>,
     #[command(flatten)]
     new: NewNode,
@@ -97,7 +97,7 @@ pub(super) struct PromoteArgs {
     #[arg(long, value_name = "ID", required = true, value_delimiter = ',')]
     id: Vec<u64>,
     /// How long the node may take to catch up
-    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = seconds)]
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_seconds)]
     catch_up: Duration,
 }
 
@@ -119,7 +119,7 @@ pub(super) struct MoveArgs {
     #[arg(long, value_name = "ID")]
     id: u64,
     /// Its new peer address
-    #[arg(long, value_name = "HOST:PORT", value_parser = host_port)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_port)]
     peer_addr: String,
 }
 
@@ -163,12 +163,12 @@ const TRANSFER_EXAMPLES: &str = "Examples:
 
 Exit codes: 0 done, 1 failed or refused (the reason says what to do), 2 usage.";
 
-fn host_port(text: &str) -> Result<String, String> {
+fn parse_host_port(text: &str) -> Result<String, String> {
     values::host_port(text).ok_or_else(|| "not HOST:PORT".to_owned())
 }
 
 impl NewNode {
-    fn member(&self, id: u64, peer_addr: Option<String>, promote: bool) -> NewMember {
+    fn to_new_member(&self, id: u64, peer_addr: Option<String>, promote: bool) -> NewMember {
         NewMember {
             id,
             peer_addr,
@@ -182,7 +182,7 @@ impl NewNode {
 pub(super) async fn add(args: &AddArgs) -> CommandResult {
     let request = args
         .new
-        .member(args.id, Some(args.peer_addr.clone()), !args.no_promote);
+        .to_new_member(args.id, Some(args.peer_addr.clone()), !args.no_promote);
     let summary = format!(
         "node {} {}",
         args.id,
@@ -193,7 +193,7 @@ pub(super) async fn add(args: &AddArgs) -> CommandResult {
         }
     );
 
-    change_within(
+    request_change_with_retry(
         args.new.wait,
         &args.access,
         path::MEMBERS_ADD,
@@ -206,14 +206,16 @@ pub(super) async fn add(args: &AddArgs) -> CommandResult {
 pub(super) async fn replace(args: &ReplaceArgs) -> CommandResult {
     let request = ReplaceMember {
         id: args.id,
-        with: args.new.member(args.with, args.peer_addr.clone(), true),
+        with: args
+            .new
+            .to_new_member(args.with, args.peer_addr.clone(), true),
     };
     let summary = format!(
         "node {} is now a voter, node {} was removed",
         args.with, args.id
     );
 
-    change_within(
+    request_change_with_retry(
         args.new.wait,
         &args.access,
         path::MEMBERS_REPLACE,
@@ -228,7 +230,7 @@ pub(super) async fn promote(args: &PromoteArgs) -> CommandResult {
         [id] => (MemberIds::One(*id), format!("node {id} votes")),
         ids => (
             MemberIds::Many(ids.iter().copied().collect()),
-            format!("nodes {} vote", list(ids)),
+            format!("nodes {} vote", join_ids(ids)),
         ),
     };
 
@@ -236,7 +238,7 @@ pub(super) async fn promote(args: &PromoteArgs) -> CommandResult {
         id,
         catch_up_s: args.catch_up.as_secs(),
     };
-    change(&args.access, path::MEMBERS_PROMOTE, &request, &summary).await
+    request_change(&args.access, path::MEMBERS_PROMOTE, &request, &summary).await
 }
 
 pub(super) async fn move_to(args: &MoveArgs) -> CommandResult {
@@ -248,12 +250,12 @@ pub(super) async fn move_to(args: &MoveArgs) -> CommandResult {
         "node {} now has the peer address {}",
         args.id, args.peer_addr
     );
-    change(&args.access, path::MEMBERS_MOVE, &request, &summary).await
+    request_change(&args.access, path::MEMBERS_MOVE, &request, &summary).await
 }
 
 pub(super) async fn remove(args: &RemoveArgs) -> CommandResult {
     let summary = format!("node {} was removed; its id cannot be reused", args.id);
-    change(
+    request_change(
         &args.access,
         path::MEMBERS_REMOVE,
         &MemberId { id: args.id },
@@ -263,7 +265,7 @@ pub(super) async fn remove(args: &RemoveArgs) -> CommandResult {
 }
 
 pub(super) async fn transfer_leader(args: &TransferArgs) -> CommandResult {
-    change(
+    request_change(
         &args.access,
         path::TRANSFER_LEADER,
         &TransferLeader { to: args.to },
@@ -273,32 +275,32 @@ pub(super) async fn transfer_leader(args: &TransferArgs) -> CommandResult {
 }
 
 /// Requests a change, then prints `summary` and the new membership.
-async fn change(
+async fn request_change(
     access: &AccessArgs,
     path: &str,
     request: &impl Serialize,
     summary: &str,
 ) -> CommandResult {
-    change_within(None, access, path, request, summary).await
+    request_change_with_retry(None, access, path, request, summary).await
 }
 
-/// Like [`change`], but retries transient errors for up to `wait`.
-async fn change_within(
+/// Like [`request_change`], but retries transient errors for up to `wait`.
+async fn request_change_with_retry(
     wait: Option<Duration>,
     access: &AccessArgs,
     path: &str,
     request: &impl Serialize,
     summary: &str,
 ) -> CommandResult {
-    let client = access.admin()?;
+    let client = access.admin_client()?;
     let membership: MembershipChange =
         retry(wait.unwrap_or_default(), CallError::is_transient, || {
             client.post(path, request)
         })
         .await?;
 
-    if !access.printed_json(&membership) {
-        output::line(&format!("{summary}: {}", describe(&membership)));
+    if !access.print_if_json(&membership) {
+        output::line(&format!("{summary}: {}", describe_membership(&membership)));
         for warning in &membership.warnings {
             output::line(&format!("warning: {warning}"));
         }
@@ -306,11 +308,11 @@ async fn change_within(
     Ok(Exit::Done)
 }
 
-fn describe(membership: &MembershipChange) -> String {
+fn describe_membership(membership: &MembershipChange) -> String {
     let learners = if membership.learners.is_empty() {
         String::new()
     } else {
-        format!("; learners {}", list(&membership.learners))
+        format!("; learners {}", join_ids(&membership.learners))
     };
     let leader = if membership.leader == 0 {
         "no leader yet".to_owned()
@@ -318,10 +320,13 @@ fn describe(membership: &MembershipChange) -> String {
         format!("node {} leads", membership.leader)
     };
 
-    format!("voters {}{learners}; {leader}", list(&membership.voters))
+    format!(
+        "voters {}{learners}; {leader}",
+        join_ids(&membership.voters)
+    )
 }
 
-fn list(nodes: &[u64]) -> String {
+fn join_ids(nodes: &[u64]) -> String {
     nodes
         .iter()
         .map(ToString::to_string)
@@ -342,13 +347,16 @@ mod tests {
             leader: 2,
             warnings: vec![],
         };
-        assert_eq!(describe(&membership), "voters 1, 2, 3; node 2 leads");
+        assert_eq!(
+            describe_membership(&membership),
+            "voters 1, 2, 3; node 2 leads"
+        );
         membership.learners.push(4);
         assert_eq!(
-            describe(&membership),
+            describe_membership(&membership),
             "voters 1, 2, 3; learners 4; node 2 leads"
         );
         membership.leader = 0;
-        assert!(describe(&membership).ends_with("; no leader yet"));
+        assert!(describe_membership(&membership).ends_with("; no leader yet"));
     }
 }

@@ -56,8 +56,12 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         justified_epoch: args.justified_epoch,
     };
 
-    let resumed: Resumed = args.access.admin()?.post(path::RESUME, &request).await?;
-    if args.access.printed_json(&resumed) {
+    let resumed: Resumed = args
+        .access
+        .admin_client()?
+        .post(path::RESUME, &request)
+        .await?;
+    if args.access.print_if_json(&resumed) {
         return Ok(Exit::Done);
     }
 

@@ -28,7 +28,7 @@ pub(super) struct StatusArgs {
     watch: bool,
     /// First wait up to this long (90s, 10m) until every member is ready, for example between the
     /// steps of a rolling restart
-    #[arg(long, value_name = "TIME", value_parser = durations::seconds, conflicts_with = "watch")]
+    #[arg(long, value_name = "TIME", value_parser = durations::parse_seconds, conflicts_with = "watch")]
     wait: Option<Duration>,
 }
 
@@ -71,15 +71,16 @@ struct Status {
 }
 
 pub(super) async fn main(args: &StatusArgs) -> CommandResult {
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     if args.watch {
         return watch(args, &client).await;
     }
 
-    let status = until_healthy(&client, args.access.json, args.wait.unwrap_or_default()).await?;
-    if !args.access.printed_json(&status) {
+    let status =
+        poll_until_healthy(&client, args.access.json, args.wait.unwrap_or_default()).await?;
+    if !args.access.print_if_json(&status) {
         if let Some(facts) = &status.overview {
-            output::line(&format!("{}\n", overview::verdict(facts)));
+            output::line(&format!("{}\n", overview::render_verdict(facts)));
         }
         output::line(&render_tables(&status, time::now_secs().cast_signed()));
     }
@@ -99,7 +100,7 @@ fn is_healthy(status: &Status) -> bool {
 }
 
 /// Polls until the status is healthy, the deadline passes, or a permanent error occurs.
-async fn until_healthy(
+async fn poll_until_healthy(
     client: &ClusterClient,
     json: bool,
     wait: Duration,
@@ -107,7 +108,7 @@ async fn until_healthy(
     let deadline = Instant::now() + wait;
     loop {
         let fetched = if json {
-            fetch(client).await
+            fetch_status(client).await
         } else {
             fetch_with_verdict(client).await
         };
@@ -125,7 +126,7 @@ async fn until_healthy(
     }
 }
 
-async fn fetch(client: &ClusterClient) -> Result<Status, CallError> {
+async fn fetch_status(client: &ClusterClient) -> Result<Status, CallError> {
     Ok(Status {
         endpoints: admin::endpoints(client).await,
         cluster: admin::status(client).await?,
@@ -140,7 +141,7 @@ async fn fetch_with_verdict(client: &ClusterClient) -> Result<Status, CallError>
         Err(CallError::Status {
             status: StatusCode::TOO_MANY_REQUESTS,
             ..
-        }) => fetch(client).await,
+        }) => fetch_status(client).await,
         fetched => fetched,
     }
 }
@@ -164,7 +165,7 @@ async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
         loop {
             tick.tick().await;
             let result = fetch_overview(client).await;
-            output::line(&frame(&result, args.access.json, is_terminal));
+            output::line(&render_frame(&result, args.access.json, is_terminal));
             if matches!(&result, Err(error) if !error.is_transient()) {
                 tick.reset_after(REFUSED_PAUSE);
             }
@@ -178,12 +179,12 @@ async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
     Ok(Exit::Done)
 }
 
-fn frame(result: &Result<Status, CallError>, json: bool, is_terminal: bool) -> String {
+fn render_frame(result: &Result<Status, CallError>, json: bool, is_terminal: bool) -> String {
     let text = match result {
         Ok(status) if json => serde_json::to_string(status).unwrap_or_default(),
         Ok(status) => render_watch(status, time::now_secs().cast_signed()),
         Err(error) if json => serde_json::json!({"error": one_line(error)}).to_string(),
-        Err(error) => overview::printable(&[format!(
+        Err(error) => overview::join_escaped(&[format!(
             "{}: {}",
             time::format_ms(time::now_ms()),
             one_line(error)
@@ -200,7 +201,7 @@ fn frame(result: &Result<Status, CallError>, json: bool, is_terminal: bool) -> S
 /// Renders the verdict, the tables and the remaining facts. The last line repeats the verdict, in
 /// case the terminal is too short to show the top.
 fn render_watch(status: &Status, now: i64) -> String {
-    let tables = overview::printable(&render_tables(status, now).lines().collect::<Vec<_>>());
+    let tables = overview::join_escaped(&render_tables(status, now).lines().collect::<Vec<_>>());
     let origin = format!(
         "{} from node {}",
         time::format_secs(now),
@@ -209,11 +210,12 @@ fn render_watch(status: &Status, now: i64) -> String {
 
     match &status.overview {
         Some(facts) => {
-            let last = overview::printable(&[format!("{origin}: {}", facts.verdict.headline)]);
+            let last_line =
+                overview::join_escaped(&[format!("{origin}: {}", facts.verdict.headline)]);
             format!(
-                "{}\n\n{tables}\n\n{}\n{last}\n",
-                overview::verdict(facts),
-                overview::facts(facts)
+                "{}\n\n{tables}\n\n{}\n{last_line}\n",
+                overview::render_verdict(facts),
+                overview::render_facts(facts)
             )
         }
         None => {
@@ -226,11 +228,11 @@ fn render_watch(status: &Status, now: i64) -> String {
 
 /// Three tables: each member's Raft state, process and timing.
 fn render_tables(status: &Status, now: i64) -> String {
-    let raft = [
+    let raft_head = [
         "NODE", "NAME", "ROLE", "TERM", "LOG", "COMMIT", "APPLIED", "LAG", "SNAPSHOT", "KEYS",
         "DIGEST", "READY",
     ];
-    let process = [
+    let process_head = [
         "NODE",
         "VERSION",
         "RULES",
@@ -240,7 +242,7 @@ fn render_tables(status: &Status, now: i64) -> String {
         "CERTIFICATE",
         "DISK",
     ];
-    let timing = ["NODE", "LEASE", "WRITE", "ROUND TRIPS", "TIMEOUTS"];
+    let timing_head = ["NODE", "LEASE", "WRITE", "ROUND TRIPS", "TIMEOUTS"];
 
     let health = ClusterHealth::of(&status.cluster);
     let members = &health.members;
@@ -249,28 +251,28 @@ fn render_tables(status: &Status, now: i64) -> String {
     let timing_rows = Vec::from_iter(health.reports().map(timing_row));
 
     let mut parts = vec![
-        output::table(&raft, &raft_rows),
+        output::table(&raft_head, &raft_rows),
         String::new(),
-        output::table(&process, &process_rows),
+        output::table(&process_head, &process_rows),
         String::new(),
-        output::table(&timing, &timing_rows),
+        output::table(&timing_head, &timing_rows),
     ];
 
-    parts.extend(members.iter().flat_map(reasons));
-    parts.extend(warnings(&health));
+    parts.extend(members.iter().flat_map(problem_lines));
+    parts.extend(warning_lines(&health));
     for member in members {
         if let Readiness::Unreachable(error) = member.readiness {
             parts.push(format!("node {}: {error}", member.id));
         }
     }
-    parts.extend(clusters(&status.endpoints));
+    parts.extend(cluster_id_lines(&status.endpoints));
 
     parts.join("\n")
 }
 
 /// One line with the cluster's IDs, for use in health checks. If the endpoints belong to different
 /// clusters, returns a warning and each endpoint's IDs instead.
-fn clusters(endpoints: &[Endpoint]) -> Vec<String> {
+fn cluster_id_lines(endpoints: &[Endpoint]) -> Vec<String> {
     if admin::are_one_cluster(endpoints) {
         return endpoints
             .iter()
@@ -312,7 +314,7 @@ fn raft_row(member: &MemberHealth<'_>) -> Vec<String> {
 }
 
 /// Why a member is not ready or its sealers fail; these texts are too long for a table cell.
-fn reasons(member: &MemberHealth<'_>) -> Vec<String> {
+fn problem_lines(member: &MemberHealth<'_>) -> Vec<String> {
     let id = member.id;
     let mut lines = Vec::new();
 
@@ -336,12 +338,12 @@ fn process_row(member: &MemberHealth<'_>, now: i64) -> Vec<String> {
         ..
     } = &status.description;
 
-    let certificate = certificate.as_ref().map(|end| {
+    let certificate = certificate.as_ref().map(|expiry| {
         format!(
             "{}, {} d ({})",
-            time::format_secs(end.not_after),
-            (end.not_after - now).div_euclid(86_400),
-            end.what
+            time::format_secs(expiry.not_after),
+            (expiry.not_after - now).div_euclid(86_400),
+            expiry.what
         )
     });
     let disk = disk_used_percent.map(|percent| format!("{percent} %"));
@@ -351,7 +353,7 @@ fn process_row(member: &MemberHealth<'_>, now: i64) -> Vec<String> {
         status.version.clone(),
         format!("{} of {}", status.rules, status.rules_max),
         status.boot_counter.to_string(),
-        sealers(status),
+        sealers_cell(status),
         status.outbox_rows.to_string(),
         cell(certificate),
         cell(disk),
@@ -390,7 +392,7 @@ fn format_times_by_node(times_us: &BTreeMap<u64, u64>) -> Option<String> {
     (!entries.is_empty()).then(|| entries.join(", "))
 }
 
-fn warnings(health: &ClusterHealth<'_>) -> Vec<String> {
+fn warning_lines(health: &ClusterHealth<'_>) -> Vec<String> {
     let mut lines = Vec::from_iter(health.floor_alert.map(|alert| format!("critical: {alert}")));
 
     for node in health.reports() {
@@ -401,11 +403,11 @@ fn warnings(health: &ClusterHealth<'_>) -> Vec<String> {
 
     for node in health.reports() {
         let id = node.id;
-        let closed = node.description.keys_waiting;
-        let all = node.keys;
-        if closed > 0 {
+        let closed_keys = node.description.keys_waiting;
+        let total_keys = node.keys;
+        if closed_keys > 0 {
             lines.push(format!(
-                "warning: node {id}: {closed} of {all} keys are not decrypted; requests for them \
+                "warning: node {id}: {closed_keys} of {total_keys} keys are not decrypted; requests for them \
                  get a 503"
             ));
         }
@@ -431,7 +433,7 @@ fn warnings(health: &ClusterHealth<'_>) -> Vec<String> {
     lines
 }
 
-fn sealers(node: &NodeStatus) -> String {
+fn sealers_cell(node: &NodeStatus) -> String {
     let failed: Vec<String> = failed_sealers(node)
         .map(|(kind, _)| format!("{kind} fails"))
         .collect();

@@ -49,18 +49,18 @@ Exit codes: 0 no FAIL (with --strict: no WARN either), 1 otherwise, 2 usage.";
 /// Runs the command.
 pub async fn main(args: DoctorArgs) -> CommandResult {
     let report = examine(&args).await?;
-    if !args.access.printed_json(&report) {
-        if let Some(verdict) = verdict(&args).await {
+    if !args.access.print_if_json(&report) {
+        if let Some(verdict) = fetch_verdict(&args).await {
             output::line(&format!("{verdict}\n"));
         }
-        output::line(&doctor::render::text(
+        output::line(&doctor::render::render_report(
             &report,
             args.all,
             std::io::stdout().is_terminal(),
         ));
     }
 
-    Ok(if report.is_good(args.strict) {
+    Ok(if report.passes(args.strict) {
         Exit::Done
     } else {
         Exit::Failed
@@ -69,46 +69,45 @@ pub async fn main(args: DoctorArgs) -> CommandResult {
 
 /// The status page's summary of whether the cluster is signing. `None` if a configuration is
 /// examined or the cluster does not answer; the findings then say why.
-async fn verdict(args: &DoctorArgs) -> Option<String> {
+async fn fetch_verdict(args: &DoctorArgs) -> Option<String> {
     if args.config.is_some() {
         return None;
     }
 
-    let client = args.access.admin().ok()?;
-    let (_, facts) = admin::overview(&client, &admin::endpoints(&client).await)
-        .await
-        .ok()?;
-    facts.as_ref().map(overview::verdict)
+    let client = args.access.admin_client().ok()?;
+    let endpoints = admin::endpoints(&client).await;
+    let (_, facts) = admin::overview(&client, &endpoints).await.ok()?;
+    facts.as_ref().map(overview::render_verdict)
 }
 
 async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {
-    let host = Host::this();
+    let host = Host::local();
     if let Some(file) = &args.config {
         let variables: Vec<(String, String)> = consigner_node::config::environment().collect();
-        return doctor::configuration(
+        return doctor::examine_configuration(
             file,
             &variables,
             args.user.clone(),
-            &args.enclave.flags(),
+            &args.enclave.measurements_from_flags(),
             &host,
         )
         .await
         .map_err(usage);
     }
 
-    if !args.access.names_cluster() {
+    if !args.access.specifies_cluster() {
         return Err(usage(
             "nothing to examine: use --config FILE, --dir DIR, --profile, or --endpoint with \
              --ca, --cert and --key",
         ));
     }
 
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     let expected = args.enclave.measurements(&args.access)?;
-    match args.access.dir.as_ref().zip(args.access.deployment()?) {
+    match args.access.dir.as_ref().zip(args.access.dev_deployment()?) {
         Some((dir, deployment)) => {
-            doctor::directory(dir, &deployment, &client, &expected, &host).await
+            doctor::examine_dev_cluster(dir, &deployment, &client, &expected, &host).await
         }
-        None => Ok(doctor::endpoints(&client, &Trust::new(&expected)?).await),
+        None => Ok(doctor::examine_endpoints(&client, &Trust::new(&expected)?).await),
     }
 }

@@ -23,43 +23,45 @@ pub struct Host {
 
 impl Host {
     /// This machine.
-    pub fn this() -> Self {
-        Self::below("/")
+    pub fn local() -> Self {
+        Self::with_root("/")
     }
 
     /// The machine whose `/proc` and `/sys` are below a directory.
-    pub fn below(root: impl Into<PathBuf>) -> Self {
+    pub fn with_root(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }
 
-    fn at(&self, path: &str) -> PathBuf {
+    fn resolve(&self, path: &str) -> PathBuf {
         self.root.join(path)
     }
 
-    fn text(&self, path: &str) -> Option<String> {
-        std::fs::read_to_string(self.at(path)).ok()
+    fn read_text(&self, path: &str) -> Option<String> {
+        std::fs::read_to_string(self.resolve(path)).ok()
     }
 
     /// Swap areas.
     pub fn swaps(&self) -> Option<String> {
-        self.text("proc/swaps")
+        self.read_text("proc/swaps")
     }
 
     /// Where the kernel sends core dumps.
     pub fn core_pattern(&self) -> Option<String> {
-        self.text("proc/sys/kernel/core_pattern")
+        self.read_text("proc/sys/kernel/core_pattern")
             .map(|text| text.trim().to_owned())
     }
 
     /// The limits and status of process `pid`, if it exists.
     pub fn process(&self, pid: u32) -> Option<Process> {
-        let limits = self.text(&format!("proc/{pid}/limits")).unwrap_or_default();
-        let status = self.text(&format!("proc/{pid}/status"))?;
+        let limits = self
+            .read_text(&format!("proc/{pid}/limits"))
+            .unwrap_or_default();
+        let status = self.read_text(&format!("proc/{pid}/status"))?;
         let mut process = process::parse(&limits, &status);
 
         // The kernel makes root the owner of an undumpable process's `/proc` directory. If the
         // process itself runs as root, the owner says nothing about dumpability.
-        let owner = std::fs::metadata(self.at(&format!("proc/{pid}")))
+        let owner = std::fs::metadata(self.resolve(&format!("proc/{pid}")))
             .ok()
             .map(|metadata| metadata.uid());
         process.undumpable = match (owner, process.uid) {
@@ -72,14 +74,14 @@ impl Host {
     }
 
     /// The name of a process's executable, to check what a pid belongs to.
-    pub fn command(&self, pid: u32) -> Option<String> {
-        self.text(&format!("proc/{pid}/comm"))
+    pub fn process_name(&self, pid: u32) -> Option<String> {
+        self.read_text(&format!("proc/{pid}/comm"))
             .map(|text| text.trim().to_owned())
     }
 
     /// This process's limits, which a node started from here would inherit.
     pub fn own_limits(&self) -> Process {
-        process::parse(&self.text("proc/self/limits").unwrap_or_default(), "")
+        process::parse(&self.read_text("proc/self/limits").unwrap_or_default(), "")
     }
 
     /// The volume that holds a directory.
@@ -89,20 +91,20 @@ impl Host {
             .ancestors()
             .find_map(|path| std::fs::canonicalize(path).ok())?;
 
-        let mounts = self.text("proc/self/mountinfo")?;
-        let mount = mounts
+        let mounts = self.read_text("proc/self/mountinfo")?;
+        let containing_mounts = mounts
             .lines()
             .filter_map(Mount::parse)
             .filter(|mount| existing.starts_with(&mount.point));
         // Pick the deepest mount point. On a tie, `max_by_key` returns the last mount, which hides
         // the earlier ones.
-        let mount = mount.max_by_key(|mount| mount.point.components().count())?;
+        let mount = containing_mounts.max_by_key(|mount| mount.point.components().count())?;
 
         let device = match mount.source.strip_prefix("/dev/") {
-            Some(name) if mount.device.starts_with("0:") => self.device_of(name)?,
+            Some(name) if mount.device.starts_with("0:") => self.device_number(name)?,
             Some(_) | None => mount.device.clone(),
         };
-        let dm_uuids = self.uuids(&device);
+        let dm_uuids = self.dm_uuids(&device);
         Some(Volume {
             file_system: mount.file_system,
             source: mount.source,
@@ -110,13 +112,13 @@ impl Host {
         })
     }
 
-    /// Whether a block device, or a file as a swap area, is encrypted.
+    /// Whether a swap area, which may be a block device or a file, is encrypted.
     pub fn is_encrypted(&self, area: &str) -> bool {
         let has_dm_crypt = |uuids: Vec<String>| uuids.iter().any(|uuid| uuid.starts_with("CRYPT-"));
         match area.strip_prefix("/dev/") {
             Some(name) => self
-                .device_of(name)
-                .is_some_and(|device| has_dm_crypt(self.uuids(&device))),
+                .device_number(name)
+                .is_some_and(|device| has_dm_crypt(self.dm_uuids(&device))),
             None => self
                 .volume(Path::new(area))
                 .is_some_and(|volume| has_dm_crypt(volume.dm_uuids)),
@@ -124,22 +126,22 @@ impl Host {
     }
 
     /// The `MAJOR:MINOR` number of a name below `/dev`, following links such as `mapper/root`.
-    fn device_of(&self, name: &str) -> Option<String> {
-        let node = std::fs::canonicalize(self.at("dev").join(name)).ok();
+    fn device_number(&self, name: &str) -> Option<String> {
+        let node = std::fs::canonicalize(self.resolve("dev").join(name)).ok();
         let node_name = node.and_then(|node| {
             node.file_name()
                 .map(|name| name.to_string_lossy().into_owned())
         });
         let name = node_name.unwrap_or_else(|| name.to_owned());
-        self.text(&format!("sys/class/block/{name}/dev"))
+        self.read_text(&format!("sys/class/block/{name}/dev"))
             .map(|text| text.trim().to_owned())
     }
 
     /// `dm/uuid` of a device and of everything below it.
-    fn uuids(&self, device: &str) -> Vec<String> {
+    fn dm_uuids(&self, device: &str) -> Vec<String> {
         let mut uuids = Vec::new();
         let mut seen = BTreeSet::new();
-        let mut pending = vec![self.at(&format!("sys/dev/block/{device}"))];
+        let mut pending = vec![self.resolve(&format!("sys/dev/block/{device}"))];
 
         while let Some(path) = pending.pop() {
             if seen.len() >= DEVICES_MAX
@@ -164,15 +166,15 @@ impl Host {
     }
 
     /// Asks the time service whether the clock is synchronised.
-    pub async fn clock(&self) -> ClockSync {
-        if self.at("run/systemd/timesync/synchronized").exists() {
+    pub async fn clock_sync(&self) -> ClockSync {
+        if self.resolve("run/systemd/timesync/synchronized").exists() {
             return ClockSync::Yes("systemd-timesyncd".to_owned());
         }
-        if let Some(text) = run("chronyc", &["-n", "tracking"]).await {
-            return chrony(&text);
+        if let Some(text) = program_output("chronyc", &["-n", "tracking"]).await {
+            return parse_chrony_tracking(&text);
         }
 
-        let output = run(
+        let output = program_output(
             "timedatectl",
             &["show", "--property=NTPSynchronized", "--value"],
         )
@@ -185,7 +187,7 @@ impl Host {
     }
 }
 
-fn chrony(text: &str) -> ClockSync {
+fn parse_chrony_tracking(text: &str) -> ClockSync {
     let leap = text
         .lines()
         .find_map(|line| line.strip_prefix("Leap status"))
@@ -198,17 +200,16 @@ fn chrony(text: &str) -> ClockSync {
 }
 
 /// The output of a program that exists and succeeds.
-async fn run(program: &str, arguments: &[&str]) -> Option<String> {
+async fn program_output(program: &str, arguments: &[&str]) -> Option<String> {
     let mut command = tokio::process::Command::new(program);
     command
         .args(arguments)
         .stdin(std::process::Stdio::null())
         .kill_on_drop(true);
 
-    let output = tokio::time::timeout(PROGRAM_DEADLINE, command.output())
-        .await
-        .ok()?
-        .ok()?;
+    let Ok(Ok(output)) = tokio::time::timeout(PROGRAM_DEADLINE, command.output()).await else {
+        return None;
+    };
     output
         .status
         .success()
@@ -297,7 +298,7 @@ mod tests {
         fs::create_dir_all(dir.path().join("dev/mapper")).unwrap();
         symlink("../dm-2", dir.path().join("dev/mapper/vg-swap")).unwrap();
 
-        let host = Host::below(dir.path());
+        let host = Host::with_root(dir.path());
         (dir, host)
     }
 
@@ -324,7 +325,7 @@ mod tests {
     fn a_process_that_is_not_there_is_none() {
         let (_dir, host) = machine();
         assert_eq!(host.process(1), None);
-        let own = Host::this().process(std::process::id()).unwrap();
+        let own = Host::local().process(std::process::id()).unwrap();
         assert_eq!(own.uid, Some(consigner_keys::FileUser::this_process().uid));
         assert!(own.memlock_max.is_some());
     }
@@ -342,7 +343,7 @@ mod tests {
             ),
             ("506 Cannot talk to daemon\n", ClockSync::Unknown),
         ] {
-            assert_eq!(chrony(text), sync, "{text}");
+            assert_eq!(parse_chrony_tracking(text), sync, "{text}");
         }
     }
 }

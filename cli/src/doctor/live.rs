@@ -55,25 +55,40 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
             );
             return ClusterFindings {
                 policy: None,
-                findings: vec![result.on(&catalog::REACHED, CLUSTER)],
+                findings: vec![result.into_finding(&catalog::REACHED, CLUSTER)],
             };
         }
     };
 
-    findings.extend(members(&ClusterHealth::of(&status)));
-    findings.push(cluster::one(&admin::endpoints(client).await).on(&catalog::ONE_CLUSTER, CLUSTER));
+    findings.extend(check_members(&ClusterHealth::of(&status)));
+    findings.push(
+        cluster::check_single_cluster(&admin::endpoints(client).await)
+            .into_finding(&catalog::ONE_CLUSTER, CLUSTER),
+    );
 
-    let policy = policy(client).await;
+    let policy = fetch_policy_version(client).await;
     findings.push(match &policy {
-        Ok(version) => access::policy(*version).on(&catalog::POLICY, CLUSTER),
-        Err(reason) => CheckResult::skip(reason.clone()).on(&catalog::POLICY, CLUSTER),
+        Ok(version) => access::check_policy(*version).into_finding(&catalog::POLICY, CLUSTER),
+        Err(reason) => CheckResult::skip(reason.clone()).into_finding(&catalog::POLICY, CLUSTER),
     });
-    findings.push(tokens(client).await.on(&catalog::TOKENS, CLUSTER));
-    findings.push(data_keys(client).await.on(&catalog::ROTATION, CLUSTER));
-    findings.push(clocks(client, &status).await.on(&catalog::CLOCKS, CLUSTER));
-    findings.extend(archives(client, &status).await);
+    findings.push(
+        check_tokens(client)
+            .await
+            .into_finding(&catalog::TOKENS, CLUSTER),
+    );
+    findings.push(
+        check_data_keys(client)
+            .await
+            .into_finding(&catalog::ROTATION, CLUSTER),
+    );
+    findings.push(
+        check_clocks(client, &status)
+            .await
+            .into_finding(&catalog::CLOCKS, CLUSTER),
+    );
+    findings.extend(check_archives(client, &status).await);
 
-    for listener in targets(client, &status) {
+    for listener in probe_targets(client, &status) {
         findings.extend(probe_listener(&listener).await);
     }
 
@@ -84,33 +99,32 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
 }
 
 /// Has each node's keyholder attest itself.
-pub async fn keyholders(client: &ClusterClient, trust: &Trust) -> Vec<Finding> {
-    let finding = |Visit { node, url, outcome }| {
+pub async fn check_keyholders(client: &ClusterClient, trust: &Trust) -> Vec<Finding> {
+    let to_finding = |Visit { node, url, outcome }| {
         let result =
             Result::unwrap_or_else(outcome, |error: String| unreachable_result(&error, trust));
-        result.on(
-            &catalog::KEYHOLDER,
-            node.map(|id| format!("node {id}"))
-                .or(url)
-                .unwrap_or_default(),
-        )
+        let scope = node
+            .map(|id| format!("node {id}"))
+            .or(url)
+            .unwrap_or_default();
+        result.into_finding(&catalog::KEYHOLDER, scope)
     };
 
     visit_all(client, async |_, evidence| {
-        keyholder::running(trust, &evidence)
+        keyholder::check_running(trust, &evidence)
     })
     .await
     .into_iter()
-    .map(finding)
+    .map(to_finding)
     .collect()
 }
 
 /// Has one node's keyholder attest itself.
-pub async fn keyholder_of(node: &ClusterClient, trust: &Trust) -> CheckResult {
-    show(node).await.map_or_else(
-        |error| unreachable_result(&one_line(&error), trust),
-        |evidence| keyholder::running(trust, &evidence),
-    )
+pub async fn check_keyholder(node: &ClusterClient, trust: &Trust) -> CheckResult {
+    match show(node).await {
+        Ok(evidence) => keyholder::check_running(trust, &evidence),
+        Err(error) => unreachable_result(&one_line(&error), trust),
+    }
 }
 
 /// The result for an unreachable node. It is a failure if an enclave is expected, so that an
@@ -124,7 +138,7 @@ fn unreachable_result(error: &str, trust: &Trust) -> CheckResult {
     }
 }
 
-fn members(health: &ClusterHealth<'_>) -> Vec<Finding> {
+fn check_members(health: &ClusterHealth<'_>) -> Vec<Finding> {
     let reached = format!(
         "{} of {} nodes report their status",
         health.reports().count(),
@@ -135,19 +149,20 @@ fn members(health: &ClusterHealth<'_>) -> Vec<Finding> {
         .filter_map(|node| node.description.time.clone());
 
     vec![
-        CheckResult::pass(reached).on(&catalog::REACHED, CLUSTER),
-        cluster::size(health.quorum).on(&catalog::SIZE, CLUSTER),
-        cluster::ready(health).on(&catalog::READY, CLUSTER),
-        keys::opening(health).on(&catalog::OPENING, CLUSTER),
-        keys::master_key(health).on(&catalog::MASTER_KEY, CLUSTER),
-        cluster::versions(health).on(&catalog::VERSIONS, CLUSTER),
-        cluster::clock_protection(time_statuses).on(&catalog::CLOCK_PROTECTION, CLUSTER),
-        cluster::state(health).on(&catalog::STATE, CLUSTER),
+        CheckResult::pass(reached).into_finding(&catalog::REACHED, CLUSTER),
+        cluster::check_quorum(health.quorum).into_finding(&catalog::SIZE, CLUSTER),
+        cluster::check_ready(health).into_finding(&catalog::READY, CLUSTER),
+        keys::check_unsealing(health).into_finding(&catalog::OPENING, CLUSTER),
+        keys::check_same_master_key(health).into_finding(&catalog::MASTER_KEY, CLUSTER),
+        cluster::check_versions(health).into_finding(&catalog::VERSIONS, CLUSTER),
+        cluster::check_clock_protection(time_statuses)
+            .into_finding(&catalog::CLOCK_PROTECTION, CLUSTER),
+        cluster::check_state(health).into_finding(&catalog::STATE, CLUSTER),
     ]
 }
 
 /// Fetches `path` from the cluster. The error is a message that says why `what` cannot be examined.
-async fn get<T: DeserializeOwned>(
+async fn fetch<T: DeserializeOwned>(
     client: &ClusterClient,
     path: &str,
     what: &str,
@@ -166,9 +181,9 @@ async fn get<T: DeserializeOwned>(
     }
 }
 
-async fn policy(client: &ClusterClient) -> Result<u64, String> {
-    let current: CurrentPolicy = get(client, path::POLICY, "policy").await?;
-    // The version alone does not show whether there is a policy.
+async fn fetch_policy_version(client: &ClusterClient) -> Result<u64, String> {
+    let current: CurrentPolicy = fetch(client, path::POLICY, "policy").await?;
+    // A cluster without a policy can still report a version, so return 0 for it.
     Ok(if current.policy.is_some() {
         current.version
     } else {
@@ -176,15 +191,15 @@ async fn policy(client: &ClusterClient) -> Result<u64, String> {
     })
 }
 
-async fn tokens(client: &ClusterClient) -> CheckResult {
-    match get::<Data<TokenEntry>>(client, path::TOKENS, "tokens").await {
-        Ok(list) => access::tokens(&list.data, SystemTime::now()),
+async fn check_tokens(client: &ClusterClient) -> CheckResult {
+    match fetch::<Data<TokenEntry>>(client, path::TOKENS, "tokens").await {
+        Ok(list) => access::check_tokens(&list.data, SystemTime::now()),
         Err(reason) => CheckResult::skip(reason),
     }
 }
 
-async fn data_keys(client: &ClusterClient) -> CheckResult {
-    match get(client, path::DATA_KEYS, "data keys").await {
+async fn check_data_keys(client: &ClusterClient) -> CheckResult {
+    match fetch(client, path::DATA_KEYS, "data keys").await {
         Ok(DataKeys {
             in_use,
             sealers,
@@ -197,14 +212,14 @@ async fn data_keys(client: &ClusterClient) -> CheckResult {
                 format!("sealer {in_use} fails: {reason}"),
                 "fix it before a node restarts",
             ),
-            Some(_) | None => keys::data_keys(&in_use, &data),
+            Some(_) | None => keys::check_data_keys(&in_use, &data),
         },
         Err(reason) => CheckResult::skip(reason),
     }
 }
 
 /// Checks that all nodes have the same archive, and that it keeps up.
-async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2] {
+async fn check_archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2] {
     let mut views = Vec::new();
     let mut locations = BTreeMap::new();
 
@@ -225,17 +240,18 @@ async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2
     let fix = "set the same archive.postgres.url on all nodes, because whichever node is the leader \
          writes to it";
     [
-        cluster::equal("archive", &locations, fix).on(&catalog::ARCHIVE_EQUAL, CLUSTER),
-        archive::keeps_up(&views).on(&catalog::ARCHIVE_LAG, CLUSTER),
+        cluster::check_equal("archive", &locations, fix)
+            .into_finding(&catalog::ARCHIVE_EQUAL, CLUSTER),
+        archive::check_export_keeps_up(&views).into_finding(&catalog::ARCHIVE_LAG, CLUSTER),
     ]
 }
 
 /// Compares each node's clock with this machine's. Uses the advertised URLs, so that a load
 /// balancer's clock is not mistaken for a node's.
-async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> CheckResult {
+async fn check_clocks(client: &ClusterClient, status: &ClusterStatus) -> CheckResult {
     let mut offsets = BTreeMap::new();
     for (node, url) in api_urls(client, status) {
-        let seconds = |time: SystemTime| {
+        let unix_seconds = |time: SystemTime| {
             time.duration_since(UNIX_EPOCH)
                 .unwrap_or_default()
                 .as_secs_f64()
@@ -243,7 +259,7 @@ async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> CheckResult {
         let node_client = client.only(&url);
         // The second request reuses the connection, so that no handshake is timed.
         for _ in 0..2 {
-            let sent_at = seconds(SystemTime::now());
+            let sent_at = unix_seconds(SystemTime::now());
             let Ok(response) = node_client
                 .call(
                     Method::GET,
@@ -266,16 +282,16 @@ async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> CheckResult {
                 offsets.insert(
                     node.clone(),
                     ClockOffset::from_date_header(
-                        seconds(date),
+                        unix_seconds(date),
                         sent_at,
-                        seconds(SystemTime::now()),
+                        unix_seconds(SystemTime::now()),
                     ),
                 );
             }
         }
     }
 
-    cluster::clocks(&offsets)
+    cluster::check_clock_skew(&offsets)
 }
 
 /// The name and advertised API URL of each member. If no member advertises a URL, returns the given
@@ -297,7 +313,7 @@ fn api_urls(client: &ClusterClient, status: &ClusterStatus) -> Vec<(String, Stri
     }
 }
 
-fn targets(client: &ClusterClient, status: &ClusterStatus) -> Vec<Target> {
+fn probe_targets(client: &ClusterClient, status: &ClusterStatus) -> Vec<Target> {
     let api = api_urls(client, status)
         .into_iter()
         .filter_map(|(node, url)| {
@@ -327,23 +343,26 @@ async fn probe_listener(target: &Target) -> Vec<Finding> {
     } = target;
     let name = format!("{listener} listener (from outside)");
 
-    let result = match probe::look(address, consigner_base::host::of(address)).await {
+    let result = match probe::probe_address(address, consigner_base::host::of(address)).await {
         Ok(result) => result,
         Err(error) => {
             let skipped = CheckResult::skip(format!(
                 "{name}: {address} cannot be reached from here: {error}"
             ));
-            return vec![skipped.on(&catalog::MUTUAL_TLS, node)];
+            return vec![skipped.into_finding(&catalog::MUTUAL_TLS, node)];
         }
     };
 
     let mut findings = vec![
-        judge::mutual_tls(&name, &result).on(&catalog::MUTUAL_TLS, node),
-        judge::versions(&name, &result).on(&catalog::TLS_VERSIONS, node),
-        judge::plain_http(&name, &result).on(&catalog::PLAIN_HTTP, node),
+        judge::check_mutual_tls(&name, &result).into_finding(&catalog::MUTUAL_TLS, node),
+        judge::check_tls_versions(&name, &result).into_finding(&catalog::TLS_VERSIONS, node),
+        judge::check_plain_http(&name, &result).into_finding(&catalog::PLAIN_HTTP, node),
     ];
     if let Some(certificate) = &result.certificate {
-        findings.push(certificates::presented(&name, certificate).on(&catalog::LIFETIMES, node));
+        findings.push(
+            certificates::check_presented(&name, certificate)
+                .into_finding(&catalog::LIFETIMES, node),
+        );
     }
     findings
 }

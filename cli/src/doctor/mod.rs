@@ -34,7 +34,7 @@ use std::path::Path;
 const DEV_CONFIG: &str = "config.yaml";
 
 /// Examines one configuration as the node's user (detected if none is given), and this machine.
-async fn configuration(
+async fn examine_configuration(
     file: &Path,
     variables: &[(String, String)],
     user: Option<User>,
@@ -50,47 +50,49 @@ async fn configuration(
         .and_then(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok());
 
     let mut findings = offline::examine(&node, None);
-    findings
-        .push(keyholder::configured(&node.config, expected).on(&catalog::KEYHOLDER, &node.name));
-    findings.extend(local::node_on(host, &node, pid));
-    findings.extend(local::machine_of(host).await);
-    findings.push(lease(std::slice::from_ref(&node)));
     findings.push(
-        checks::cluster::configured_clock_protection(&node.config)
-            .on(&catalog::CLOCK_PROTECTION, &node.name),
+        keyholder::check_configured(&node.config, expected)
+            .into_finding(&catalog::KEYHOLDER, &node.name),
+    );
+    findings.extend(local::examine_node(host, &node, pid));
+    findings.extend(local::examine_machine(host).await);
+    findings.push(check_lease(std::slice::from_ref(&node)));
+    findings.push(
+        checks::cluster::check_configured_clock_protection(&node.config)
+            .into_finding(&catalog::CLOCK_PROTECTION, &node.name),
     );
     findings.push(
-        access::audit_log(&node.config, None)
+        access::check_audit_log(&node.config, None)
             .await
-            .on(&catalog::AUDIT_VERIFIED, &node.name),
+            .into_finding(&catalog::AUDIT_VERIFIED, &node.name),
     );
 
     let reason = "the policy is stored in the cluster: ask it with --dir or --endpoint";
     findings.extend(
         [catalog::POLICY, catalog::TOKENS]
-            .map(|check| CheckResult::skip(reason).on(&check, &node.name)),
+            .map(|check| CheckResult::skip(reason).into_finding(&check, &node.name)),
     );
 
     let reason =
         "cannot be checked from a configuration: query the cluster with --endpoint or --dir";
-    skip_unchecked(&mut findings, |group| group == Group::Cluster, reason);
+    add_skips_for_unchecked(&mut findings, |group| group == Group::Cluster, reason);
 
     Ok(DoctorReport::new(file.display().to_string(), findings))
 }
 
 /// Examines a running cluster through its endpoints alone.
-async fn endpoints(client: &ClusterClient, trust: &Trust) -> DoctorReport {
+async fn examine_endpoints(client: &ClusterClient, trust: &Trust) -> DoctorReport {
     let mut findings = live::examine(client).await.findings;
-    findings.extend(live::keyholders(client, trust).await);
+    findings.extend(live::check_keyholders(client, trust).await);
 
     let reason = "machines and configurations are not seen through endpoints: run doctor on each node with --config";
-    skip_unchecked(&mut findings, |_| true, reason);
+    add_skips_for_unchecked(&mut findings, |_| true, reason);
     DoctorReport::new(client.endpoints().join(","), findings)
 }
 
 /// Examines a cluster of `consigner dev`: configurations, machine, processes, and the running
 /// nodes.
-async fn directory(
+async fn examine_dev_cluster(
     dir: &Path,
     deployment: &Deployment,
     client: &ClusterClient,
@@ -104,7 +106,7 @@ async fn directory(
     // The certificate files show more than the probes of the listeners.
     findings.retain(|finding| finding.id != catalog::LIFETIMES.id);
 
-    let anchors = crate::audit::anchors::anchors(client)
+    let anchors = crate::audit::anchors::fetch_anchors(client)
         .await
         .ok()
         .map(|found| found.anchors);
@@ -114,54 +116,56 @@ async fn directory(
         let node = NodeSetup::read(&entry.data_dir.with_file_name(DEV_CONFIG), &[], None)
             .map_err(usage)?;
         findings.push(
-            keyholder::configured(&node.config, expected).on(&catalog::KEYHOLDER, &node.name),
+            keyholder::check_configured(&node.config, expected)
+                .into_finding(&catalog::KEYHOLDER, &node.name),
         );
         if let Some(configured) = &node.config.keys.keyholder {
-            let trust = Trust::new(
-                &expected
-                    .clone()
-                    .or(configured.enclave.clone().unwrap_or_default()),
-            )?;
+            let configured_measurements = configured.enclave.clone().unwrap_or_default();
+            let trust = Trust::new(&expected.clone().or(configured_measurements))?;
             findings.push(
-                live::keyholder_of(&client.at(&entry.api_url), &trust)
+                live::check_keyholder(&client.at(&entry.api_url), &trust)
                     .await
-                    .on(&catalog::KEYHOLDER, &node.name),
+                    .into_finding(&catalog::KEYHOLDER, &node.name),
             );
         }
 
         findings.extend(offline::examine(&node, policy));
-        findings.extend(local::node_on(host, &node, Some(entry.pid)));
+        findings.extend(local::examine_node(host, &node, Some(entry.pid)));
         findings.push(
-            access::audit_log(&node.config, anchors.clone())
+            access::check_audit_log(&node.config, anchors.clone())
                 .await
-                .on(&catalog::AUDIT_VERIFIED, &node.name),
+                .into_finding(&catalog::AUDIT_VERIFIED, &node.name),
         );
         nodes.push(node);
     }
 
-    findings.extend(local::machine_of(host).await);
-    findings.push(lease(&nodes));
+    findings.extend(local::examine_machine(host).await);
+    findings.push(check_lease(&nodes));
     Ok(DoctorReport::new(dir.display().to_string(), findings))
 }
 
 /// Adds a SKIP for each check of these groups that has no finding.
-fn skip_unchecked(findings: &mut Vec<Finding>, is_wanted: fn(Group) -> bool, reason: &str) {
+fn add_skips_for_unchecked(
+    findings: &mut Vec<Finding>,
+    is_wanted: fn(Group) -> bool,
+    reason: &str,
+) {
     for check in CHECKS.iter().filter(|check| is_wanted(check.group)) {
         if findings.iter().all(|finding| finding.id != check.id) {
-            findings.push(CheckResult::skip(reason).on(check, live::CLUSTER));
+            findings.push(CheckResult::skip(reason).into_finding(check, live::CLUSTER));
         }
     }
 }
 
 /// Checks that `raft.lease` is the same on all nodes, because a key deletion or policy change has
 /// to wait for the longest lease.
-fn lease(nodes: &[NodeSetup]) -> Finding {
+fn check_lease(nodes: &[NodeSetup]) -> Finding {
     let leases = nodes
         .iter()
         .map(|node| (node.name.clone(), format!("{:?}", node.config.raft.lease)))
         .collect();
 
-    let mut result = cluster::equal(
+    let mut result = cluster::check_equal(
         "raft.lease",
         &leases,
         "set the same raft.lease on all nodes",
@@ -172,5 +176,5 @@ fn lease(nodes: &[NodeSetup]) -> Finding {
             result.reason
         ));
     }
-    result.on(&catalog::LEASE, live::CLUSTER)
+    result.into_finding(&catalog::LEASE, live::CLUSTER)
 }

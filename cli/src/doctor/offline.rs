@@ -11,52 +11,55 @@ use super::setup::NodeSetup;
 /// cluster was not queried.
 pub fn examine(node: &NodeSetup, policy: Option<u64>) -> Vec<Finding> {
     let config = &node.config;
-    let (tls_files, lifetimes) = certificates::files_and_lifetimes(config);
-    let source_files = files::SourceFiles::of(&config.keys.source);
+    let (tls_files, lifetimes) = certificates::check_files_and_lifetimes(config);
+    let source_files = files::SourceFiles::scan(&config.keys.source);
 
     let results = [
-        (CONFIG_VALID, valid(node)),
-        (GENERATION, keys::generation(config)),
-        (ROTATION, keys::rotation(node)),
-        (SEALER, keys::sealer(config)),
-        (AT_REST, keys::at_rest(node)),
-        (CREDENTIALS, credentials::logins(node)),
-        (DEVELOPMENT_KEYS, keys::development(config)),
-        (ENCLAVE, keyholder::enclave(config)),
-        (MUTUAL_TLS, listeners::mutual_tls(config)),
-        (TLS_VERSIONS, listeners::versions(config)),
-        (KEY_SERVICES, credentials::services(&node.settings)),
+        (CONFIG_VALID, check_config_valid(node)),
+        (GENERATION, keys::check_generation(config)),
+        (ROTATION, keys::check_rotation(node)),
+        (SEALER, keys::check_sealer(config)),
+        (AT_REST, keys::check_at_rest(node)),
+        (CREDENTIALS, credentials::check_credentials(node)),
+        (DEVELOPMENT_KEYS, keys::check_development_keys(config)),
+        (ENCLAVE, keyholder::check_enclave(config)),
+        (MUTUAL_TLS, listeners::check_mutual_tls(config)),
+        (TLS_VERSIONS, listeners::check_tls_versions(config)),
+        (
+            KEY_SERVICES,
+            credentials::check_services_use_tls(&node.settings),
+        ),
         (TLS_FILES, tls_files),
         (LIFETIMES, lifetimes),
-        (NAMES, certificates::names(config)),
-        (SEPARATE_CAS, certificates::separate_cas(config)),
-        (REVOCATION, certificates::revocation(config)),
+        (NAMES, certificates::check_names(config)),
+        (SEPARATE_CAS, certificates::check_separate_cas(config)),
+        (REVOCATION, certificates::check_revocation(config)),
         (
             ARCHIVE,
-            archive::connection(config.archive.postgres.as_ref()),
+            archive::check_connection(config.archive.postgres.as_ref()),
         ),
-        (ARCHIVE_KEPT, archive::kept(&config.archive)),
-        (BIND, listeners::bind(node)),
-        (HOSTS, listeners::hosts(node)),
-        (CLIENTS, access::clients(&config.api, policy)),
-        (ADMIN_CA, certificates::admin_ca(config)),
-        (KEY_MANAGER, access::key_manager(config)),
-        (LIMITS, access::limits(config, policy)),
-        (AUDIT, access::audit(config)),
-        (CONFIG_FILE, files::configuration(node)),
-        (SECRET_FILES, files::secrets(node)),
-        (KEY_SOURCES, files::sources(node, &source_files)),
-        (DATA_DIR, files::data_dir(node)),
-        (OWNERS, files::owners(node, &source_files)),
+        (ARCHIVE_KEPT, archive::check_retention(&config.archive)),
+        (BIND, listeners::check_bind_addresses(node)),
+        (HOSTS, listeners::check_host_allowlists(node)),
+        (CLIENTS, access::check_clients(&config.api, policy)),
+        (ADMIN_CA, certificates::check_admin_ca(config)),
+        (KEY_MANAGER, access::check_key_manager(config)),
+        (LIMITS, access::check_limits(config, policy)),
+        (AUDIT, access::check_audit_enabled(config)),
+        (CONFIG_FILE, files::check_config_file(node)),
+        (SECRET_FILES, files::check_secrets(node)),
+        (KEY_SOURCES, files::check_key_sources(node, &source_files)),
+        (DATA_DIR, files::check_data_dir(node)),
+        (OWNERS, files::check_owners(node, &source_files)),
     ];
 
     results
         .into_iter()
-        .map(|(check, result)| result.on(&check, &node.name))
+        .map(|(check, result)| result.into_finding(&check, &node.name))
         .collect()
 }
 
-fn valid(node: &NodeSetup) -> CheckResult {
+fn check_config_valid(node: &NodeSetup) -> CheckResult {
     let fix = "see `consigner config check`";
     let results: Vec<CheckResult> = match &node.start {
         Ok(warnings) => warnings
@@ -70,7 +73,7 @@ fn valid(node: &NodeSetup) -> CheckResult {
             .collect(),
     };
 
-    CheckResult::worst(
+    CheckResult::worst_of(
         results,
         format!(
             "`consigner run` would accept it, as user {}",

@@ -10,8 +10,8 @@ const WIDTH: usize = 116;
 const INDENT: usize = 6;
 
 /// The warnings and failures of a report, or all of its findings.
-pub fn text(report: &DoctorReport, all: bool, colour: bool) -> String {
-    let mut findings = merged(&report.findings);
+pub fn render_report(report: &DoctorReport, all: bool, colour: bool) -> String {
+    let mut findings = merge_across_nodes(&report.findings);
     findings.retain(|(finding, _)| all || matches!(finding.status, Status::Warn | Status::Fail));
 
     let mut lines = Vec::new();
@@ -21,7 +21,7 @@ pub fn text(report: &DoctorReport, all: bool, colour: bool) -> String {
             lines.extend([String::new(), finding.group.title().to_owned()]);
             group = Some(finding.group);
         }
-        lines.extend(lines_of(finding, &scopes, colour));
+        lines.extend(render_finding(finding, &scopes, colour));
     }
 
     let summary = report.summary;
@@ -38,7 +38,7 @@ pub fn text(report: &DoctorReport, all: bool, colour: bool) -> String {
 }
 
 /// Merges findings that differ only in their node.
-fn merged(findings: &[Finding]) -> Vec<(&Finding, Vec<&str>)> {
+fn merge_across_nodes(findings: &[Finding]) -> Vec<(&Finding, Vec<&str>)> {
     let mut merged: Vec<(&Finding, Vec<&str>)> = Vec::new();
     for finding in findings {
         let same = merged.iter_mut().find(|(other, _)| {
@@ -53,10 +53,10 @@ fn merged(findings: &[Finding]) -> Vec<(&Finding, Vec<&str>)> {
     merged
 }
 
-fn lines_of(finding: &Finding, scopes: &[&str], colour: bool) -> Vec<String> {
+fn render_finding(finding: &Finding, scopes: &[&str], colour: bool) -> Vec<String> {
     let word = finding.status.word();
     let word = if colour {
-        format!("{}{word}{RESET}", code(finding.status))
+        format!("{}{word}{RESET}", colour_code(finding.status))
     } else {
         word.to_owned()
     };
@@ -67,17 +67,17 @@ fn lines_of(finding: &Finding, scopes: &[&str], colour: bool) -> Vec<String> {
         finding.id,
         scopes.join(", ")
     )];
-    lines.extend(wrapped(&finding.reason));
+    lines.extend(wrap_and_indent(&finding.reason));
     lines.extend(
         finding
             .fix
             .iter()
-            .flat_map(|fix| wrapped(&format!("fix: {fix}"))),
+            .flat_map(|fix| wrap_and_indent(&format!("fix: {fix}"))),
     );
     lines
 }
 
-fn wrapped(text: &str) -> Vec<String> {
+fn wrap_and_indent(text: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
         match lines.last_mut() {
@@ -93,7 +93,7 @@ fn wrapped(text: &str) -> Vec<String> {
 
 const RESET: &str = "\u{1b}[0m";
 
-const fn code(status: Status) -> &'static str {
+const fn colour_code(status: Status) -> &'static str {
     match status {
         Status::Pass => "\u{1b}[32m",
         Status::Warn => "\u{1b}[33m",
@@ -110,9 +110,10 @@ mod tests {
 
     fn report() -> DoctorReport {
         let findings = vec![
-            CheckResult::warn("swap on /dev/sda2", "swapoff").on(&catalog::SWAP, "machine"),
-            CheckResult::pass("off").on(&catalog::KEY_MANAGER, "node1"),
-            CheckResult::pass("off").on(&catalog::KEY_MANAGER, "node2"),
+            CheckResult::warn("swap on /dev/sda2", "swapoff")
+                .into_finding(&catalog::SWAP, "machine"),
+            CheckResult::pass("off").into_finding(&catalog::KEY_MANAGER, "node1"),
+            CheckResult::pass("off").into_finding(&catalog::KEY_MANAGER, "node2"),
         ];
         DoctorReport::new("c.yaml".into(), findings)
     }
@@ -129,7 +130,7 @@ WARN  Swap off or encrypted (host.swap) [machine]
       fix: swapoff
 
 c.yaml: 2 passed, 1 warnings, 0 failed, 0 skipped";
-        assert_eq!(text(&report(), true, false), expected);
+        assert_eq!(render_report(&report(), true, false), expected);
     }
 
     #[test]
@@ -141,19 +142,19 @@ WARN  Swap off or encrypted (host.swap) [machine]
 
 c.yaml: 2 passed, 1 warnings, 0 failed, 0 skipped
 --all shows every check.";
-        assert_eq!(text(&report(), false, false), expected);
+        assert_eq!(render_report(&report(), false, false), expected);
     }
 
     #[test]
     fn colours_are_only_where_they_are_wanted() {
-        assert!(!text(&report(), true, false).contains('\u{1b}'));
-        assert!(text(&report(), true, true).contains("\u{1b}[33mWARN\u{1b}[0m"));
+        assert!(!render_report(&report(), true, false).contains('\u{1b}'));
+        assert!(render_report(&report(), true, true).contains("\u{1b}[33mWARN\u{1b}[0m"));
     }
 
     #[test]
     fn long_reasons_are_broken_at_spaces() {
         let long = "word ".repeat(60);
-        let lines = wrapped(&long);
+        let lines = wrap_and_indent(&long);
         assert!(lines.len() > 1 && lines.iter().all(|line| line.chars().count() <= WIDTH));
         assert_eq!(
             lines

@@ -77,7 +77,10 @@ impl CheckResult {
     }
 
     /// Joins the results that have the worst status; if all pass, the reason is `pass_reason`.
-    pub fn worst(results: impl IntoIterator<Item = Self>, pass_reason: impl Into<String>) -> Self {
+    pub fn worst_of(
+        results: impl IntoIterator<Item = Self>,
+        pass_reason: impl Into<String>,
+    ) -> Self {
         let results: Vec<Self> = results.into_iter().collect();
         let status = results
             .iter()
@@ -105,19 +108,19 @@ impl CheckResult {
         }
     }
 
-    /// Like [`Self::worst`], but if all pass, their reasons are joined.
-    pub fn all(results: impl IntoIterator<Item = Self>) -> Self {
+    /// Like [`Self::worst_of`], but if all pass, their reasons are joined.
+    pub fn combine(results: impl IntoIterator<Item = Self>) -> Self {
         let results: Vec<Self> = results.into_iter().collect();
         let pass_reason = results
             .iter()
             .map(|result| result.reason.as_str())
             .collect::<Vec<_>>()
             .join("; ");
-        Self::worst(results, pass_reason)
+        Self::worst_of(results, pass_reason)
     }
 
     /// Turns the result into a finding of `check` about `scope`.
-    pub fn on(self, check: &Check, scope: impl Into<String>) -> Finding {
+    pub fn into_finding(self, check: &Check, scope: impl Into<String>) -> Finding {
         let Self {
             status,
             reason,
@@ -212,7 +215,7 @@ impl DoctorReport {
     }
 
     /// Whether the exit code is 0: no FAIL, and with `strict` no WARN either.
-    pub const fn is_good(&self, strict: bool) -> bool {
+    pub const fn passes(&self, strict: bool) -> bool {
         self.summary.fail == 0 && !(strict && self.summary.warn > 0)
     }
 }
@@ -232,20 +235,23 @@ mod tests {
         ];
 
         assert_eq!(
-            CheckResult::worst(verdicts, "good"),
+            CheckResult::worst_of(verdicts, "good"),
             CheckResult::fail("a is open; b is open", "close it")
         );
         assert_eq!(
-            CheckResult::worst([CheckResult::pass("fine")], "good"),
+            CheckResult::worst_of([CheckResult::pass("fine")], "good"),
             CheckResult::pass("good")
         );
-        assert_eq!(CheckResult::worst([], "good"), CheckResult::pass("good"));
+        assert_eq!(CheckResult::worst_of([], "good"), CheckResult::pass("good"));
     }
 
     #[test]
     fn only_fail_makes_it_bad_and_strict_takes_warn_for_it() {
         let report = |verdict: CheckResult| {
-            DoctorReport::new("x".into(), vec![verdict.on(&catalog::SWAP, "machine")])
+            DoctorReport::new(
+                "x".into(),
+                vec![verdict.into_finding(&catalog::SWAP, "machine")],
+            )
         };
         for (verdict, plain, strict) in [
             (CheckResult::pass(""), true, true),
@@ -255,7 +261,7 @@ mod tests {
         ] {
             let report = report(verdict);
             assert_eq!(
-                (report.is_good(false), report.is_good(true)),
+                (report.passes(false), report.passes(true)),
                 (plain, strict),
                 "{report:?}"
             );
@@ -265,8 +271,8 @@ mod tests {
     #[test]
     fn the_json_form_is_stable() {
         let findings = vec![
-            CheckResult::fail("r", "f").on(&catalog::SWAP, "machine"),
-            CheckResult::pass("fine").on(&catalog::SEALER, "node1"),
+            CheckResult::fail("r", "f").into_finding(&catalog::SWAP, "machine"),
+            CheckResult::pass("fine").into_finding(&catalog::SEALER, "node1"),
         ];
 
         let json =

@@ -29,7 +29,7 @@ pub(crate) struct KeysArgs {
 
 impl KeysArgs {
     /// Whether `--pubkey` or `--pubkey-file` was given.
-    pub(super) const fn given(&self) -> bool {
+    pub(super) const fn is_specified(&self) -> bool {
         !self.keys.is_empty() || self.keys_file.is_some()
     }
 

@@ -2,7 +2,7 @@
 //! the file covers everything ever signed even if the node has dropped records.
 
 use super::exporter::Exporter;
-use super::maxima::{parse, parse_file, parse_root};
+use super::maxima::{parse_field, parse_file, parse_root};
 use consigner_api::client::ClusterClient;
 use consigner_api::client::records::{self, KeySelection};
 use consigner_base::bail;
@@ -24,7 +24,7 @@ pub(super) struct ExportSummary {
 
 impl ExportSummary {
     /// Describes the records that are missing, if any are.
-    pub(super) fn gap(&self) -> Option<String> {
+    pub(super) fn describe_gap(&self) -> Option<String> {
         let from = self.complete_from.as_deref().filter(|from| *from != "1")?;
         Some(format!(
             "node {} has every record from log index {from} on; for earlier signatures, the file \
@@ -42,15 +42,15 @@ pub(super) async fn export(
     to: Option<&Path>,
 ) -> Result<ExportSummary> {
     // All pages must come from one node, because each node has its own outbox.
-    let (client, first) = client
+    let (client, first_page) = client
         .first_to_answer(async |node| records::recorded(node, "0", None, selection).await)
         .await?;
 
-    let root = parse_root(&first.interchange)?;
+    let root = parse_root(&first_page.interchange)?;
     let mut exporter = Exporter::new(to, root, selection)?;
-    let node = first.node;
-    let upto = first.upto.clone();
-    let mut page = first;
+    let node = first_page.node;
+    let upto = first_page.upto.clone();
+    let mut page = first_page;
     let mut complete_from = 0;
 
     loop {
@@ -64,7 +64,7 @@ pub(super) async fn export(
 
         // Use the highest index of all pages: if the node fills a gap between two requests, the
         // page fetched earlier still lacks those records.
-        complete_from = parse::<u64>(&page.complete_from_log_index)?.max(complete_from);
+        complete_from = parse_field::<u64>(&page.complete_from_log_index)?.max(complete_from);
         exporter.add_file(parse_file(&page.interchange)?)?;
         let Some(next) = page.next else { break };
         page = records::recorded(&client, &next, Some(&upto), selection).await?;
@@ -95,10 +95,10 @@ mod tests {
             ..ExportSummary::default()
         };
 
-        assert_eq!(exported(Some("1")).gap(), None);
-        assert_eq!(exported(None).gap(), None);
+        assert_eq!(exported(Some("1")).describe_gap(), None);
+        assert_eq!(exported(None).describe_gap(), None);
 
-        let gap = exported(Some("4711")).gap().unwrap();
+        let gap = exported(Some("4711")).describe_gap().unwrap();
         assert!(gap.contains("node 2") && gap.contains("4711"), "{gap}");
     }
 }

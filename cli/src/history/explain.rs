@@ -2,7 +2,7 @@
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandError, CommandResult, Exit, failed};
-use crate::records::{print_line, printed_json};
+use crate::records::{print_escaped, print_if_json};
 use clap::Args;
 use consigner_api::client::{Answer, CallError, ClusterClient};
 use consigner_api::wire::{DutyReport, path};
@@ -42,25 +42,29 @@ Exit codes: 0 answered, regardless of the duty's outcome; 1 no answer; 2 usage."
 
 pub(super) async fn main(args: &ExplainArgs) -> CommandResult {
     let slot = args.slot.map(|slot| format!("&slot={slot}"));
-    let when = slot
+    let time_query = slot
         .or(args.epoch.map(|epoch| format!("&epoch={epoch}")))
         .unwrap_or_default();
-    let path = format!("{}?pubkey={}{when}", path::HISTORY_EXPLAIN, args.pubkey);
+    let path = format!(
+        "{}?pubkey={}{time_query}",
+        path::HISTORY_EXPLAIN,
+        args.pubkey
+    );
 
-    let report: DutyReport = ask(&args.access.admin()?, &path)
+    let report: DutyReport = query_responsive_node(&args.access.admin_client()?, &path)
         .await
         .map_err(with_advice)?
         .json()?;
 
-    if !printed_json(args.access.json, &report) {
-        print(&report);
+    if !print_if_json(args.access.json, &report) {
+        print_report(&report);
     }
     Ok(Exit::Done)
 }
 
 /// Sends the query to nodes that answer a probe, ready nodes first. Querying a frozen node directly
 /// would block for the full [`TIMEOUT`].
-async fn ask(client: &ClusterClient, path: &str) -> Result<Answer, CallError> {
+async fn query_responsive_node(client: &ClusterClient, path: &str) -> Result<Answer, CallError> {
     let mut nodes = client
         .ask_each(async |node| node.probe("/ready", PROBE_TIMEOUT).await)
         .await;
@@ -95,14 +99,14 @@ fn with_advice(error: CallError) -> CommandError {
     failed(format!("{}\n{advice}", one_line(&error)))
 }
 
-fn print(report: &DutyReport) {
-    print_line(&format!("Validator {}", report.pubkey));
-    print_line(&report.title());
+fn print_report(report: &DutyReport) {
+    print_escaped(&format!("Validator {}", report.pubkey));
+    print_escaped(&report.title());
 
     for verdict in &report.duties {
-        print_line("");
-        print_line(&verdict.headline());
-        print_line(&format!("  {}", verdict.summary));
+        print_escaped("");
+        print_escaped(&verdict.headline());
+        print_escaped(&format!("  {}", verdict.summary));
     }
 
     let events = report
@@ -115,10 +119,10 @@ fn print(report: &DutyReport) {
 
 fn print_list(title: &str, items: &[String]) {
     if !items.is_empty() {
-        print_line("");
-        print_line(title);
+        print_escaped("");
+        print_escaped(title);
         items
             .iter()
-            .for_each(|item| print_line(&format!("  {item}")));
+            .for_each(|item| print_escaped(&format!("  {item}")));
     }
 }

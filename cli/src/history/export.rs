@@ -43,21 +43,21 @@ pub(super) struct ExportArgs {
 
 pub(super) async fn main(args: &ExportArgs) -> CommandResult {
     let selection = args.keys.selection().map_err(usage)?;
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     let to = args.to.as_deref();
 
     let exported = if args.complete {
         complete::export(&client, &selection, to).await
     } else {
-        minimal(&client, &selection, to).await
+        export_minimal(&client, &selection, to).await
     };
 
-    let exit = report(args, &exported?);
+    let exit = print_summary(args, &exported?);
     super::report_floors(&client, &selection).await;
     Ok(exit)
 }
 
-async fn minimal(
+async fn export_minimal(
     client: &ClusterClient,
     selection: &KeySelection,
     to: Option<&Path>,
@@ -76,10 +76,10 @@ async fn minimal(
     })
 }
 
-fn report(args: &ExportArgs, exported: &ExportSummary) -> Exit {
-    let gap = exported.gap();
+fn print_summary(args: &ExportArgs, exported: &ExportSummary) -> Exit {
+    let gap = exported.describe_gap();
     if let Some(gap) = &gap {
-        output::complain(gap);
+        output::stderr_line(gap);
     }
 
     if let Some(file) = &args.to {
@@ -91,7 +91,7 @@ fn report(args: &ExportArgs, exported: &ExportSummary) -> Exit {
             report["node"] = json!(exported.node);
         }
 
-        if !args.access.printed_json(&report) {
+        if !args.access.print_if_json(&report) {
             let what = if args.complete {
                 "everything recorded"
             } else {

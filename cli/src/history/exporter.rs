@@ -67,7 +67,7 @@ impl Exporter {
     }
 
     /// Whether this validator is selected.
-    pub(crate) fn wants(&self, key: &PublicKey) -> bool {
+    pub(crate) fn is_selected(&self, key: &PublicKey) -> bool {
         self.only.as_ref().is_none_or(|only| only.contains(key))
     }
 
@@ -80,7 +80,7 @@ impl Exporter {
             validator = Some(*public_key);
         }
 
-        if validator.is_some_and(|key| !self.wants(&key)) {
+        if validator.is_some_and(|key| !self.is_selected(&key)) {
             return Ok(());
         }
 
@@ -99,7 +99,7 @@ impl Exporter {
         let histories: Vec<HistoryImport> = self
             .maxima
             .iter()
-            .map(|(key, marks)| history(key, marks))
+            .map(|(key, marks)| history_from_marks(key, marks))
             .collect();
 
         self.maxima = std::mem::take(&mut self.maxima).without_floor();
@@ -120,7 +120,7 @@ impl Exporter {
 
     /// Adds the highest slot and epochs of `history`, unless the file already reaches them.
     pub(crate) fn cover(&mut self, history: &HistoryImport) -> Result<()> {
-        if !self.wants(&history.public_key) {
+        if !self.is_selected(&history.public_key) {
             return Ok(());
         }
 
@@ -206,7 +206,7 @@ impl Exporter {
     }
 }
 
-fn history(public_key: PublicKey, [slot, source, target]: Marks) -> HistoryImport {
+fn history_from_marks(public_key: PublicKey, [slot, source, target]: Marks) -> HistoryImport {
     HistoryImport {
         public_key,
         block: slot.map(|slot| ImportedBlock {

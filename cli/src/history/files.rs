@@ -15,7 +15,8 @@ const DEPTH_MAX: usize = 4;
 
 /// An empty or compressed file is assumed to be a failed or packed export, unless its name contains
 /// one of these words. Clients routinely leave such files empty or compress them.
-const OTHER_NAMES: &[&str] = &["lock", "journal", "wal", "shm", "log", "pass", "password"];
+const NON_HISTORY_NAME_PARTS: &[&str] =
+    &["lock", "journal", "wal", "shm", "log", "pass", "password"];
 
 /// Merges these files and directories into one interchange.
 ///
@@ -24,8 +25,8 @@ const OTHER_NAMES: &[&str] = &["lock", "journal", "wal", "shm", "log", "pass", "
 pub(crate) fn read_histories(paths: &[PathBuf]) -> CommandResult<Interchange> {
     let mut merged: Option<Interchange> = None;
     for root in paths {
-        let mut found = false;
-        for path in files_of(root, 0)? {
+        let mut found_history = false;
+        for path in list_files(root, 0)? {
             let Some(history) = read_history(&path, path == *root)? else {
                 continue;
             };
@@ -38,10 +39,10 @@ pub(crate) fn read_histories(paths: &[PathBuf]) -> CommandResult<Interchange> {
                 })?,
                 None => merged = Some(history),
             }
-            found = true;
+            found_history = true;
         }
 
-        if !found {
+        if !found_history {
             return Err(usage(format!(
                 "no interchange file (EIP-3076) in {}",
                 root.display()
@@ -53,23 +54,23 @@ pub(crate) fn read_histories(paths: &[PathBuf]) -> CommandResult<Interchange> {
 }
 
 /// Returns `path` if it is a file, or else all non-hidden files below it.
-fn files_of(path: &Path, depth: usize) -> CommandResult<Vec<PathBuf>> {
+fn list_files(path: &Path, depth: usize) -> CommandResult<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
 
     if depth > DEPTH_MAX {
-        return Err(unreadable(
+        return Err(read_error(
             path,
             format!("more than {DEPTH_MAX} folders deep"),
         ));
     }
 
     let mut files = Vec::new();
-    for entry in std::fs::read_dir(path).map_err(|error| unreadable(path, error))? {
-        let entry = entry.map_err(|error| unreadable(path, error))?;
+    for entry in std::fs::read_dir(path).map_err(|error| read_error(path, error))? {
+        let entry = entry.map_err(|error| read_error(path, error))?;
         if !entry.file_name().as_encoded_bytes().starts_with(b".") {
-            files.extend(files_of(&entry.path(), depth + 1)?);
+            files.extend(list_files(&entry.path(), depth + 1)?);
         }
     }
 
@@ -80,7 +81,7 @@ fn files_of(path: &Path, depth: usize) -> CommandResult<Vec<PathBuf>> {
 /// Reads one file. `is_named` says whether the operator named it explicitly. Returns `None` for a
 /// file that was found in a directory and is clearly not a history.
 fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange>> {
-    if !is_named && !may_be_history(path).map_err(|error| unreadable(path, error))? {
+    if !is_named && !may_be_history(path).map_err(|error| read_error(path, error))? {
         return Ok(None);
     }
 
@@ -90,10 +91,10 @@ fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange
         "; to go on without this file, move it out of the directory"
     };
     let text = text::read(path, FILE_BYTES_MAX as u64)
-        .map_err(|error| unreadable(path, format!("{error}{hint}")))?;
+        .map_err(|error| read_error(path, format!("{error}{hint}")))?;
 
     let parsed = Interchange::parse(text.as_bytes());
-    if parsed.is_err() && belongs_to_keys(&text) {
+    if parsed.is_err() && is_keystore_or_deposit_data(&text) {
         if is_named {
             let path = path.display();
             return Err(failed(format!(
@@ -138,7 +139,7 @@ fn may_be_history(path: &Path) -> io::Result<bool> {
     if matches!(format, Some(BinaryFormat::Database(_)))
         || (text.contains("lastSigned") && !looks_like_history(&text))
     {
-        output::complain(&format!(
+        output::stderr_line(&format!(
             "warning: left out: {} is a client's own database; if the other files lack its records, export them with \
              that client",
             path.display()
@@ -150,7 +151,7 @@ fn may_be_history(path: &Path) -> io::Result<bool> {
     if format.is_some() || text.is_empty() {
         return Ok(!name
             .split(['.', '-', '_'])
-            .any(|word| OTHER_NAMES.contains(&word)));
+            .any(|word| NON_HISTORY_NAME_PARTS.contains(&word)));
     }
 
     // An export may have been truncated before its first field.
@@ -161,7 +162,7 @@ fn may_be_history(path: &Path) -> io::Result<bool> {
 
 /// Whether this is a keystore or deposit data. Such files are expected, because tools write
 /// histories into the same directory.
-fn belongs_to_keys(text: &str) -> bool {
+fn is_keystore_or_deposit_data(text: &str) -> bool {
     #[derive(serde::Deserialize)]
     struct Deposit {
         #[serde(rename = "deposit_data_root")]
@@ -172,7 +173,7 @@ fn belongs_to_keys(text: &str) -> bool {
         || serde_json::from_str::<Vec<Deposit>>(text).is_ok()
 }
 
-fn unreadable(path: &Path, reason: impl std::fmt::Display) -> CommandError {
+fn read_error(path: &Path, reason: impl std::fmt::Display) -> CommandError {
     usage(format!("{} cannot be read: {reason}", path.display()))
 }
 

@@ -1,7 +1,7 @@
 //! `consigner history import`: interchange files, or the database of Web3Signer.
 
 use super::files::read_histories;
-use super::import_report::{exit_code, print, unrecorded};
+use super::import_report::{count_without_records, exit_code, print_import_report};
 #[cfg(feature = "postgres")]
 use super::web3signer;
 use crate::access::AccessArgs;
@@ -59,25 +59,32 @@ pub(super) struct ImportArgs {
 }
 
 pub(super) async fn main(args: ImportArgs) -> CommandResult {
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     #[cfg(feature = "postgres")]
-    if args.db.given() {
+    if args.db.is_specified() {
         return web3signer::main(&args.access, &args.db, args.high_watermark, &client).await;
     }
 
     let file = read_histories(&args.from)?;
-    let mut report = admin::import(&client, to_send(&file).into(), args.allow_future).await?;
-    warn_of_unusable_roots(&mut report, &file);
+    let mut report = admin::import(
+        &client,
+        serialize_for_upload(&file).into(),
+        args.allow_future,
+    )
+    .await?;
+    add_unusable_root_warnings(&mut report, &file);
 
-    if !args.access.printed_json(&report) {
-        print(&report);
+    if !args.access.print_if_json(&report) {
+        print_import_report(&report);
     }
 
     if report.data.is_empty() {
-        output::complain("WARNING: the file names no validator, so it provides no signing history");
+        output::stderr_line(
+            "WARNING: the file names no validator, so it provides no signing history",
+        );
     }
-    if let unrecorded @ 1.. = unrecorded(&report) {
-        output::complain(&format!(
+    if let unrecorded @ 1.. = count_without_records(&report) {
+        output::stderr_line(&format!(
             "WARNING: the file has no record at all of {unrecorded} validators: nothing is known \
              of what they signed. Web3Signer's export looks like this after `watermark-repair`; \
              Web3Signer's database has what the export lacks (--web3signer-db)"
@@ -89,13 +96,13 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
 
 /// The text to send. A file that is too large for a node is reduced to the records that the node
 /// would keep.
-fn to_send(file: &Interchange) -> String {
+fn serialize_for_upload(file: &Interchange) -> String {
     let text = file.to_json();
     if text.len() <= SENT_BYTES_MAX {
         return text;
     }
 
-    output::complain(
+    output::stderr_line(
         "the file is large: only the newest records of each validator are sent, since only those \
          are kept",
     );
@@ -114,15 +121,16 @@ fn to_send(file: &Interchange) -> String {
 
 /// Adds warnings about unusable signing roots. The node cannot warn about them, because it receives
 /// those records with the root already removed.
-fn warn_of_unusable_roots(report: &mut Data<ImportedHistory>, file: &Interchange) {
-    for line in &mut report.data {
-        let records = line
+fn add_unusable_root_warnings(report: &mut Data<ImportedHistory>, file: &Interchange) {
+    for validator in &mut report.data {
+        let records = validator
             .pubkey
             .parse()
             .ok()
             .and_then(|key| file.validators().get(&key));
         if let Some(count @ 1..) = records.map(|records| records.unusable_roots) {
-            line.message
+            validator
+                .message
                 .push_str(&format!("; warning: {}", Warning::UnusableRoots { count }));
         }
     }

@@ -4,15 +4,15 @@ use crate::exit::Exit;
 use crate::output::{self, cell};
 use consigner_api::wire::{Data, ImportedHistory};
 
-pub(super) fn print(report: &Data<ImportedHistory>) {
-    let row = |line: &ImportedHistory| {
+pub(super) fn print_import_report(report: &Data<ImportedHistory>) {
+    let row = |validator: &ImportedHistory| {
         vec![
-            line.pubkey.clone(),
-            line.status.clone(),
-            cell(line.slot.as_ref()),
-            cell(line.source_epoch.as_ref()),
-            cell(line.target_epoch.as_ref()),
-            line.message.clone(),
+            validator.pubkey.clone(),
+            validator.status.clone(),
+            cell(validator.slot.as_ref()),
+            cell(validator.source_epoch.as_ref()),
+            cell(validator.target_epoch.as_ref()),
+            validator.message.clone(),
         ]
     };
     output::print_table(
@@ -23,7 +23,7 @@ pub(super) fn print(report: &Data<ImportedHistory>) {
     let failed = report
         .data
         .iter()
-        .filter(|line| line.status == "error")
+        .filter(|validator| validator.status == "error")
         .count();
     output::line(&format!(
         "{} validators, {failed} failed",
@@ -32,12 +32,12 @@ pub(super) fn print(report: &Data<ImportedHistory>) {
 }
 
 /// Counts the validators that came without any record.
-pub(super) fn unrecorded(report: &Data<ImportedHistory>) -> usize {
-    let has_no_records = |line: &&ImportedHistory| {
-        line.status == "unchanged"
-            && line.slot.is_none()
-            && line.source_epoch.is_none()
-            && line.target_epoch.is_none()
+pub(super) fn count_without_records(report: &Data<ImportedHistory>) -> usize {
+    let has_no_records = |validator: &&ImportedHistory| {
+        validator.status == "unchanged"
+            && validator.slot.is_none()
+            && validator.source_epoch.is_none()
+            && validator.target_epoch.is_none()
     };
     report.data.iter().filter(has_no_records).count()
 }
@@ -47,11 +47,11 @@ pub(super) fn exit_code(report: &Data<ImportedHistory>) -> Exit {
     let failed = report
         .data
         .iter()
-        .filter(|line| line.status == "error")
+        .filter(|validator| validator.status == "error")
         .count();
     match failed {
-        0 if unrecorded(report) == report.data.len() => Exit::Partly,
-        0 if report.data.iter().any(|line| line.two_signers) => Exit::Partly,
+        0 if count_without_records(report) == report.data.len() => Exit::Partly,
+        0 if report.data.iter().any(|validator| validator.two_signers) => Exit::Partly,
         _ => Exit::from_failures(failed, report.data.len()),
     }
 }

@@ -49,13 +49,13 @@ impl Maxima {
 
     pub(crate) fn add_history(&mut self, history: &HistoryImport) {
         let slot = history.block.map(|block| block.slot);
-        let votes = history
+        let source = history
             .attestation
-            .map(|votes| (votes.max_source_epoch, votes.max_target_epoch));
-        self.raise(
-            history.public_key,
-            [slot, votes.map(|votes| votes.0), votes.map(|votes| votes.1)],
-        );
+            .map(|attestation| attestation.max_source_epoch);
+        let target = history
+            .attestation
+            .map(|attestation| attestation.max_target_epoch);
+        self.raise(history.public_key, [slot, source, target]);
     }
 
     pub(crate) fn add_file(&mut self, file: &Interchange) {
@@ -66,17 +66,18 @@ impl Maxima {
 
     /// The recorded watermarks of a live cluster. Floors are left out, because they can still be
     /// corrected.
-    pub(crate) fn from_watermarks(lines: &[ValidatorWatermarks]) -> Result<Self> {
+    pub(crate) fn from_watermarks(validators: &[ValidatorWatermarks]) -> Result<Self> {
         let mut maxima = Self::default();
-        for line in lines {
-            let key = parse(&line.pubkey)?;
-            let marks = line
+        for validator in validators {
+            let key = parse_field(&validator.pubkey)?;
+            let marks = validator
                 .floor
                 .as_ref()
-                .map_or(&line.marks, |floor| &floor.recorded);
+                .map_or(&validator.marks, |floor| &floor.recorded);
 
             let numbers = [&marks.slot, &marks.source_epoch, &marks.target_epoch];
-            let [slot, source, target] = numbers.map(|text| text.as_deref().map(parse).transpose());
+            let [slot, source, target] =
+                numbers.map(|text| text.as_deref().map(parse_field).transpose());
             maxima.raise(key, [slot?, source?, target?]);
         }
 
@@ -112,7 +113,7 @@ impl Maxima {
 
     /// Describes each slot or epoch that is higher in `self` than in `other`. In each description,
     /// `separator` stands between the two values.
-    pub(crate) fn beyond<'a>(
+    pub(crate) fn describe_higher_than<'a>(
         &'a self,
         other: &'a Self,
         separator: &'a str,
@@ -147,7 +148,7 @@ fn raise_marks(known: &mut Marks, marks: Marks) {
 }
 
 /// Parses a number, key or hash that a node sent as text.
-pub(crate) fn parse<T: std::str::FromStr>(text: &str) -> Result<T> {
+pub(crate) fn parse_field<T: std::str::FromStr>(text: &str) -> Result<T> {
     text.parse()
         .ok()
         .with_context(|| format!("cannot parse the cluster's response: {text:?}"))
@@ -155,7 +156,7 @@ pub(crate) fn parse<T: std::str::FromStr>(text: &str) -> Result<T> {
 
 /// The genesis validators root of an interchange file that a node sent.
 pub(super) fn parse_root(file: &File) -> Result<Root> {
-    parse(
+    parse_field(
         file.metadata["genesis_validators_root"]
             .as_str()
             .unwrap_or_default(),
@@ -167,18 +168,18 @@ pub(crate) fn parse_file(file: &File) -> Result<Interchange> {
     let mut interchange = Interchange::new(parse_root(file)?);
 
     for validator in &file.data {
-        let records = interchange.records_mut(parse(&validator.pubkey)?);
+        let records = interchange.records_mut(parse_field(&validator.pubkey)?);
         for block in &validator.signed_blocks {
             records.blocks.push(SignedBlock {
-                slot: parse(&block.slot)?,
-                signing_root: block.signing_root.as_deref().map(parse).transpose()?,
+                slot: parse_field(&block.slot)?,
+                signing_root: block.signing_root.as_deref().map(parse_field).transpose()?,
             });
         }
         for vote in &validator.signed_attestations {
             records.attestations.push(SignedAttestation {
-                source_epoch: parse(&vote.source_epoch)?,
-                target_epoch: parse(&vote.target_epoch)?,
-                signing_root: vote.signing_root.as_deref().map(parse).transpose()?,
+                source_epoch: parse_field(&vote.source_epoch)?,
+                target_epoch: parse_field(&vote.target_epoch)?,
+                signing_root: vote.signing_root.as_deref().map(parse_field).transpose()?,
             });
         }
     }
@@ -217,19 +218,22 @@ mod tests {
         live.clone_from(&archive);
 
         assert_eq!(
-            archive.beyond(&live, "-").count() + live.beyond(&archive, "-").count(),
+            archive.describe_higher_than(&live, "-").count()
+                + live.describe_higher_than(&archive, "-").count(),
             0
         );
 
         live.add_change(&signed(1, AgreedDuty::Block { slot: 8 }));
         live.add_change(&signed(2, AgreedDuty::Block { slot: 1 }));
-        let missing: Vec<String> = live.beyond(&archive, "live, in the archive").collect();
+        let missing: Vec<String> = live
+            .describe_higher_than(&archive, "live, in the archive")
+            .collect();
         assert_eq!(missing.len(), 2);
         assert!(
             missing[0].contains("slot 8 live, in the archive 7") && missing[1].ends_with("none"),
             "{missing:?}"
         );
-        assert_eq!(archive.beyond(&live, "-").count(), 0);
+        assert_eq!(archive.describe_higher_than(&live, "-").count(), 0);
     }
 
     #[test]
@@ -255,7 +259,8 @@ mod tests {
         live.clone_from(&Maxima::from_watermarks(&lines).unwrap());
 
         assert_eq!(
-            archive.beyond(&live, "-").count() + live.beyond(&archive, "-").count(),
+            archive.describe_higher_than(&live, "-").count()
+                + live.describe_higher_than(&archive, "-").count(),
             0
         );
     }

@@ -20,7 +20,7 @@ pub(crate) use exporter::{Exporter, Totals};
 pub(crate) use files::read_histories;
 pub(crate) use watermark::{floor_note, report_floors};
 #[cfg(feature = "postgres")]
-pub(crate) use web3signer::{DbArgs, database_warnings, validators};
+pub(crate) use web3signer::{DbArgs, database_warnings, describe_validators};
 
 use crate::exit::CommandResult;
 use clap::{Args, Subcommand};

@@ -3,7 +3,7 @@
 
 use super::chosen::KeysArgs;
 use crate::access::AccessArgs;
-use crate::confirm::confirmed;
+use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::{Args, Subcommand};
@@ -126,17 +126,19 @@ pub(super) async fn main(args: WatermarkArgs) -> CommandResult {
                 epoch: args.epoch.to_string(),
                 slot: args.slot.to_string(),
             };
-            change_high(&args.access, &args.confirm, Some(&to)).await
+            change_high_watermark(&args.access, &args.confirm, Some(&to)).await
         }
-        WatermarkCommand::ClearHigh(args) => change_high(&args.access, &args.confirm, None).await,
+        WatermarkCommand::ClearHigh(args) => {
+            change_high_watermark(&args.access, &args.confirm, None).await
+        }
     }
 }
 
 async fn show(args: &ShowArgs) -> CommandResult {
     let selection = args.keys.selection().map_err(usage)?;
-    let watermarks = records::watermarks(&args.access.admin()?, &selection).await?;
+    let watermarks = records::watermarks(&args.access.admin_client()?, &selection).await?;
 
-    if !args.access.printed_json(&watermarks) {
+    if !args.access.print_if_json(&watermarks) {
         print_marks(&watermarks);
     }
     Ok(Exit::Done)
@@ -144,7 +146,7 @@ async fn show(args: &ShowArgs) -> CommandResult {
 
 fn print_marks(watermarks: &Watermarks) {
     let row = |validator: &ValidatorWatermarks| {
-        let [slot, source, target] = cells(&validator.marks);
+        let [slot, source, target] = mark_cells(&validator.marks);
         vec![
             validator.pubkey.clone(),
             slot,
@@ -161,7 +163,7 @@ fn print_marks(watermarks: &Watermarks) {
     floor_notes(watermarks).for_each(|note| output::line(&note));
     output::line(&format!(
         "high watermark: {}",
-        high_text(watermarks.high_watermark.as_ref())
+        format_high_watermark(watermarks.high_watermark.as_ref())
     ));
 }
 
@@ -197,16 +199,16 @@ pub(crate) fn floor_note(validators: usize, when: &str) -> String {
 /// is complete without the note.
 pub(crate) async fn report_floors(client: &ClusterClient, selection: &KeySelection) {
     if let Ok(watermarks) = records::watermarks(client, selection).await {
-        floor_notes(&watermarks).for_each(|note| output::complain(&note));
+        floor_notes(&watermarks).for_each(|note| output::stderr_line(&note));
     }
 }
 
 /// Slot, source epoch and target epoch as table cells.
-fn cells(marks: &Marks) -> [String; 3] {
+fn mark_cells(marks: &Marks) -> [String; 3] {
     [&marks.slot, &marks.source_epoch, &marks.target_epoch].map(|mark| output::cell(mark.as_ref()))
 }
 
-fn high_text(high: Option<&HighMark>) -> String {
+fn format_high_watermark(high: Option<&HighMark>) -> String {
     high.map_or_else(
         || "none".to_owned(),
         |high| format!("epoch {}, slot {}", high.epoch, high.slot),
@@ -214,36 +216,37 @@ fn high_text(high: Option<&HighMark>) -> String {
 }
 
 async fn raise(args: &RaiseArgs) -> CommandResult {
-    if !args.all && !args.keys.given() {
+    if !args.all && !args.keys.is_specified() {
         return Err(usage(
             "no validators specified: use --pubkey, --pubkey-file, or --all",
         ));
     }
 
     let selection = args.keys.selection().map_err(usage)?;
-    let client = args.access.admin()?;
-    let text = |number: Option<u64>| number.map(|number| number.to_string());
-    let to = Marks {
-        slot: text(args.slot),
-        source_epoch: text(args.source),
-        target_epoch: text(args.target),
+    let client = args.access.admin_client()?;
+    let to_text = |number: Option<u64>| number.map(|number| number.to_string());
+    let new_marks = Marks {
+        slot: to_text(args.slot),
+        source_epoch: to_text(args.source),
+        target_epoch: to_text(args.target),
     };
 
     // A dry run first, to tell the operator how many validators are affected.
-    let mut result = records::raise(&client, &to, &selection, true, args.allow_future).await?;
+    let mut result =
+        records::raise(&client, &new_marks, &selection, true, args.allow_future).await?;
     if !args.confirm.dry_run {
-        confirm_raise(&result, &to, args.confirm.yes)?;
-        result = records::raise(&client, &to, &selection, false, args.allow_future).await?;
+        confirm_raise(&result, &new_marks, args.confirm.yes)?;
+        result = records::raise(&client, &new_marks, &selection, false, args.allow_future).await?;
     }
 
-    if !args.access.printed_json(&result) {
+    if !args.access.print_if_json(&result) {
         print_raised(&result);
     }
     Ok(exit_code(&result))
 }
 
 /// Asks the operator to confirm `plan`, the result of a dry run, unless it raises nothing.
-fn confirm_raise(plan: &Raised, to: &Marks, yes: bool) -> CommandResult<()> {
+fn confirm_raise(plan: &Raised, new_marks: &Marks, yes: bool) -> CommandResult<()> {
     let affected = plan
         .data
         .iter()
@@ -259,24 +262,24 @@ fn confirm_raise(plan: &Raised, to: &Marks, yes: bool) -> CommandResult<()> {
         validator.message.get(start..)
     });
     if let Some(warning) = future_warning {
-        output::complain(warning);
+        output::stderr_line(warning);
     }
 
-    let [slot, source, target] = cells(to);
+    let [slot, source, target] = mark_cells(new_marks);
     let question = format!(
         "{affected} of {} validators would never again sign a block at or below slot {slot}, nor an attestation \
          below source epoch {source}, nor one at or below target epoch {target}.",
         plan.data.len()
     );
-    confirmed(yes, &question)
+    require_confirmation(yes, &question)
 }
 
 fn print_raised(result: &Raised) {
     let row = |validator: &RaisedValidator| {
         let mut row = vec![validator.pubkey.clone(), validator.status.clone()];
-        for (before, after) in cells(&validator.before)
+        for (before, after) in mark_cells(&validator.before)
             .into_iter()
-            .zip(cells(&validator.after))
+            .zip(mark_cells(&validator.after))
         {
             row.push(if before == after {
                 after
@@ -306,36 +309,36 @@ fn exit_code(result: &Raised) -> Exit {
     Exit::from_failures(failed, result.data.len())
 }
 
-/// Sets the high watermark to `to`, or clears it if `to` is `None`.
-async fn change_high(
+/// Sets the high watermark to `new_limit`, or clears it if `new_limit` is `None`.
+async fn change_high_watermark(
     access: &AccessArgs,
     confirm: &ConfirmArgs,
-    to: Option<&HighMark>,
+    new_limit: Option<&HighMark>,
 ) -> CommandResult {
-    let client = access.admin()?;
+    let client = access.admin_client()?;
     // A dry run first, so that nobody is asked to confirm what would be refused.
-    let mut change: HighWatermarkChanged = records::set_high(&client, to, true).await?;
+    let mut change: HighWatermarkChanged = records::set_high(&client, new_limit, true).await?;
 
     if !confirm.dry_run {
-        let before = high_text(change.before.as_ref());
-        let question = match to {
-            Some(to) => {
+        let before = format_high_watermark(change.before.as_ref());
+        let question = match new_limit {
+            Some(new_limit) => {
                 format!(
                     "No validator would sign anything at or above {} (current high watermark: {before}).",
-                    high_text(Some(to))
+                    format_high_watermark(Some(new_limit))
                 )
             }
             None => format!(
                 "The high watermark ({before}) would no longer stop any validator from signing."
             ),
         };
-        confirmed(confirm.yes, &question)?;
-        change = records::set_high(&client, to, false).await?;
+        require_confirmation(confirm.yes, &question)?;
+        change = records::set_high(&client, new_limit, false).await?;
     }
 
-    if !access.printed_json(&change) {
-        let before = high_text(change.before.as_ref());
-        let after = high_text(change.after.as_ref());
+    if !access.print_if_json(&change) {
+        let before = format_high_watermark(change.before.as_ref());
+        let after = format_high_watermark(change.after.as_ref());
         let note = if change.dry_run {
             " (nothing was changed: --dry-run)"
         } else {

@@ -7,7 +7,7 @@
 //! limit is lost in the move. A cluster that already holds keys adopts Web3Signer's high watermark
 //! only on request, because operators often set it just to stop Web3Signer.
 
-use super::import_report::{exit_code, print};
+use super::import_report::{exit_code, print_import_report};
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
@@ -63,26 +63,26 @@ pub(crate) struct DbArgs {
         default_value = "10min",
         requires = "web3signer_db"
     )]
-    #[arg(value_parser = crate::durations::seconds_or_number)]
+    #[arg(value_parser = crate::durations::parse_seconds_or_number)]
     db_timeout: Duration,
 }
 
 impl DbArgs {
     /// Whether a database was named.
-    pub(super) const fn given(&self) -> bool {
+    pub(super) const fn is_specified(&self) -> bool {
         self.web3signer_db.is_some()
     }
 
     /// The database that the flags name.
     pub(crate) fn database(&self) -> CommandResult<Web3SignerDb> {
-        let database = self.parse().map_err(usage)?;
+        let database = self.to_config().map_err(usage)?;
         if database.server == ServerProof::None {
-            output::complain("WARNING: connecting to the database without TLS, as requested");
+            output::stderr_line("WARNING: connecting to the database without TLS, as requested");
         }
         Ok(database)
     }
 
-    fn parse(&self) -> Result<Web3SignerDb> {
+    fn to_config(&self) -> Result<Web3SignerDb> {
         let url = self.web3signer_db.clone().unwrap_or_default();
         let server = match (&self.db_ca, self.db_insecure) {
             (Some(ca), _) => {
@@ -127,26 +127,26 @@ pub(super) async fn main(
     client: &ClusterClient,
 ) -> CommandResult {
     let records = web3signer::read(&args.database()?).await?;
-    let warnings = warnings(&records);
+    let warnings = import_warnings(&records);
     for warning in &warnings {
-        output::complain(&format!("WARNING: {warning}"));
+        output::stderr_line(&format!("WARNING: {warning}"));
     }
 
     let report = import(client, &records).await?;
-    let high = match records.high_watermark {
+    let adopted_limit = match records.high_watermark {
         Some(limit) => Some(adopt_high_watermark(client, limit, adoption_requested).await),
         None => None,
     };
 
-    print_result(access, &report, high.as_ref(), &warnings);
-    Ok(match (exit_code(&report), &high) {
+    print_result(access, &report, adopted_limit.as_ref(), &warnings);
+    Ok(match (exit_code(&report), &adopted_limit) {
         (Exit::Done, Some(Err(_))) => Exit::Partly,
         (exit, _) => exit,
     })
 }
 
 /// Signs that the database lacks signatures, or that its keys still sign elsewhere.
-fn warnings(records: &SignerRecords) -> Vec<String> {
+fn import_warnings(records: &SignerRecords) -> Vec<String> {
     let mut warnings = database_warnings(records, AGE_EPOCHS_MAX);
     if records.other_sessions > 0 {
         warnings.push(format!(
@@ -163,7 +163,7 @@ fn warnings(records: &SignerRecords) -> Vec<String> {
     if !disabled.is_empty() {
         warnings.push(format!(
             "{} are disabled in this database: their keys may have been moved to another signer that still uses them",
-            validators(&disabled)
+            describe_validators(&disabled)
         ));
     }
 
@@ -204,22 +204,22 @@ pub(crate) fn database_warnings(records: &SignerRecords, epochs_max: u64) -> Vec
 /// or if the chain's genesis time is unknown.
 fn epochs_behind(records: &SignerRecords, now_s: u64) -> Option<u64> {
     let network = Network::by_root(&records.genesis_validators_root?)?;
-    let votes = records
+    let attestation = records
         .validators
         .iter()
         .filter_map(|validator| validator.history.as_ref()?.attestation);
-    let current = network.epoch_at_time(now_s.saturating_mul(1000))?;
+    let current_epoch = network.epoch_at_time(now_s.saturating_mul(1000))?;
 
     // Ignore attestations in the future: a single one would hide how old all the others are.
-    let newest = votes
-        .map(|votes| votes.max_target_epoch)
-        .filter(|target| *target <= current + 1)
+    let newest_target = attestation
+        .map(|attestation| attestation.max_target_epoch)
+        .filter(|target| *target <= current_epoch + 1)
         .max()?;
-    Some(current.saturating_sub(newest))
+    Some(current_epoch.saturating_sub(newest_target))
 }
 
 /// Describes validators for a message: their number and the first few keys.
-pub(crate) fn validators(keys: &[PublicKey]) -> String {
+pub(crate) fn describe_validators(keys: &[PublicKey]) -> String {
     format!("{} validators ({})", keys.len(), first_few(keys))
 }
 
@@ -328,29 +328,29 @@ async fn adopt_high_watermark(
 fn print_result(
     access: &AccessArgs,
     report: &Data<ImportedHistory>,
-    high: Option<&Result<HighMark>>,
+    adopted_limit: Option<&Result<HighMark>>,
     warnings: &[String],
 ) {
-    let high_json = match high {
+    let high_json = match adopted_limit {
         Some(Ok(limit)) => json!({"status": "set", "epoch": limit.epoch, "slot": limit.slot}),
         Some(Err(error)) => json!({"status": "error", "message": error.to_string()}),
         None => serde_json::Value::Null,
     };
 
     let result = json!({"data": report.data, "high_watermark": high_json, "warnings": warnings});
-    if access.printed_json(&result) {
+    if access.print_if_json(&result) {
         return;
     }
 
-    print(report);
-    match high {
+    print_import_report(report);
+    match adopted_limit {
         Some(Ok(limit)) => {
             output::line(&format!(
                 "high watermark: epoch {}, slot {}: nothing at or above it is signed",
                 limit.epoch, limit.slot
             ));
         }
-        Some(Err(error)) => output::complain(&format!(
+        Some(Err(error)) => output::stderr_line(&format!(
             "Web3Signer's high watermark was not adopted: {error}"
         )),
         None => {}
@@ -381,14 +381,14 @@ mod tests {
     fn a_database_proves_who_it_is_unless_the_operator_insists() {
         assert!(
             args(None, false)
-                .parse()
+                .to_config()
                 .err()
                 .unwrap()
                 .to_string()
                 .contains("--db-insecure")
         );
         assert_eq!(
-            args(None, true).parse().ok().unwrap().server,
+            args(None, true).to_config().ok().unwrap().server,
             ServerProof::None
         );
         let strict = ServerProof::Tls {
@@ -396,7 +396,7 @@ mod tests {
             identity: None,
         };
         assert_eq!(
-            args(Some("ca.pem"), false).parse().ok().unwrap().server,
+            args(Some("ca.pem"), false).to_config().ok().unwrap().server,
             strict
         );
     }
@@ -456,7 +456,7 @@ mod tests {
                 db_password_file: Some(file.clone()),
                 ..args(None, true)
             }
-            .parse()
+            .to_config()
         };
 
         mode(0o644);

@@ -57,15 +57,15 @@ impl Issuers {
                 )
             })?;
 
-            let end = time::format_secs(authority.until());
+            let expiry = time::format_secs(authority.until());
             let advice =
                 format!("replace it, starting with `consigner init renew --add-ca {name}`");
             if authority.until() <= time::now_secs() {
-                bail!("the {name}' CA expired at {end}: {advice}");
+                bail!("the {name}' CA expired at {expiry}: {advice}");
             }
             if authority.until() < validity.until {
-                output::complain(&format!(
-                    "warning: the {name}' CA expires at {end}, and so do its certificates: \
+                output::stderr_line(&format!(
+                    "warning: the {name}' CA expires at {expiry}, and so do its certificates: \
                      {advice}"
                 ));
             }
@@ -83,8 +83,8 @@ impl Issuers {
     /// swapped by hand, skipping the rotation steps that keep a running cluster signing.
     pub fn warn_if_distrusted(&self, holders: &[Holder], batch: &Batch) {
         for (ca, authority) in &self.authorities {
-            if first_to_distrust(holders, *ca, authority, batch).is_some() {
-                output::complain(&format!(
+            if find_holder_not_trusting(holders, *ca, authority, batch).is_some() {
+                output::stderr_line(&format!(
                     "warning: the {0}' CA is a new one, and nobody trusts it yet. A running \
                      cluster stops signing once you deploy the first new folder, until you have \
                      deployed the last one. To avoid that, restore this directory from your copy \
@@ -96,7 +96,7 @@ impl Issuers {
     }
 
     /// The earliest expiry of the certificates that these CAs will issue.
-    pub fn until(&self) -> String {
+    pub fn earliest_expiry(&self) -> String {
         time::format_secs(
             self.authorities
                 .values()
@@ -110,7 +110,7 @@ impl Issuers {
             .authorities
             .get(&holder.issuer)
             .context("its CA is not loaded")?;
-        place(
+        install_certificate(
             holder,
             key,
             &authority.issue(&holder.subject, key, self.validity)?,
@@ -185,11 +185,16 @@ fn add_password(holder: &Holder, batch: &mut Batch) -> Result<()> {
 
 /// Writes a certificate chain into the holder's folder in every format that the holder uses, along
 /// with the CA certificates that the holder trusts.
-pub(super) fn place(holder: &Holder, key: &Key, chain: &str, batch: &mut Batch) -> Result<()> {
+pub(super) fn install_certificate(
+    holder: &Holder,
+    key: &Key,
+    chain: &str,
+    batch: &mut Batch,
+) -> Result<()> {
     let trusted = holder
         .trusts
         .iter()
-        .map(|(ca, copy)| Ok((copy, trusted_certificates(*ca, batch)?)));
+        .map(|(ca, trust_file)| Ok((trust_file, trusted_certificates(*ca, batch)?)));
     let trusted = trusted.collect::<Result<Vec<_>>>()?;
 
     match &holder.bundle {
@@ -214,8 +219,8 @@ pub(super) fn place(holder: &Holder, key: &Key, chain: &str, batch: &mut Batch) 
         None => {}
     }
 
-    for (copy, certificates) in trusted {
-        batch.replace(copy, certificates, PUBLIC);
+    for (trust_file, certificates) in trusted {
+        batch.replace(trust_file, certificates, PUBLIC);
     }
     batch.replace(&holder.cert_file, chain, PUBLIC);
     Ok(())
@@ -234,16 +239,20 @@ pub(super) fn trusted_certificates(ca: Ca, batch: &Batch) -> Result<String> {
 }
 
 /// The first holder whose trust file for the group `ca` does not contain `authority`.
-pub(super) fn first_to_distrust<'a>(
+pub(super) fn find_holder_not_trusting<'a>(
     holders: &'a [Holder],
     ca: Ca,
     authority: &Authority,
     batch: &Batch,
 ) -> Option<&'a Holder> {
-    let lacks_authority = |copy: &str| authority.is_in(&batch.path(copy)).is_ok_and(|is_in| !is_in);
+    let lacks_authority = |trust_file: &str| {
+        authority
+            .is_in(&batch.path(trust_file))
+            .is_ok_and(|is_in| !is_in)
+    };
     holders
         .iter()
-        .find(|holder| holder.copy_of(ca).is_some_and(lacks_authority))
+        .find(|holder| holder.trust_file_for(ca).is_some_and(lacks_authority))
 }
 
 /// Reads certificates that the operator supplied, normalised so that curl and HAProxy can read them

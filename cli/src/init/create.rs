@@ -4,7 +4,8 @@ use super::certificates::{Issuers, enroll, random_hex};
 use super::holder::Holder;
 use super::host::Host;
 use super::plan::{
-    NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN, holder_name,
+    NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN,
+    parse_holder_name,
 };
 use super::steps::Steps;
 use super::{derive, shared};
@@ -55,10 +56,10 @@ pub(super) struct CreateArgs {
         value_name = "NAME",
         default_value = "validator"
     )]
-    #[arg(value_delimiter = ',', value_parser = holder_name)]
+    #[arg(value_delimiter = ',', value_parser = parse_holder_name)]
     clients: Vec<String>,
     /// Name of the administrator
-    #[arg(long, value_name = "NAME", default_value = "admin", value_parser = holder_name)]
+    #[arg(long, value_name = "NAME", default_value = "admin", value_parser = parse_holder_name)]
     admin: String,
     /// Start without a policy: the clients may then sign everything, exits and deposits included
     #[arg(long)]
@@ -85,7 +86,7 @@ pub(super) struct CreateArgs {
         value_name = "TIME",
         default_value = "365d"
     )]
-    #[arg(value_parser = crate::durations::days)]
+    #[arg(value_parser = crate::durations::parse_days)]
     days: u16,
     /// Write certificate requests for your own CA, instead of CAs and certificates
     #[arg(long, conflicts_with = "days")]
@@ -103,17 +104,17 @@ pub(super) struct CreateArgs {
 #[derive(Debug, Args)]
 struct SealerArgs {
     /// Seal with this AWS KMS key (id, ARN or alias) instead of a key file
-    #[arg(long, value_name = "KEY", value_parser = one_line_of_text, conflicts_with = "vault_transit")]
+    #[arg(long, value_name = "KEY", value_parser = parse_one_line, conflicts_with = "vault_transit")]
     aws_kms: Option<String>,
     /// Region of the KMS key [default: that of the ARN]
-    #[arg(long, value_name = "REGION", value_parser = one_line_of_text, requires = "aws_kms")]
+    #[arg(long, value_name = "REGION", value_parser = parse_one_line, requires = "aws_kms")]
     aws_region: Option<String>,
     /// Seal with the transit engine of this Vault server instead of a key file
     #[arg(long, value_name = "URL", requires = "vault_key")]
     #[arg(value_parser = |text: &str| values::service_url(text).ok_or("write https://HOST[:PORT]"))]
     vault_transit: Option<String>,
     /// Name of the transit key
-    #[arg(long, value_name = "NAME", value_parser = one_line_of_text, requires = "vault_transit")]
+    #[arg(long, value_name = "NAME", value_parser = parse_one_line, requires = "vault_transit")]
     vault_key: Option<String>,
     /// File with the nodes' Vault token [default: VAULT_TOKEN in each node's
     /// /etc/consigner/environment]
@@ -124,7 +125,7 @@ struct SealerArgs {
     vault_ca: Option<PathBuf>,
 }
 
-fn one_line_of_text(text: &str) -> Result<String, &'static str> {
+fn parse_one_line(text: &str) -> Result<String, &'static str> {
     values::text(text.trim()).ok_or("must be one line of text")
 }
 
@@ -140,7 +141,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         network: add_network(args, network, &mut batch)?,
         genesis_validators_root: args.genesis_validators_root.map(|root| root.to_string()),
         genesis_time: args.genesis_time,
-        nodes: nodes(&args.hosts)?,
+        nodes: plan_nodes(&args.hosts)?,
         clients: args.clients.clone(),
         admin: args.admin.clone(),
         further_admins: Vec::new(),
@@ -149,7 +150,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         has_policy: !args.no_policy,
         balancer: args.balancer.clone(),
         proxy_from: args.proxy_from,
-        allow: allowed(args)?,
+        allow: build_ip_allowlist(args)?,
         metrics_from: args.metrics_from.clone(),
         sealer: add_sealer(&args.sealer, &mut batch)?,
         has_keyholder: true,
@@ -159,10 +160,10 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         master_keys: Vec::new(),
         has_revocation_lists: false,
     };
-    allowlist("--metrics-from", &plan.metrics_from)?;
+    parse_allowlist("--metrics-from", &plan.metrics_from)?;
 
     // A balancer on a node's machine moves to a free port, unless its port was given explicitly.
-    while args.balancer.port.is_none() && plan.node_at(&plan.balancer).is_some() {
+    while args.balancer.port.is_none() && plan.node_using_port(&plan.balancer).is_some() {
         plan.balancer.port = Some(plan.balancer.port() + 10);
     }
     plan.check().map_err(usage)?;
@@ -178,7 +179,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         derive::add_common_files(&plan, node, &mut batch)?;
     }
 
-    derive::refresh(None, &plan, &mut batch)?;
+    derive::regenerate_files(None, &plan, &mut batch)?;
     batch.create(shared::SETTINGS_FILE, include_str!("shared.yaml"), PUBLIC);
     if args.requests {
         batch.create(
@@ -191,11 +192,11 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
     batch.write()?;
 
     let steps = Steps { plan: &plan, dir };
-    steps.overview(issuers.as_ref().map(Issuers::until));
+    steps.print_overview(issuers.as_ref().map(Issuers::earliest_expiry));
     if args.requests {
-        steps.sign_requests(&holders);
+        steps.print_sign_requests(&holders);
     } else {
-        steps.start_cluster();
+        steps.print_start_cluster();
     }
     Ok(Exit::Done)
 }
@@ -249,7 +250,7 @@ fn add_network(args: &CreateArgs, name_or_file: &str, batch: &mut Batch) -> Comm
     Ok(built_in.unwrap_or_else(|| NETWORK_FILE.to_owned()))
 }
 
-fn nodes(hosts: &[Host]) -> CommandResult<Vec<Node>> {
+fn plan_nodes(hosts: &[Host]) -> CommandResult<Vec<Node>> {
     if ![1, 3, 5, 7].contains(&hosts.len()) {
         return Err(usage(format!(
             "--host names {} hosts, but a cluster has 1, 3, 5 or 7: an even number of nodes \
@@ -277,7 +278,7 @@ fn nodes(hosts: &[Host]) -> CommandResult<Vec<Node>> {
 
 /// The IP allowlist: the networks of `--allow` (by default, all private ones), plus each known
 /// address of the cluster that is outside them.
-fn allowed(args: &CreateArgs) -> CommandResult<Vec<String>> {
+fn build_ip_allowlist(args: &CreateArgs) -> CommandResult<Vec<String>> {
     let hosts = args.hosts.iter().chain([&args.balancer]);
     let known_addresses = hosts
         .flat_map(|host| [host.address(), host.listen])
@@ -287,10 +288,10 @@ fn allowed(args: &CreateArgs) -> CommandResult<Vec<String>> {
         .filter(|address| !address.is_unspecified())
         .collect();
 
-    let mut allow = args.allow.clone();
-    if allow.is_empty() {
-        allow.extend(PRIVATE_NETWORKS.map(str::to_owned));
-        allow.extend(
+    let mut networks = args.allow.clone();
+    if networks.is_empty() {
+        networks.extend(PRIVATE_NETWORKS.map(str::to_owned));
+        networks.extend(
             known_addresses
                 .iter()
                 .any(IpAddr::is_ipv6)
@@ -299,16 +300,16 @@ fn allowed(args: &CreateArgs) -> CommandResult<Vec<String>> {
     }
 
     for address in known_addresses {
-        if !allowlist("--allow", &allow)?.allows(address) {
-            allow.push(address.to_string());
+        if !parse_allowlist("--allow", &networks)?.allows(address) {
+            networks.push(address.to_string());
         }
     }
 
-    allowlist("--allow", &allow)?;
-    Ok(allow)
+    parse_allowlist("--allow", &networks)?;
+    Ok(networks)
 }
 
-fn allowlist(flag: &str, networks: &[String]) -> CommandResult<IpAllowlist> {
+fn parse_allowlist(flag: &str, networks: &[String]) -> CommandResult<IpAllowlist> {
     IpAllowlist::parse(networks).map_err(|error| usage(format!("{flag}: {error}")))
 }
 

@@ -17,7 +17,7 @@ const SCRIPT_MODE: Mode = Mode::Exact(0o755);
 /// Copies the files that are identical on all nodes into a new node's folder.
 pub(super) fn add_common_files(plan: &Plan, node: &Node, batch: &mut Batch) -> Result<()> {
     let name = node.name();
-    let config = shared::config(plan, node)?;
+    let config = shared::node_config(plan, node)?;
 
     // Copy only the files that the node's configuration names. `shared.yaml` may name another file
     // instead, and the original, such as an old master key, may no longer exist.
@@ -49,7 +49,7 @@ pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> Co
     let master_keys = [shared::master_key_files(plan)?, plan.master_keys.clone()].concat();
     check_master_keys_exist(plan, dir)?;
 
-    for file in shared::files(dir)? {
+    for file in shared::list_files(dir)? {
         let content = batch::read_bytes(&dir.join(&file))?;
         for node in &plan.nodes {
             let copy = format!("{}/{file}", node.name());
@@ -73,7 +73,7 @@ pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> Co
 /// Fails if a node's configuration names a master key that is missing from `dir/shared/`.
 fn check_master_keys_exist(plan: &Plan, dir: &Path) -> CommandResult<()> {
     for node in &plan.nodes {
-        let config = shared::config(plan, node)?;
+        let config = shared::node_config(plan, node)?;
         for file in &plan.master_keys {
             let path = dir.join(file);
             if file.starts_with(shared::FOLDER) && config.contains(file) && !path.exists() {
@@ -91,7 +91,7 @@ fn check_master_keys_exist(plan: &Plan, dir: &Path) -> CommandResult<()> {
 /// edited. A file counts as edited if neither `old_plan` nor `plan` generates its content.
 ///
 /// Returns how many files were left alone because they were edited.
-pub(super) fn refresh(
+pub(super) fn regenerate_files(
     old_plan: Option<&Plan>,
     plan: &Plan,
     batch: &mut Batch,
@@ -124,7 +124,7 @@ pub(super) fn refresh(
         );
     }
 
-    revoke::copy_lists(plan, batch)?;
+    revoke::copy_crls(plan, batch)?;
 
     // Write the plan last, so that after an interruption the old plan is still there to tell which
     // files were edited.
@@ -136,7 +136,7 @@ pub(super) fn refresh(
 pub(super) fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>> {
     let mut derived = BTreeMap::new();
     for node in &plan.nodes {
-        derived.insert(texts::config_file(node), shared::config(plan, node)?);
+        derived.insert(texts::config_file(node), shared::node_config(plan, node)?);
     }
 
     for admin in plan.active_admins() {
@@ -152,7 +152,7 @@ pub(super) fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<Strin
 
     derived.insert(
         texts::HAPROXY_FILE.to_owned(),
-        texts::haproxy(plan, batch.dir()),
+        texts::haproxy_config(plan, batch.dir()),
     );
     derived.extend(hand_out::script(plan).map(|script| (HAND_OUT_SCRIPT.to_owned(), script)));
     Ok(derived)
@@ -172,12 +172,12 @@ fn warn_of_edit(batch: &Batch, file: &str, new_text: &str) {
         "; it needs:"
     };
 
-    output::complain(&format!(
+    output::stderr_line(&format!(
         "warning: {} was edited or written by another version, so it is left as it is{ending}",
         batch.path(file).display()
     ));
-    missing_lines.into_iter().for_each(output::complain);
-    output::complain(&format!(
+    missing_lines.into_iter().for_each(output::stderr_line);
+    output::stderr_line(&format!(
         "To regenerate it, delete it and run `consigner init update`. Settings for nodes belong \
          in {}.",
         shared::SETTINGS_FILE

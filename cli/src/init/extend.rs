@@ -4,7 +4,7 @@
 use super::certificates::{Issuers, enroll};
 use super::holder::Holder;
 use super::host::Host;
-use super::plan::{Node, OPERATOR, Plan, holder_name};
+use super::plan::{Node, OPERATOR, Plan, parse_holder_name};
 use super::steps::Steps;
 use super::{derive, lockout, revoke, shared};
 use crate::exit::{CommandResult, Exit, usage};
@@ -20,7 +20,7 @@ pub(super) struct ClientArgs {
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Name of the client, the common name of its certificate
-    #[arg(value_name = "NAME", value_parser = holder_name)]
+    #[arg(value_name = "NAME", value_parser = parse_holder_name)]
     name: String,
 }
 
@@ -33,11 +33,11 @@ pub(super) struct AdminArgs {
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Name of the administrator, the common name of the certificate
-    #[arg(value_name = "NAME", value_parser = holder_name)]
+    #[arg(value_name = "NAME", value_parser = parse_holder_name)]
     name: String,
     /// The role that you will grant it, such as viewer or backup. Commands that are run with --dir
     /// use only an administrator with the operator role
-    #[arg(long, value_name = "ROLE", default_value = OPERATOR, value_parser = holder_name)]
+    #[arg(long, value_name = "ROLE", default_value = OPERATOR, value_parser = parse_holder_name)]
     role: String,
 }
 
@@ -62,20 +62,20 @@ pub(super) struct NodeArgs {
     id: Option<u64>,
 }
 
-pub(super) fn client(ClientArgs { dir, name }: &ClientArgs) -> CommandResult {
-    let (old, _lock) = Plan::open(dir)?;
-    let mut plan = old.clone();
+pub(super) fn add_client(ClientArgs { dir, name }: &ClientArgs) -> CommandResult {
+    let (old_plan, _lock) = Plan::open(dir)?;
+    let mut plan = old_plan.clone();
     plan.clients.push(name.clone());
 
     let holders = [Holder::client(name)];
     let batch = batch_for_new_holders(&plan, dir, &holders)?;
-    finish(&old, &plan, dir, &holders, batch)?.admit_client(name);
+    write_changes(&old_plan, &plan, dir, &holders, batch)?.print_admit_client(name);
     Ok(Exit::Done)
 }
 
-pub(super) fn admin(AdminArgs { dir, name, role }: &AdminArgs) -> CommandResult {
-    let (old, _lock) = Plan::open(dir)?;
-    let mut plan = old.clone();
+pub(super) fn add_admin(AdminArgs { dir, name, role }: &AdminArgs) -> CommandResult {
+    let (old_plan, _lock) = Plan::open(dir)?;
+    let mut plan = old_plan.clone();
     plan.further_admins.push(name.clone());
     if role != OPERATOR {
         if !shared::admits_by_policy(&plan) {
@@ -89,16 +89,16 @@ pub(super) fn admin(AdminArgs { dir, name, role }: &AdminArgs) -> CommandResult 
 
     let holders = [Holder::admin(&plan, name)];
     let batch = batch_for_new_holders(&plan, dir, &holders)?;
-    finish(&old, &plan, dir, &holders, batch)?.admit_admin(name);
+    write_changes(&old_plan, &plan, dir, &holders, batch)?.print_admit_admin(name);
     Ok(Exit::Done)
 }
 
-pub(super) fn node(args: &NodeArgs) -> CommandResult {
+pub(super) fn add_node(args: &NodeArgs) -> CommandResult {
     let dir = &args.dir;
-    let (old, _lock) = Plan::open(dir)?;
-    let node = new_node(args, &old)?;
+    let (old_plan, _lock) = Plan::open(dir)?;
+    let node = new_node(args, &old_plan)?;
 
-    let mut plan = old.clone();
+    let mut plan = old_plan.clone();
     plan.nodes.retain(|node| Some(node.id) != args.replaces);
     plan.nodes.push(node.clone());
 
@@ -116,11 +116,15 @@ pub(super) fn node(args: &NodeArgs) -> CommandResult {
 
     let holders = Holder::of_node(&plan, &node);
     let mut batch = batch_for_new_holders(&plan, dir, &holders)?;
-    revoke::save_replaced(&Holder::removed(&old, &plan), &mut batch);
+    revoke::save_replaced(&Holder::removed(&old_plan, &plan), &mut batch);
     derive::add_common_files(&plan, &node, &mut batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
 
-    finish(&old, &plan, dir, &holders, batch)?.join(&node, args.replaces, unlisted_address);
+    write_changes(&old_plan, &plan, dir, &holders, batch)?.print_join(
+        &node,
+        args.replaces,
+        unlisted_address,
+    );
     Ok(Exit::Done)
 }
 
@@ -140,11 +144,11 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
         )));
     }
 
-    let last = plan.last_id();
-    let id = args.id.unwrap_or(last.saturating_add(1));
-    if id <= last {
+    let last_id = plan.last_id();
+    let id = args.id.unwrap_or(last_id.saturating_add(1));
+    if id <= last_id {
         return Err(usage(format!(
-            "--id {id}: node ids cannot be reused, so give one above {last}"
+            "--id {id}: node ids cannot be reused, so give one above {last_id}"
         )));
     }
 
@@ -175,19 +179,19 @@ fn batch_for_new_holders(plan: &Plan, dir: &Path, holders: &[Holder]) -> Command
 
 /// Adds the files derived from the new plan, and writes the batch. If the operator's own CA signs,
 /// also prints the requests to sign.
-fn finish<'a>(
-    old: &Plan,
+fn write_changes<'a>(
+    old_plan: &Plan,
     plan: &'a Plan,
     dir: &'a Path,
     holders: &[Holder],
     mut batch: Batch,
 ) -> CommandResult<Steps<'a>> {
-    derive::refresh(Some(old), plan, &mut batch)?;
+    derive::regenerate_files(Some(old_plan), plan, &mut batch)?;
     batch.write()?;
 
     let steps = Steps { plan, dir };
     if plan.days.is_none() {
-        steps.sign_requests(holders);
+        steps.print_sign_requests(holders);
     }
     Ok(steps)
 }

@@ -173,13 +173,13 @@ impl Holder {
 
     /// Whether a name given by the operator refers to this holder. A node's name matches both of
     /// the node's certificates.
-    pub fn is_called(&self, name: &str) -> bool {
+    pub fn matches_name(&self, name: &str) -> bool {
         self.subject.name == name
             || (self.issuer == Ca::Nodes && self.subject.name == format!("{name}-api"))
     }
 
     /// The path of the holder's copy of the certificate of `ca`, if the holder trusts that CA.
-    pub fn copy_of(&self, ca: Ca) -> Option<&str> {
+    pub fn trust_file_for(&self, ca: Ca) -> Option<&str> {
         self.trusts
             .iter()
             .find(|(trusted, _)| *trusted == ca)

@@ -30,23 +30,16 @@ impl Host {
         let text = text.trim().to_ascii_lowercase();
         let (authority, listen) = match text.split_once('=') {
             Some((authority, listen)) => {
-                let address = host::unbracketed(listen).parse();
-                (
-                    authority,
-                    Some(address.map_err(
-                        |_| "only an IP address may follow `=`, as in a.example=10.0.0.1",
-                    )?),
-                )
+                let address: IpAddr = host::unbracketed(listen)
+                    .parse()
+                    .map_err(|_| "only an IP address may follow `=`, as in a.example=10.0.0.1")?;
+                (authority, Some(address))
             }
             None => (text.as_str(), None),
         };
 
-        let (name, port) = split_port(
-            authority
-                .strip_prefix("https://")
-                .unwrap_or(authority)
-                .trim_end_matches('/'),
-        )?;
+        let authority = authority.strip_prefix("https://").unwrap_or(authority);
+        let (name, port) = split_port(authority.trim_end_matches('/'))?;
 
         let name = match name.parse().map(|address: IpAddr| address.to_canonical()) {
             Ok(address) if address.is_unspecified() || address.is_multicast() => {
@@ -57,7 +50,7 @@ impl Host {
                 );
             }
             Ok(address) => address.to_string(),
-            Err(_) => dns_name(name)?,
+            Err(_) => parse_dns_name(name)?,
         };
         Ok(Self { name, port, listen })
     }
@@ -65,12 +58,12 @@ impl Host {
     /// Like [`Self::parse`], with a port that a node can use.
     pub fn parse_node(text: &str) -> Result<Self, String> {
         let host = Self::parse(text)?;
-        let highest = u16::MAX - (NODE_PORTS - 1);
-        if (NODE_PORT_MIN..=highest).contains(&host.port()) {
+        let highest_port = u16::MAX - (NODE_PORTS - 1);
+        if (NODE_PORT_MIN..=highest_port).contains(&host.port()) {
             return Ok(host);
         }
         Err(format!(
-            "the port must be from {NODE_PORT_MIN} to {highest}: the service may not bind lower ones, and peers and \
+            "the port must be from {NODE_PORT_MIN} to {highest_port}: the service may not bind lower ones, and peers and \
              metrics take the next two"
         ))
     }
@@ -89,18 +82,18 @@ impl Host {
     }
 
     /// The address to listen on, if it is known.
-    pub fn own_address(&self) -> Option<IpAddr> {
+    pub fn listen_ip(&self) -> Option<IpAddr> {
         self.listen.or_else(|| self.address())
     }
 
     pub fn is_loopback(&self) -> bool {
-        self.own_address()
+        self.listen_ip()
             .is_some_and(|address| address.is_loopback())
     }
 
     /// Whether the two hosts share their ports, so that they cannot both bind the same one.
     pub fn shares_ports_with(&self, other: &Self) -> bool {
-        self.name == other.name || (self.is_loopback() && self.own_address() == other.own_address())
+        self.name == other.name || (self.is_loopback() && self.listen_ip() == other.listen_ip())
     }
 
     pub fn shares_machine_with(&self, other: &Self) -> bool {
@@ -141,18 +134,14 @@ fn split_port(authority: &str) -> Result<(&str, Option<u16>), String> {
         },
     };
 
-    let inner = name
+    let unbracketed_ipv6 = name
         .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'));
-    Ok((
-        inner
-            .filter(|inner| inner.parse::<Ipv6Addr>().is_ok())
-            .unwrap_or(name),
-        port,
-    ))
+        .and_then(|rest| rest.strip_suffix(']'))
+        .filter(|inner| inner.parse::<Ipv6Addr>().is_ok());
+    Ok((unbracketed_ipv6.unwrap_or(name), port))
 }
 
-fn dns_name(text: &str) -> Result<String, String> {
+fn parse_dns_name(text: &str) -> Result<String, String> {
     let name = text.strip_suffix('.').unwrap_or(text);
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())

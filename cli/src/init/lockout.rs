@@ -26,7 +26,10 @@ pub(super) fn check_shared_lists(plan: &Plan) -> CommandResult<()> {
             .active_clients()
             .find(|name| !clients.allows(Some(name)))
     {
-        return Err(missing_entry("api.clients", &format!("the client {name}")));
+        return Err(missing_entry_error(
+            "api.clients",
+            &format!("the client {name}"),
+        ));
     }
 
     if let Some(admins) = shared_list("api.admins").map(ClientPolicy::from_setting)
@@ -35,7 +38,7 @@ pub(super) fn check_shared_lists(plan: &Plan) -> CommandResult<()> {
             .active_operators()
             .any(|name| admins.allows(Some(name)))
     {
-        return Err(missing_entry(
+        return Err(missing_entry_error(
             "api.admins",
             &format!("the administrator {}", plan.first_admin()),
         ));
@@ -49,7 +52,7 @@ pub(super) fn check_shared_lists(plan: &Plan) -> CommandResult<()> {
             .map(|node| &node.host)
             .chain([&plan.balancer]);
         if let Some(host) = hosts.find(|host| !allowlist.allows(&host.authority())) {
-            return Err(missing_entry(
+            return Err(missing_entry_error(
                 "api.host-allowlist",
                 &format!("the host {}", host.name),
             ));
@@ -59,7 +62,7 @@ pub(super) fn check_shared_lists(plan: &Plan) -> CommandResult<()> {
 }
 
 /// The error for a shared list `key` that lacks a required `entry`.
-fn missing_entry(key: &str, entry: &str) -> CommandError {
+fn missing_entry_error(key: &str, entry: &str) -> CommandError {
     usage(format!(
         "{key} in {SETTINGS_FILE} replaces the list that `consigner init` derives, and lacks \
          {entry}. Add the missing entry, or remove the setting"
@@ -134,7 +137,7 @@ async fn may_change_access(client: &ClusterClient, name: &str) -> Result<bool, C
 /// Warns that `condition` could not be checked. This is not an error, because the directory must
 /// remain usable while the cluster is lost or not yet formed.
 fn warn_unchecked(condition: &str, error: &CallError) {
-    output::complain(&format!(
+    output::stderr_line(&format!(
         "warning: make sure that the cluster {condition} before you hand out the folders. The \
          cluster could not be queried: {}",
         one_line(error)

@@ -14,7 +14,7 @@ use std::path::Path;
 
 /// If `shared.yaml` has one of these settings, the nodes do not use the key files listed in the
 /// plan.
-const OVERRIDES: [&str; 4] = [
+const OVERRIDING_SETTINGS: [&str; 4] = [
     "keys.sealer.use",
     "keys.sealer.local.key-file",
     "keys.sealer.local.previous-key-files",
@@ -22,7 +22,7 @@ const OVERRIDES: [&str; 4] = [
 ];
 
 /// The file name prefix of every key file except the original one.
-const NUMBERED: &str = "master-";
+const NUMBERED_KEY_PREFIX: &str = "master-";
 
 /// Writes a new key file and makes it the one in use. Earlier key files stay configured, so that
 /// the data keys they wrapped can still be unwrapped.
@@ -36,7 +36,8 @@ pub(super) fn add(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
         )));
     }
 
-    let mut files = (2_u32..).map(|number| format!("{}/{NUMBERED}{number}.key", shared::FOLDER));
+    let mut files =
+        (2_u32..).map(|number| format!("{}/{NUMBERED_KEY_PREFIX}{number}.key", shared::FOLDER));
     let is_taken = |file: &String| {
         dir.join(file).exists()
             || plan
@@ -74,11 +75,11 @@ pub(super) async fn drop_old(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
         ))
     })?;
 
-    if !data_keys
+    let nodes_use_current = data_keys
         .sealers
         .iter()
-        .any(|sealer| sealer.master == current_master)
-    {
+        .any(|sealer| sealer.master == current_master);
+    if !nodes_use_current {
         return Err(usage(format!(
             "the nodes do not use {current} yet: restart them with their new folders first"
         )));
@@ -100,7 +101,7 @@ pub(super) fn readd_former_keys(plan: &mut Plan, dir: &Path) -> CommandResult<()
         return Ok(());
     }
 
-    let prefix = format!("{}/{NUMBERED}", shared::FOLDER);
+    let prefix = format!("{}/{NUMBERED_KEY_PREFIX}", shared::FOLDER);
     let is_numbered = |file: &String| {
         let number = file
             .strip_prefix(&prefix)
@@ -108,7 +109,7 @@ pub(super) fn readd_former_keys(plan: &mut Plan, dir: &Path) -> CommandResult<()
         number.is_some_and(|number| number.parse::<u32>().is_ok())
     };
 
-    for file in shared::files(dir)?
+    for file in shared::list_files(dir)?
         .into_iter()
         .filter(is_numbered)
         .chain([SEALING_KEY.to_owned()])
@@ -121,7 +122,7 @@ pub(super) fn readd_former_keys(plan: &mut Plan, dir: &Path) -> CommandResult<()
 }
 
 fn check_is_managed(plan: &Plan) -> CommandResult<()> {
-    if !matches!(plan.sealer, Sealer::Local) || shared::sets_any(plan, &OVERRIDES)? {
+    if !matches!(plan.sealer, Sealer::Local) || shared::sets_any(plan, &OVERRIDING_SETTINGS)? {
         return Err(usage(format!(
             "the master key of this cluster is not a key file of `consigner init`: change keys.sealer in {}, as \
              docs/concepts/keys.md describes",

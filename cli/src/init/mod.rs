@@ -25,7 +25,7 @@ mod steps;
 mod texts;
 mod update;
 
-use crate::exit::{CommandResult, blocking};
+use crate::exit::{CommandResult, run_async};
 use clap::{Args, Subcommand};
 use plan::{PLAN_FILE, Plan};
 use std::path::{Path, PathBuf};
@@ -68,7 +68,7 @@ enum InitCommand {
 }
 
 /// Whether `consigner init` wrote this directory.
-pub(crate) fn wrote(dir: &Path) -> bool {
+pub(crate) fn is_init_directory(dir: &Path) -> bool {
     dir.join(PLAN_FILE).exists()
 }
 
@@ -87,10 +87,10 @@ pub fn main(args: &InitArgs) -> CommandResult {
         None => create::main(&args.create),
         Some(InitCommand::Renew(args)) => renew::renew(args),
         Some(InitCommand::Collect(args)) => renew::collect(args),
-        Some(InitCommand::Client(args)) => extend::client(args),
-        Some(InitCommand::Admin(args)) => extend::admin(args),
-        Some(InitCommand::Node(args)) => extend::node(args),
-        Some(InitCommand::Update(args)) => blocking(update::main(args)),
+        Some(InitCommand::Client(args)) => extend::add_client(args),
+        Some(InitCommand::Admin(args)) => extend::add_admin(args),
+        Some(InitCommand::Node(args)) => extend::add_node(args),
+        Some(InitCommand::Update(args)) => run_async(update::main(args)),
         Some(InitCommand::Restore(args)) => restore::main(args),
     }
 }

@@ -116,7 +116,7 @@ impl Plan {
     /// Reads the plan and locks the directory against other runs until the returned file is
     /// dropped.
     pub fn open(dir: &Path) -> CommandResult<(Self, File)> {
-        let lock = File::open(dir).map_err(|error| unreadable(dir, &error))?;
+        let lock = File::open(dir).map_err(|error| read_error(dir, &error))?;
         lock.try_lock().map_err(|error| {
             failed(format!(
                 "{} is in use by another command: {error}",
@@ -130,7 +130,7 @@ impl Plan {
     pub fn read(dir: &Path) -> CommandResult<Self> {
         let file = dir.join(PLAN_FILE);
         let text = consigner_base::text::read(&file, FILE_BYTES_MAX)
-            .map_err(|error| unreadable(dir, &error))?;
+            .map_err(|error| read_error(dir, &error))?;
         serde_json::from_str(&text).map_err(|error| {
             usage(format!(
                 "{} is damaged: {error}. Restore it from a backup",
@@ -173,7 +173,7 @@ impl Plan {
             }
         }
 
-        if let Some(node) = self.node_at(&self.balancer) {
+        if let Some(node) = self.node_using_port(&self.balancer) {
             let balancer = self.balancer.authority();
             return Err(format!(
                 "the balancer's {balancer} is a port of {}: choose another port for one of them",
@@ -190,11 +190,11 @@ impl Plan {
             }
             // If one CA issues all certificates, a certificate with such a name could be mistaken
             // for a node's.
-            if name
+            let looks_like_node = name
                 .to_lowercase()
                 .strip_prefix("node")
-                .is_some_and(|id| id.trim_end_matches("-api").parse::<u64>().is_ok())
-            {
+                .is_some_and(|id| id.trim_end_matches("-api").parse::<u64>().is_ok());
+            if looks_like_node {
                 return Err(format!(
                     "the name {name} is reserved for a node: choose another"
                 ));
@@ -266,7 +266,7 @@ impl Plan {
     }
 
     /// The node whose API, peer or metrics port is the port of `host`.
-    pub fn node_at(&self, host: &Host) -> Option<&Node> {
+    pub fn node_using_port(&self, host: &Host) -> Option<&Node> {
         let uses_port = |node: &&Node| {
             host.port()
                 .checked_sub(node.host.port())
@@ -317,7 +317,7 @@ impl Plan {
     }
 }
 
-fn unreadable(dir: &Path, error: &std::io::Error) -> CommandError {
+fn read_error(dir: &Path, error: &std::io::Error) -> CommandError {
     usage(format!(
         "{} cannot be read: {error}. Specify the directory that `consigner init` wrote",
         dir.join(PLAN_FILE).display()
@@ -325,7 +325,7 @@ fn unreadable(dir: &Path, error: &std::io::Error) -> CommandError {
 }
 
 /// Parses the name of a client or an administrator, which also names a folder.
-pub(super) fn holder_name(text: &str) -> Result<String, String> {
+pub(super) fn parse_holder_name(text: &str) -> Result<String, String> {
     let name = values::name(text.trim())
         .filter(|name| name.starts_with(|c: char| c.is_ascii_alphanumeric()));
     name.ok_or_else(|| {

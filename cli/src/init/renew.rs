@@ -1,6 +1,6 @@
 //! `consigner init renew` and `init collect`: new certificates for the folders of the directory.
 
-use super::certificates::{Issuers, place, read_certificates, replace_key};
+use super::certificates::{Issuers, install_certificate, read_certificates, replace_key};
 use super::holder::{Ca, Holder};
 use super::plan::Plan;
 use super::steps::Steps;
@@ -30,7 +30,7 @@ pub(super) struct RenewArgs {
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// How long the certificates are valid [default: the same as originally]
-    #[arg(long = "valid-for", visible_alias = "days", value_name = "TIME", value_parser = crate::durations::days)]
+    #[arg(long = "valid-for", visible_alias = "days", value_name = "TIME", value_parser = crate::durations::parse_days)]
     days: Option<u16>,
     /// Also replace the keys of these nodes, clients and administrators, or of the balancer;
     /// comma-separated
@@ -64,7 +64,7 @@ pub(super) fn renew(args: &RenewArgs) -> CommandResult {
     let dir = &args.dir;
     let (plan, _lock) = Plan::open(dir)?;
     let steps = Steps { plan: &plan, dir };
-    let Some(first_days) = plan.days else {
+    let Some(original_days) = plan.days else {
         return Err(usage(format!(
             "your own CA signs the certificates of {}: have it sign requests/*.csr again, then run `{}`",
             dir.display(),
@@ -80,21 +80,21 @@ pub(super) fn renew(args: &RenewArgs) -> CommandResult {
 
     let exit = if let Some(ca) = args.add_ca {
         replace_ca::add(&plan, ca, dir)?;
-        steps.added_ca(ca);
+        steps.print_added_ca(ca);
         Exit::Done
     } else if let Some(ca) = args.drop_ca {
-        replace_ca::drop(&plan, ca, dir)?;
-        steps.dropped_ca(ca);
+        replace_ca::drop_previous(&plan, ca, dir)?;
+        steps.print_dropped_ca(ca);
         Exit::Done
     } else {
-        renew_certificates(args, &steps, args.days.unwrap_or(first_days))?
+        renew_certificates(args, &steps, args.days.unwrap_or(original_days))?
     };
 
     // Mark new keys as pending too, so that the old keys cannot be revoked before the hosts have
     // the new ones.
-    let new_keys = (!args.new_key.is_empty() && !dir.join(hand_out::PENDING).exists())
+    let new_key_step = (!args.new_key.is_empty() && !dir.join(hand_out::PENDING).exists())
         .then(|| "--new-key".to_owned());
-    if let Some(step) = ca_step.or(new_keys) {
+    if let Some(step) = ca_step.or(new_key_step) {
         hand_out::mark_pending(&plan, dir, &step)?;
     }
     Ok(exit)
@@ -124,7 +124,7 @@ fn renew_certificates(args: &RenewArgs, steps: &Steps<'_>, days: u16) -> Command
 
     let failures = reissue(steps, &holders, days, &args.new_key)?;
     if let Some(ca) = args.switch_ca.filter(|_| failures == 0) {
-        steps.switched_ca(ca);
+        steps.print_switched_ca(ca);
     }
     Ok(Exit::from_failures(failures, holders.len()))
 }
@@ -132,7 +132,7 @@ fn renew_certificates(args: &RenewArgs, steps: &Steps<'_>, days: u16) -> Command
 fn check_names(holders: &[Holder], new_keys: &[String]) -> CommandResult<()> {
     if let Some(unknown) = new_keys
         .iter()
-        .find(|name| !holders.iter().any(|holder| holder.is_called(name)))
+        .find(|name| !holders.iter().any(|holder| holder.matches_name(name)))
     {
         let names: Vec<&str> = holders
             .iter()
@@ -158,17 +158,14 @@ fn reissue(
     let issuers = Issuers::open(holders, days, &batch)?;
     issuers.warn_if_distrusted(holders, &batch);
     revoke::save_replaced(holders, &mut batch);
-    revoke::sign_lists(steps.plan, &mut batch)?;
+    revoke::sign_crls(steps.plan, &mut batch)?;
 
     let renewed = certify_each(holders, |holder| {
-        if new_keys.iter().any(|name| holder.is_called(name)) {
+        if new_keys.iter().any(|name| holder.matches_name(name)) {
             return replace_key(holder, &issuers, &mut batch);
         }
-        issuers.issue(
-            holder,
-            &Key::read(&batch.path(&holder.key_file))?,
-            &mut batch,
-        )
+        let key = Key::read(&batch.path(&holder.key_file))?;
+        issuers.issue(holder, &key, &mut batch)
     });
     batch.write()?;
 
@@ -176,12 +173,12 @@ fn reissue(
         output::line(&format!(
             "Renewed {renewed} of {} certificates, until {}.",
             holders.len(),
-            issuers.until()
+            issuers.earliest_expiry()
         ));
-        steps.hand_out(holders);
+        steps.print_hand_out(holders);
     }
     if !new_keys.is_empty() {
-        output::complain(
+        output::stderr_line(
             "warning: the certificates of the old keys stay valid until they expire or are \
              revoked. If a key has leaked, follow \
              docs/runbooks/clients-and-administrators.md#a-key-has-leaked",
@@ -211,7 +208,7 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
         );
         pem::certificates(&file)
             .map_err(|error| usage(format!("{}; {advice}", one_line(&error))))?;
-        refuse_key(&batch, &ca.cert_file()).map_err(usage)?;
+        check_no_private_key(&batch, &ca.cert_file()).map_err(usage)?;
     }
 
     let is_renewal = holders
@@ -220,12 +217,8 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
     let placed = certify_each(&holders, |holder| {
         let key = Key::read(&batch.path(&holder.key_file))?;
         check_signed(holder, &key, &batch)?;
-        place(
-            holder,
-            &key,
-            &read_certificates(&batch, &holder.signed_file())?,
-            &mut batch,
-        )
+        let chain = read_certificates(&batch, &holder.signed_file())?;
+        install_certificate(holder, &key, &chain, &mut batch)
     });
     batch.write()?;
 
@@ -236,9 +229,9 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
     if placed == holders.len() {
         let steps = Steps { plan: &plan, dir };
         if !is_renewal {
-            steps.start_cluster();
+            steps.print_start_cluster();
         }
-        steps.hand_out(&holders);
+        steps.print_hand_out(&holders);
     }
 
     Ok(Exit::from_failures(holders.len() - placed, holders.len()))
@@ -251,7 +244,7 @@ fn certify_each(holders: &[Holder], mut certify: impl FnMut(&Holder) -> Result<(
         match certify(holder) {
             Ok(()) => succeeded += 1,
             Err(error) => {
-                output::complain(&format!("{} gets no certificate: {error}", holder.title()))
+                output::stderr_line(&format!("{} gets no certificate: {error}", holder.title()))
             }
         }
     }
@@ -267,7 +260,7 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
     if !path.exists() {
         bail!("{file} is missing: {advice}");
     }
-    refuse_key(batch, &holder.signed_file())?;
+    check_no_private_key(batch, &holder.signed_file())?;
 
     let leaf = pem::certificates(&path)?
         .first()
@@ -318,7 +311,7 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
 
 /// Fails if `file` contains a private key. The file is copied to the nodes unchanged, and a CA's
 /// key must never reach a node.
-fn refuse_key(batch: &Batch, file: &str) -> Result<()> {
+fn check_no_private_key(batch: &Batch, file: &str) -> Result<()> {
     if batch.read(file)?.contains("PRIVATE KEY-----") {
         bail!(
             "{} holds a private key: leave only certificates in it",

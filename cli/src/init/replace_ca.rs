@@ -11,7 +11,7 @@
 //! The files are the only state, and each step can be repeated.
 
 use super::certificates::{
-    ca_name, create_authority, first_to_distrust, random_hex, trusted_certificates,
+    ca_name, create_authority, find_holder_not_trusting, random_hex, trusted_certificates,
 };
 use super::holder::{Ca, Holder};
 use super::plan::Plan;
@@ -28,11 +28,11 @@ use std::path::Path;
 
 /// Makes the next CA, unless the operator has supplied one, and has the folders trust it too.
 pub(super) fn add(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
-    if exists(dir, &ca.previous_files()) {
-        return Err(unfinished(ca));
+    if any_exists(dir, &ca.previous_files()) {
+        return Err(unfinished_replacement_error(ca));
     }
 
-    if !exists(dir, &ca.next_files()) {
+    if !any_exists(dir, &ca.next_files()) {
         // Give the new CA a distinct name, so that no TLS library confuses it with the one it
         // replaces.
         let name = format!("{} {}", ca_name(plan, ca), *random_hex::<2>()?);
@@ -42,31 +42,26 @@ pub(super) fn add(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
     }
 
     open_next(ca, dir)?;
-    Ok(write_trust(plan, ca, dir)?)
+    Ok(write_trust_files(plan, ca, dir)?)
 }
 
 /// Makes the next CA the one that signs. The caller then renews the group's certificates.
 pub(super) fn switch(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
     let name = ca.name();
 
-    if !exists(dir, &ca.previous_files()) {
-        let add_first = || {
+    if !any_exists(dir, &ca.previous_files()) {
+        let not_added_error = || {
             usage(format!(
                 "the folders trust no other {name}' CA yet: run --add-ca {name} first"
             ))
         };
-        if !exists(dir, &ca.next_files()) {
-            return Err(add_first());
+        if !any_exists(dir, &ca.next_files()) {
+            return Err(not_added_error());
         }
-        if first_to_distrust(
-            &Holder::all(plan),
-            ca,
-            &open_next(ca, dir)?,
-            &Batch::new(dir),
-        )
-        .is_some()
-        {
-            return Err(add_first());
+        let holders = Holder::all(plan);
+        let next_ca = open_next(ca, dir)?;
+        if find_holder_not_trusting(&holders, ca, &next_ca, &Batch::new(dir)).is_some() {
+            return Err(not_added_error());
         }
     }
 
@@ -85,7 +80,7 @@ pub(super) fn switch(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
         // The old key may be lost, which is one reason to replace a CA.
         if current.exists() {
             if previous.exists() {
-                return Err(unfinished(ca));
+                return Err(unfinished_replacement_error(ca));
             }
             rename(&current, &previous)?;
         }
@@ -99,9 +94,9 @@ pub(super) fn switch(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
 }
 
 /// Deletes the previous CA, and has the folders trust only the current one.
-pub(super) fn drop(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
+pub(super) fn drop_previous(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
     let name = ca.name();
-    if exists(dir, &ca.next_files()) && !exists(dir, &ca.previous_files()) {
+    if any_exists(dir, &ca.next_files()) && !any_exists(dir, &ca.previous_files()) {
         return Err(usage(format!(
             "the old {name}' CA still signs: run --switch-ca {name} first"
         )));
@@ -137,7 +132,7 @@ pub(super) fn drop(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
         }
     }
 
-    Ok(write_trust(plan, ca, dir)?)
+    Ok(write_trust_files(plan, ca, dir)?)
 }
 
 fn open_next(ca: Ca, dir: &Path) -> CommandResult<Authority> {
@@ -159,28 +154,28 @@ fn open_next(ca: Ca, dir: &Path) -> CommandResult<Authority> {
     Ok(authority)
 }
 
-fn write_trust(plan: &Plan, ca: Ca, dir: &Path) -> Result<()> {
+fn write_trust_files(plan: &Plan, ca: Ca, dir: &Path) -> Result<()> {
     let mut batch = Batch::new(dir);
     let certificates = trusted_certificates(ca, &batch)?;
 
-    for copy in Holder::all(plan)
+    for trust_file in Holder::all(plan)
         .iter()
-        .filter_map(|holder| holder.copy_of(ca))
+        .filter_map(|holder| holder.trust_file_for(ca))
     {
-        batch.replace(copy, &certificates, PUBLIC);
+        batch.replace(trust_file, &certificates, PUBLIC);
     }
-    revoke::sign_lists(plan, &mut batch)?;
+    revoke::sign_crls(plan, &mut batch)?;
     batch.write()
 }
 
-fn unfinished(ca: Ca) -> CommandError {
+fn unfinished_replacement_error(ca: Ca) -> CommandError {
     usage(format!(
         "the {0}' CA is still being replaced: finish that with --drop-ca {0} first",
         ca.name()
     ))
 }
 
-fn exists(dir: &Path, files: &[String]) -> bool {
+fn any_exists(dir: &Path, files: &[String]) -> bool {
     files.iter().any(|file| dir.join(file).exists())
 }
 

@@ -54,14 +54,14 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
 
     let source = Batch::new(dir);
     let mut batch = Batch::new(to);
-    for file in kept_files(&plan, &source)? {
+    for file in files_to_copy(&plan, &source)? {
         // Do not keep the old mode: removable media often show every file as world-readable.
         batch.create(&file, batch::read_bytes(&source.path(&file))?, SECRET);
     }
     for node in &plan.nodes {
         derive::add_common_files(&plan, node, &mut batch)?;
     }
-    derive::refresh(None, &plan, &mut batch)?;
+    derive::regenerate_files(None, &plan, &mut batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
     batch.write()?;
 
@@ -70,7 +70,7 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
         plan: &plan,
         dir: to,
     }
-    .restore(dir);
+    .print_restore(dir);
     Ok(Exit::Done)
 }
 
@@ -85,11 +85,11 @@ fn is_inside(path: &Path, dir: &Path) -> Result<bool> {
 
 /// The files to copy to the new directory because they cannot be regenerated. Data directories and
 /// join tokens belong to the old cluster and are not copied.
-fn kept_files(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
+fn files_to_copy(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
     let mut files = BTreeSet::from([shared::SETTINGS_FILE.to_owned()]);
     files.extend(plan.common_files().into_iter().map(str::to_owned));
     files.extend(Holder::all(plan).iter().flat_map(Holder::files));
-    files.extend(shared::files(source.dir())?);
+    files.extend(shared::list_files(source.dir())?);
 
     for folder in ["ca", revoke::REPLACED, revoke::REVOKED, "requests"]
         .into_iter()
@@ -109,7 +109,7 @@ fn kept_files(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
 fn warn_of_edits(old: &Plan, source: &Batch) -> Result<()> {
     for (file, derived) in derive::derived_texts(old, source)? {
         if source.read(&file).is_ok_and(|text| *text != derived) {
-            output::complain(&format!(
+            output::stderr_line(&format!(
                 "warning: {} was edited or written by another version, and the new directory lacks the differences. Put \
                  settings for nodes into {} there, and run `consigner init update`",
                 source.path(&file).display(),

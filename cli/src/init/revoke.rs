@@ -64,7 +64,7 @@ fn load_unexpired(folder: &str, batch: &Batch) -> Result<Vec<CertificateInfo>> {
 pub(super) fn revoke(plan: &Plan, name: &str, batch: &mut Batch) -> CommandResult<()> {
     let current_keys = Holder::all(plan)
         .iter()
-        .filter(|holder| holder.is_called(name))
+        .filter(|holder| holder.matches_name(name))
         .map(|holder| Key::read(&batch.path(&holder.key_file)))
         .collect::<Result<Vec<_>>>()?;
 
@@ -95,19 +95,19 @@ pub(super) fn revoke(plan: &Plan, name: &str, batch: &mut Batch) -> CommandResul
 
 /// Has every trusted CA sign a new revocation list, because a node rejects all certificates of a CA
 /// that has no list.
-pub(super) fn sign_lists(plan: &Plan, batch: &mut Batch) -> Result<()> {
+pub(super) fn sign_crls(plan: &Plan, batch: &mut Batch) -> Result<()> {
     if !plan.has_revocation_lists {
         return Ok(());
     }
 
     let revoked = load_unexpired(REVOKED, batch)?;
-    sign_list_file(API_CRL, &[Ca::Clients, Ca::Admins], &revoked, batch)?;
-    sign_list_file(PEER_CRL, &[Ca::Nodes], &revoked, batch)?;
-    copy_lists(plan, batch)
+    build_crl_file(API_CRL, &[Ca::Clients, Ca::Admins], &revoked, batch)?;
+    build_crl_file(PEER_CRL, &[Ca::Nodes], &revoked, batch)?;
+    copy_crls(plan, batch)
 }
 
 /// Builds `ca/NAME`, with one list from each current, next and previous CA of these groups.
-fn sign_list_file(
+fn build_crl_file(
     name: &str,
     groups: &[Ca],
     revoked: &[CertificateInfo],
@@ -124,7 +124,7 @@ fn sign_list_file(
             }
 
             if key_file.exists() {
-                lists += &sign_list(&cert_file, &key_file, revoked)?;
+                lists += &sign_crl(&cert_file, &key_file, revoked)?;
             } else {
                 is_key_missing = true;
             }
@@ -145,7 +145,7 @@ fn sign_list_file(
 }
 
 /// One CA's revocation list in PEM, or nothing if the CA has expired.
-fn sign_list(cert_file: &Path, key_file: &Path, revoked: &[CertificateInfo]) -> Result<String> {
+fn sign_crl(cert_file: &Path, key_file: &Path, revoked: &[CertificateInfo]) -> Result<String> {
     let authority = Authority::open(cert_file, key_file)?;
     if authority.until() <= time::now_secs() {
         return Ok(String::new());
@@ -157,7 +157,7 @@ fn sign_list(cert_file: &Path, key_file: &Path, revoked: &[CertificateInfo]) -> 
 }
 
 /// Puts the lists into each node's folder.
-pub(super) fn copy_lists(plan: &Plan, batch: &mut Batch) -> Result<()> {
+pub(super) fn copy_crls(plan: &Plan, batch: &mut Batch) -> Result<()> {
     if !plan.has_revocation_lists {
         return Ok(());
     }

@@ -63,21 +63,21 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     for node in &plan.nodes {
         // Report only problems that `shared.yaml` introduces. Those that exist without it, such as
         // a missing Vault token, are resolved by the node's environment.
-        let mut generated = Tree::parse(&texts::config(plan, node))?;
+        let mut generated = Tree::parse(&texts::base_node_config(plan, node))?;
         clear_line_numbers(&mut generated);
-        let baseline = problems(&file, generated.clone());
+        let baseline = config_problems(&file, generated.clone());
 
         let mut merged = generated;
         merged.merge(shared.clone());
-        let mut added = problems(&file, merged);
-        added.retain(|problem| {
+        let mut new_problems = config_problems(&file, merged);
+        new_problems.retain(|problem| {
             !baseline
                 .iter()
                 .any(|baseline| (&baseline.key, &baseline.what) == (&problem.key, &problem.what))
         });
 
-        if !added.is_empty() {
-            return Err(usage(ConfigError(added)));
+        if !new_problems.is_empty() {
+            return Err(usage(ConfigError(new_problems)));
         }
     }
 
@@ -152,16 +152,16 @@ pub(super) fn master_key_files(plan: &Plan) -> Result<Vec<String>> {
         .collect())
 }
 
-fn problems(file: &Path, document: Tree) -> Vec<Problem> {
-    config::resolve(&config::settings_in(file, document))
-        .err()
-        .map(|error| error.0)
-        .unwrap_or_default()
+fn config_problems(file: &Path, document: Tree) -> Vec<Problem> {
+    match config::resolve(&config::settings_in(file, document)) {
+        Ok(_) => Vec::new(),
+        Err(error) => error.0,
+    }
 }
 
 /// A node's configuration with the shared settings.
-pub(super) fn config(plan: &Plan, node: &Node) -> Result<String> {
-    let generated = texts::config(plan, node);
+pub(super) fn node_config(plan: &Plan, node: &Node) -> Result<String> {
+    let generated = texts::base_node_config(plan, node);
     let shared = parse(&plan.shared_settings)?;
     if shared.value == Value::Map(Vec::new()) {
         return Ok(generated);
@@ -178,7 +178,7 @@ pub(super) fn config(plan: &Plan, node: &Node) -> Result<String> {
 
 /// The files of `shared/`, by their paths in the directory. Hidden ones belong to editors and
 /// version control.
-pub(super) fn files(dir: &Path) -> Result<Vec<String>> {
+pub(super) fn list_files(dir: &Path) -> Result<Vec<String>> {
     let folder = dir.join(FOLDER);
     if !folder.exists() {
         return Ok(Vec::new());

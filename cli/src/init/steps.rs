@@ -23,7 +23,7 @@ pub(super) struct Steps<'a> {
 }
 
 /// Prints a sentence and its commands.
-fn step(sentence: &str, commands: impl IntoIterator<Item = String>) {
+fn print_step(sentence: &str, commands: impl IntoIterator<Item = String>) {
     output::line(&format!("\n{sentence}"));
     for command in commands {
         output::line(&format!("  {command}"));
@@ -38,7 +38,7 @@ fn scp_target(host: &Host, path: &str) -> String {
 impl Steps<'_> {
     /// Prints an overview of a new directory. `expiry` is that of the certificates, if any were
     /// issued.
-    pub fn overview(&self, expiry: Option<String>) {
+    pub fn print_overview(&self, expiry: Option<String>) {
         let plan = self.plan;
         self.print_files(expiry.is_some());
 
@@ -57,7 +57,7 @@ impl Steps<'_> {
             && plan
                 .nodes
                 .iter()
-                .any(|node| node.host.own_address().is_none())
+                .any(|node| node.host.listen_ip().is_none())
         {
             output::line(
                 "They listen on IPv4 only. For hosts without IPv4, give --allow an IPv6 network, such as fc00::/7.",
@@ -72,7 +72,7 @@ impl Steps<'_> {
         }
 
         if plan.is_trial() {
-            output::complain(
+            output::stderr_line(
                 "warning: nodes that share a machine fail together, so this cluster is only a trial",
             );
         }
@@ -125,21 +125,21 @@ impl Steps<'_> {
     }
 
     /// Prints how to get these holders' certificates from the operator's own CA.
-    pub fn sign_requests(&self, holders: &[Holder]) {
+    pub fn print_sign_requests(&self, holders: &[Holder]) {
         let requests = holders.iter().map(|holder| {
-            let request = self.path(&holder.request_file());
+            let request = self.quoted_path(&holder.request_file());
             format!(
                 "{request}, by the CA in {}",
-                self.path(&holder.issuer.cert_file())
+                self.quoted_path(&holder.issuer.cert_file())
             )
         });
-        step(
+        print_step(
             "Have each request signed with its names and extensions, and save NAME.pem (leaf \
              first, then intermediate CAs)\nbeside NAME.csr. Put the CAs' certificates where this \
              list says; the nodes' CA should issue only node certificates.",
             requests,
         );
-        step("Then put them into the folders:", [self.collect_command()]);
+        print_step("Then put them into the folders:", [self.collect_command()]);
     }
 
     pub fn collect_command(&self) -> String {
@@ -147,7 +147,7 @@ impl Steps<'_> {
     }
 
     /// Prints how to start a new cluster and its balancer.
-    pub fn start_cluster(&self) {
+    pub fn print_start_cluster(&self) {
         let plan = self.plan;
         if matches!(
             plan.sealer,
@@ -156,20 +156,20 @@ impl Steps<'_> {
                 ..
             }
         ) {
-            step(
+            print_step(
                 "On each host, put VAULT_TOKEN=.. into /etc/consigner/environment, mode 0600.",
                 [],
             );
         }
 
         let initial_members = plan.nodes.iter().filter(|node| !node.joins);
-        step(
+        print_step(
             "With Consigner installed on each host, start the nodes:",
             initial_members.flat_map(|node| self.install_commands(node)),
         );
 
         let profile = self.profile_flag();
-        step(
+        print_step(
             "Form the cluster, and import keys:",
             [
                 format!("consigner cluster init {profile} --wait 2m"),
@@ -179,43 +179,43 @@ impl Steps<'_> {
             ],
         );
 
-        self.deploy_balancer("Start HAProxy; this overwrites its haproxy.cfg", "restart");
+        self.print_deploy_balancer("Start HAProxy; this overwrites its haproxy.cfg", "restart");
 
         let url = plan.balancer.url();
         let check = plan.active_clients().next().map(|name| {
-            let [ca, cert, key] =
-                ["ca", "cert", "key"].map(|file| self.path(&format!("clients/{name}/{file}.pem")));
+            let [ca, cert, key] = ["ca", "cert", "key"]
+                .map(|file| self.quoted_path(&format!("clients/{name}/{file}.pem")));
             let keys_url = shell_word(&format!("{url}/api/v1/eth2/publicKeys"));
             format!("curl --cacert {ca} --cert {cert} --key {key} {keys_url}")
         });
-        step(
+        print_step(
             &format!("Validator clients call {url}. To test that address:"),
             check,
         );
     }
 
     /// Prints how to deploy the new files of these holders to a running cluster.
-    pub fn hand_out(&self, holders: &[Holder]) {
+    pub fn print_hand_out(&self, holders: &[Holder]) {
         let is_affected = |group: Ca| holders.iter().any(|holder| holder.issuer == group);
 
         if is_affected(Ca::Nodes) {
-            step(
+            print_step(
                 "Running nodes load the new files without a restart, once these are in their folder tls.",
                 self.tls_commands(),
             );
         }
         if is_affected(Ca::Clients) {
-            self.balancer_step("Reload HAProxy", self.balancer_tls_commands());
+            self.print_balancer_step("Reload HAProxy", self.balancer_tls_commands());
         }
         if is_affected(Ca::Nodes) || is_affected(Ca::Clients) {
-            self.offer_script("");
+            self.print_offer_script("");
         }
 
         if is_affected(Ca::Clients) {
-            step(
+            print_step(
                 &format!(
                     "Give each validator client its folder in {} again.",
-                    self.path("clients")
+                    self.quoted_path("clients")
                 ),
                 [],
             );
@@ -225,9 +225,9 @@ impl Steps<'_> {
             let folders: Vec<String> = self
                 .plan
                 .active_admins()
-                .map(|name| self.path(&self.plan.admin_folder(name)))
+                .map(|name| self.quoted_path(&self.plan.admin_folder(name)))
                 .collect();
-            step(
+            print_step(
                 &format!(
                     "Replace the copies of {}, in browsers too.",
                     folders.join(", ")
@@ -237,11 +237,11 @@ impl Steps<'_> {
         }
     }
 
-    fn offer_script(&self, flags: &str) {
+    fn print_offer_script(&self, flags: &str) {
         if !self.plan.is_trial() {
-            step(
+            print_step(
                 "This script runs the commands above:",
-                [format!("sh {}{flags}", self.path(HAND_OUT_SCRIPT))],
+                [format!("sh {}{flags}", self.quoted_path(HAND_OUT_SCRIPT))],
             );
         }
     }
@@ -261,17 +261,17 @@ impl Steps<'_> {
         self.balancer_commands("haproxy/consigner", "/etc/haproxy/", "reload")
     }
 
-    pub fn hand_out_revocation_lists(&self) {
-        step(
+    pub fn print_hand_out_revocation_lists(&self) {
+        print_step(
             "Running nodes refuse the certificates within seconds, once the lists are in their folder tls.",
             self.tls_commands(),
         );
-        self.offer_script("");
+        self.print_offer_script("");
     }
 
-    pub fn move_to_new_master_key(&self) {
+    pub fn print_rewrap(&self) {
         let dir = self.quoted_dir();
-        step(
+        print_step(
             "Put a copy of this directory, with the new key, into your safe. Then move the validator keys under the new key:",
             [
                 format!("consigner keys rewrap {}", self.profile_flag()),
@@ -283,7 +283,7 @@ impl Steps<'_> {
     /// Overwrites the files in place, so that they keep the owner and mode that `install.sh` gave
     /// them.
     fn copy_tls_command(&self, node: &Node) -> String {
-        let files = format!("{}/*", self.path(&format!("{}/tls", node.name())));
+        let files = format!("{}/*", self.quoted_path(&format!("{}/tls", node.name())));
         if node.host.is_loopback() {
             return format!("sudo cp {files} /etc/consigner/tls/");
         }
@@ -294,13 +294,13 @@ impl Steps<'_> {
     }
 
     /// Prints what follows `--add-ca`.
-    pub fn added_ca(&self, ca: Ca) {
+    pub fn print_added_ca(&self, ca: Ca) {
         output::line(&format!(
             "The folders now trust both the old and the new {}' CA.",
             ca.name()
         ));
-        self.hand_out_trusted_cas(ca);
-        step(
+        self.print_hand_out_trusted_cas(ca);
+        print_step(
             "Continue only when everyone listed above has the new files, or they will refuse the new certificates:",
             [format!(
                 "{} --switch-ca {}",
@@ -311,38 +311,38 @@ impl Steps<'_> {
     }
 
     /// Prints what follows `--switch-ca`.
-    pub fn switched_ca(&self, ca: Ca) {
-        step(
+    pub fn print_switched_ca(&self, ca: Ca) {
+        print_step(
             "Continue only when everyone listed above uses the new certificates, or they will be locked out:",
             [format!("{} --drop-ca {}", self.renew_command(), ca.name())],
         );
     }
 
     /// Prints what follows `--drop-ca`.
-    pub fn dropped_ca(&self, ca: Ca) {
+    pub fn print_dropped_ca(&self, ca: Ca) {
         output::line(&format!(
             "The folders now trust only the current {}' CA.",
             ca.name()
         ));
-        self.hand_out_trusted_cas(ca);
+        self.print_hand_out_trusted_cas(ca);
     }
 
-    fn hand_out_trusted_cas(&self, ca: Ca) {
+    fn print_hand_out_trusted_cas(&self, ca: Ca) {
         let mut holders = Holder::all(self.plan);
-        holders.retain(|holder| holder.copy_of(ca).is_some());
-        self.hand_out(&holders);
+        holders.retain(|holder| holder.trust_file_for(ca).is_some());
+        self.print_hand_out(&holders);
     }
 
     fn renew_command(&self) -> String {
         format!("consigner init renew --dir {}", self.quoted_dir())
     }
 
-    pub fn admit_client(&self, name: &str) {
-        self.admit(name, &format!("clients/{name}"), "validator", "api.clients");
+    pub fn print_admit_client(&self, name: &str) {
+        self.print_admit(name, &format!("clients/{name}"), "validator", "api.clients");
     }
 
-    pub fn admit_admin(&self, name: &str) {
-        self.admit(
+    pub fn print_admit_admin(&self, name: &str) {
+        self.print_admit(
             name,
             &self.plan.admin_folder(name),
             self.plan.role_of_admin(name),
@@ -352,21 +352,21 @@ impl Steps<'_> {
 
     /// Prints how to give a new client or administrator access: with `role` if the policy decides,
     /// or else through the list in `setting`.
-    fn admit(&self, name: &str, folder: &str, role: &str, setting: &str) {
-        output::line(&format!("Wrote {}.", self.path(folder)));
+    fn print_admit(&self, name: &str, folder: &str, role: &str, setting: &str) {
+        output::line(&format!("Wrote {}.", self.quoted_path(folder)));
 
         if shared::admits_by_policy(self.plan) {
             let command = format!(
                 "consigner policy apply {} --grant {name}={role}",
                 self.profile_flag()
             );
-            return step(
+            return print_step(
                 "If the cluster is formed already, give it this role or another one:",
                 [command],
             );
         }
 
-        step(
+        print_step(
             &format!(
                 "The nodes' folders now have {name} in {setting}. `consigner init update` prints how to hand them out.\n\
                  If a policy is applied, give it a role there: consigner policy apply --grant {name}=ROLE"
@@ -377,16 +377,16 @@ impl Steps<'_> {
 
     /// Prints how to join a new node. `unlisted_address` is its address, if that is not yet on the
     /// other nodes' allowlist.
-    pub fn join(&self, node: &Node, replaces: Option<u64>, unlisted_address: Option<IpAddr>) {
+    pub fn print_join(&self, node: &Node, replaces: Option<u64>, unlisted_address: Option<IpAddr>) {
         output::line(&format!(
             "Wrote {}, with the settings of {}. Changes that you made directly on the other nodes are not included.",
-            self.path(&node.name()),
-            self.path(SETTINGS_FILE)
+            self.quoted_path(&node.name()),
+            self.quoted_path(SETTINGS_FILE)
         ));
 
         if let Some(address) = unlisted_address {
             let others = self.plan.nodes.iter().filter(|other| other.id != node.id);
-            step(
+            print_step(
                 &format!(
                     "The other nodes do not admit {address} yet. Give them their new files, one by one:"
                 ),
@@ -395,7 +395,7 @@ impl Steps<'_> {
         }
 
         if let Some(old) = replaces {
-            step(
+            print_step(
                 &format!(
                     "Stop node {old} for good. On its machine, move /etc/consigner and the data away."
                 ),
@@ -403,17 +403,17 @@ impl Steps<'_> {
             );
         }
 
-        step(
+        print_step(
             "With Consigner installed on its host, start the node and let it join:",
             self.join_commands(node, replaces),
         );
-        self.deploy_balancer("Give HAProxy its new configuration", "reload");
+        self.print_deploy_balancer("Give HAProxy its new configuration", "reload");
     }
 
     fn join_commands(&self, node: &Node, replaces: Option<u64>) -> Vec<String> {
         let Node { id, host, .. } = node;
         let profile = self.profile_flag();
-        let token = self.path(&format!("{}/join-token", node.name()));
+        let token = self.quoted_path(&format!("{}/join-token", node.name()));
         let change = replaces.map_or_else(
             || format!("add --id {id}"),
             |old| format!("replace --id {old} --with {id}"),
@@ -431,18 +431,18 @@ impl Steps<'_> {
     }
 
     /// Prints how to take these nodes out of the running cluster.
-    pub fn remove(&self, ids: &[u64]) {
-        self.deploy_balancer("Take the nodes out of HAProxy", "reload");
+    pub fn print_remove(&self, ids: &[u64]) {
+        self.print_deploy_balancer("Take the nodes out of HAProxy", "reload");
         let commands = ids
             .iter()
             .map(|id| format!("consigner cluster remove {} --id {id}", self.profile_flag()));
-        step("Then remove them from the cluster:", commands);
+        print_step("Then remove them from the cluster:", commands);
 
         let folders: Vec<String> = ids
             .iter()
-            .map(|id| self.path(&format!("node{id}")))
+            .map(|id| self.quoted_path(&format!("node{id}")))
             .collect();
-        step(
+        print_step(
             &format!(
                 "Stop them, erase their disks, and delete {}, which hold their keys.",
                 folders.join(", ")
@@ -452,27 +452,27 @@ impl Steps<'_> {
     }
 
     /// Prints how to withdraw the roles of retired clients and administrators.
-    pub fn withdraw(&self, names: &[String]) {
+    pub fn print_withdraw(&self, names: &[String]) {
         let commands = names.iter().map(|name| {
             format!(
                 "consigner policy apply {} --withdraw {name}",
                 self.profile_flag()
             )
         });
-        step(
+        print_step(
             "If the cluster has a policy, this withdraws their access at once:",
             commands,
         );
     }
 
-    pub fn restart_nodes(&self) {
+    pub fn print_restart_nodes(&self) {
         output::line("The folders are up to date.");
-        step(
+        print_step(
             "Give each node its folder and restart it. Stop at the first command that fails. If a node is not ready because\n\
              of its current settings, begin with that node, and skip the `cluster status` before it.",
             self.restart_commands(),
         );
-        self.offer_script(" --restart");
+        self.print_offer_script(" --restart");
     }
 
     pub fn restart_commands(&self) -> Vec<String> {
@@ -502,7 +502,7 @@ impl Steps<'_> {
     }
 
     /// Prints how to replace the cluster of `old_dir` with one restored from its backup.
-    pub fn restore(&self, old_dir: &Path) {
+    pub fn print_restore(&self, old_dir: &Path) {
         let Some((first, others)) = self.plan.nodes.split_first() else {
             return;
         };
@@ -513,14 +513,14 @@ impl Steps<'_> {
             self.plan.cluster_id
         ));
 
-        step(
+        print_step(
             "Stop every old node for good: two clusters with the same keys get them slashed. On \
              a host that is used again,\nmove /etc/consigner and the contents of \
              /var/lib/consigner away. Keep the old disks until the new cluster is signing.",
             [],
         );
 
-        step(
+        print_step(
             "With Consigner installed on each host, restore the first node. Fill in your backup \
              and its passphrase file, and\nadd every other source that is left (consigner cluster \
              restore --help). The backup's policy comes back with\nevery client that it allowed. \
@@ -528,10 +528,10 @@ impl Steps<'_> {
             self.restore_commands(first),
         );
 
-        step("Wait until it is ready:", [self.wait_command()]);
-        self.deploy_balancer("Give HAProxy its new configuration", "restart");
+        print_step("Wait until it is ready:", [self.wait_command()]);
+        self.print_deploy_balancer("Give HAProxy its new configuration", "restart");
         if !others.is_empty() {
-            step(
+            print_step(
                 "Let the other nodes join:",
                 others
                     .iter()
@@ -539,7 +539,7 @@ impl Steps<'_> {
             );
         }
 
-        step(
+        print_step(
             &format!(
                 "Restart the sidecars, take a new backup, and delete {}.",
                 old_dir.display()
@@ -554,7 +554,7 @@ impl Steps<'_> {
             let sudo = if node.runs_in_folder { "" } else { "sudo " };
             let restore = format!(
                 "{sudo}consigner cluster restore --config {} {sources}",
-                self.path(&config_file(node))
+                self.quoted_path(&config_file(node))
             );
             return [vec![restore], self.install_commands(node)].concat();
         }
@@ -564,7 +564,7 @@ impl Steps<'_> {
         vec![
             format!(
                 "scp -r {} BACKUP PASSPHRASE {}",
-                self.path(&name),
+                self.quoted_path(&name),
                 scp_target(&node.host, "")
             ),
             format!(
@@ -578,10 +578,10 @@ impl Steps<'_> {
     /// The commands that install a new node and start it.
     fn install_commands(&self, node: &Node) -> Vec<String> {
         if node.runs_in_folder {
-            let log = self.path(&format!("{}/log", node.name()));
+            let log = self.quoted_path(&format!("{}/log", node.name()));
             return vec![format!(
                 "consigner run --config {} 2>>{log} &",
-                self.path(&config_file(node))
+                self.quoted_path(&config_file(node))
             )];
         }
         self.installer_commands(node, "")
@@ -593,18 +593,22 @@ impl Steps<'_> {
         if node.host.is_loopback() {
             return vec![format!(
                 "sudo sh {}{flags}",
-                self.path(&format!("{name}/install.sh"))
+                self.quoted_path(&format!("{name}/install.sh"))
             )];
         }
         vec![
-            format!("scp -r {} {}", self.path(&name), scp_target(&node.host, "")),
+            format!(
+                "scp -r {} {}",
+                self.quoted_path(&name),
+                scp_target(&node.host, "")
+            ),
             format!("ssh root@{} sh {name}/install.sh{flags}", node.host.name),
         ]
     }
 
     /// Prints how to copy the balancer's whole folder, and then `restart` or `reload` HAProxy.
-    fn deploy_balancer(&self, sentence: &str, systemctl_action: &str) {
-        self.balancer_step(
+    fn print_deploy_balancer(&self, sentence: &str, systemctl_action: &str) {
+        self.print_balancer_step(
             sentence,
             self.balancer_commands("haproxy", "/etc/", systemctl_action),
         );
@@ -612,25 +616,25 @@ impl Steps<'_> {
 
     /// Prints a step for the balancer. If all nodes run in their folders, so does HAProxy, and a
     /// plain start takes the place of `sentence` and `commands`.
-    fn balancer_step(&self, sentence: &str, commands: Vec<String>) {
+    fn print_balancer_step(&self, sentence: &str, commands: Vec<String>) {
         if self.plan.nodes.iter().all(|node| node.runs_in_folder) {
-            step(
+            print_step(
                 "Start HAProxy, or restart it:",
-                [format!("haproxy -f {} &", self.path(HAPROXY_FILE))],
+                [format!("haproxy -f {} &", self.quoted_path(HAPROXY_FILE))],
             );
         } else if self.plan.balancer.is_loopback() {
-            step(
+            print_step(
                 &format!("{sentence} (on each validator client's machine):"),
                 commands,
             );
         } else {
-            step(&format!("{sentence}:"), commands);
+            print_step(&format!("{sentence}:"), commands);
         }
     }
 
     fn balancer_commands(&self, folder: &str, target: &str, systemctl_action: &str) -> Vec<String> {
         let balancer = &self.plan.balancer;
-        let folder = self.path(folder);
+        let folder = self.quoted_path(folder);
         if balancer.is_loopback() {
             return vec![
                 format!("sudo cp -r {folder} {target}"),
@@ -651,7 +655,7 @@ impl Steps<'_> {
     fn profile_flag(&self) -> String {
         format!(
             "--profile {}",
-            self.path(&profile_file(self.plan, self.plan.first_admin()))
+            self.quoted_path(&profile_file(self.plan, self.plan.first_admin()))
         )
     }
 
@@ -660,7 +664,7 @@ impl Steps<'_> {
     }
 
     /// The path of a file in the directory, quoted for a shell.
-    fn path(&self, file: &str) -> String {
+    fn quoted_path(&self, file: &str) -> String {
         shell_word(&self.dir.join(file).to_string_lossy())
     }
 }

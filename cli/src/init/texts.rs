@@ -29,7 +29,7 @@ pub(super) fn config_file(node: &Node) -> String {
 }
 
 /// A node's configuration without the shared settings.
-pub(super) fn config(plan: &Plan, node: &Node) -> String {
+pub(super) fn base_node_config(plan: &Plan, node: &Node) -> String {
     let Node { id, host, .. } = node;
     let name = node.name();
 
@@ -43,7 +43,7 @@ pub(super) fn config(plan: &Plan, node: &Node) -> String {
         (
             format!(
                 "{}  # the cluster's policy says who may sign",
-                list(&[ClientPolicy::BY_POLICY])
+                yaml_list(&[ClientPolicy::BY_POLICY])
             ),
             vec![plan.first_admin()],
         )
@@ -51,7 +51,7 @@ pub(super) fn config(plan: &Plan, node: &Node) -> String {
         (
             format!(
                 "{}  # the common names that may sign",
-                list(&Vec::from_iter(plan.active_clients()))
+                yaml_list(&Vec::from_iter(plan.active_clients()))
             ),
             plan.active_admins().collect(),
         )
@@ -91,16 +91,16 @@ keys:
         genesis = optional_line("genesis-time", plan.genesis_time.map(|time| time.to_string())),
         api_listen = quoted(listen_socket(plan, node, 0)),
         url = quoted(host.url()),
-        hosts = list(&plan.api_hosts(node)),
-        allow = list(&plan.allow),
-        balancers = optional_line("  balancers", plan.proxy_from.map(|address| list(&[address]))),
-        admins = list(&admins),
+        hosts = yaml_list(&plan.api_hosts(node)),
+        allow = yaml_list(&plan.allow),
+        balancers = optional_line("  balancers", plan.proxy_from.map(|address| yaml_list(&[address]))),
+        admins = yaml_list(&admins),
         peer_listen = quoted(listen_socket(plan, node, 1)),
         peer_addr = quoted(host.peer_addr()),
-        metrics = metrics(plan, node, listen_socket(plan, node, 2)),
+        metrics = metrics_yaml(plan, node, listen_socket(plan, node, 2)),
         callers = "client-ca: tls/clients-ca.pem, admin-ca: tls/admins-ca.pem".to_owned() + &crl_entry(plan, API_CRL),
         peer_crl = crl_entry(plan, PEER_CRL),
-        sealer = sealer(plan),
+        sealer = sealer_yaml(plan),
         keyholder =
             optional_line("  keyholder", plan.has_keyholder.then(|| "{address: child}  # a sandboxed process".to_owned())),
     )
@@ -138,17 +138,17 @@ fn listen_address(plan: &Plan, node: &Node) -> IpAddr {
     } else {
         Ipv4Addr::UNSPECIFIED.into()
     };
-    node.host.own_address().unwrap_or(any)
+    node.host.listen_ip().unwrap_or(any)
 }
 
 pub(super) fn uses_ipv6(plan: &Plan) -> bool {
     plan.allow.iter().any(|network| network.contains(':'))
 }
 
-fn metrics(plan: &Plan, node: &Node, listen: SocketAddr) -> String {
-    let hosts = list(&[&node.host.name]);
+fn metrics_yaml(plan: &Plan, node: &Node, listen: SocketAddr) -> String {
+    let hosts = yaml_list(&[&node.host.name]);
     if !plan.metrics_from.is_empty() {
-        let from = list(&plan.metrics_from);
+        let from = yaml_list(&plan.metrics_from);
         return format!(
             "{{listen: {}, host-allowlist: {hosts}, ip-allowlist: {from}}}  # plain HTTP",
             quoted(listen)
@@ -160,14 +160,14 @@ fn metrics(plan: &Plan, node: &Node, listen: SocketAddr) -> String {
         return format!(
             "{{listen: {}, host-allowlist: {}}}  {remark}",
             quoted(listen),
-            list(&[listen.ip()])
+            yaml_list(&[listen.ip()])
         );
     }
 
     format!("{{listen: \"127.0.0.1:{}\"}}  {remark}", listen.port())
 }
 
-fn sealer(plan: &Plan) -> String {
+fn sealer_yaml(plan: &Plan) -> String {
     match &plan.sealer {
         Sealer::Local => match plan.master_keys.as_slice() {
             [] => format!(
@@ -177,7 +177,7 @@ fn sealer(plan: &Plan) -> String {
             [current, previous @ ..] => {
                 format!(
                     "{{local: {{key-file: {current}, previous-key-files: {}}}}}",
-                    list(previous)
+                    yaml_list(previous)
                 )
             }
         },
@@ -235,7 +235,7 @@ pub(super) fn profile(plan: &Plan, admin: &str) -> String {
     format!(
         "# For --profile or CONSIGNER_PROFILE. Copied to ~/.config/consigner, this folder is the default.\n\
          endpoint: {}\nca: ca.pem\ncert: cert.pem\nkey: key.pem\n{policy}members:  # for `consigner cluster init`\n{}",
-        list(&endpoints),
+        yaml_list(&endpoints),
         String::from_iter(members)
     )
 }
@@ -262,9 +262,9 @@ pub(super) fn policy(plan: &Plan) -> String {
 }
 
 /// The example HAProxy configuration, adapted to this cluster's addresses.
-pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
+pub(super) fn haproxy_config(plan: &Plan, dir: &Path) -> String {
     let balancer = &plan.balancer;
-    let bind = match balancer.own_address() {
+    let bind = match balancer.listen_ip() {
         Some(address) => SocketAddr::new(address, balancer.port()).to_string(),
         None if uses_ipv6(plan) => format!("[::]:{} v4v6", balancer.port()),
         None => format!(":{}", balancer.port()),
@@ -281,7 +281,7 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
         HAPROXY_CERTIFICATES.to_owned()
     };
 
-    let adapted = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+    let adapt_line = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
         // systemd starts HAProxy as root, so make it drop privileges.
         ["global"] if !runs_in_folder => {
             Some("global\n    user haproxy\n    group haproxy".to_owned())
@@ -306,7 +306,7 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
     let body = HAPROXY_EXAMPLE
         .lines()
         .skip_while(|line| line.starts_with('#'))
-        .filter_map(adapted);
+        .filter_map(adapt_line);
     let resolvers = plan
         .nodes
         .iter()
@@ -316,12 +316,12 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
     let lines = [head.to_owned()]
         .into_iter()
         .chain(body)
-        .chain(plan.nodes.iter().map(server))
+        .chain(plan.nodes.iter().map(haproxy_server_lines))
         .chain(resolvers);
     lines.map(|line| line + "\n").collect()
 }
 
-fn server(node: &Node) -> String {
+fn haproxy_server_lines(node: &Node) -> String {
     let host = &node.host;
     match host.address() {
         // HAProxy cannot match an IP address in a certificate, so verify the common name instead.
@@ -366,7 +366,7 @@ fn quoted(value: impl ToString) -> String {
     serde_json::Value::from(value.to_string()).to_string()
 }
 
-fn list(items: &[impl ToString]) -> String {
+fn yaml_list(items: &[impl ToString]) -> String {
     format!(
         "[{}]",
         items

@@ -52,27 +52,27 @@ pub(super) struct UpdateArgs {
 
 pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     let dir = &args.dir;
-    let (old, _lock) = Plan::open(dir)?;
-    let mut plan = old.clone();
+    let (old_plan, _lock) = Plan::open(dir)?;
+    let mut plan = old_plan.clone();
     shared::read_settings(&mut plan, dir)?;
     remove_nodes(&mut plan, &args.remove)?;
     retire_names(&mut plan, &args.retire)?;
 
     lockout::check_shared_lists(&plan)?;
-    if shared::admits_by_policy(&plan) && !shared::admits_by_policy(&old) {
+    if shared::admits_by_policy(&plan) && !shared::admits_by_policy(&old_plan) {
         lockout::check_policy_exists(&plan, dir).await?;
     }
 
-    if args
+    let revokes_an_admin = args
         .revoke
         .iter()
-        .any(|name| *name == plan.admin || plan.further_admins.contains(name))
-    {
+        .any(|name| *name == plan.admin || plan.further_admins.contains(name));
+    if revokes_an_admin {
         lockout::check_an_operator_remains(&plan, dir).await?;
     }
 
     let mut batch = Batch::new(dir);
-    revoke::save_replaced(&Holder::removed(&old, &plan), &mut batch);
+    revoke::save_replaced(&Holder::removed(&old_plan, &plan), &mut batch);
     if !args.revoke.is_empty() {
         revoke_names(&mut plan, &args.revoke, dir, &mut batch)?;
     }
@@ -84,27 +84,27 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     }
 
     derive::add_shared_files(&plan, dir, &mut batch)?;
-    if has_new_settings(&old, &plan) {
+    if has_new_settings(&old_plan, &plan) {
         hand_out::mark_restart_needed(&plan, &mut batch);
     }
 
-    let edited = derive::refresh(Some(&old), &plan, &mut batch)?;
+    let edited_count = derive::regenerate_files(Some(&old_plan), &plan, &mut batch)?;
     batch.write()?;
 
     let steps = Steps { plan: &plan, dir };
     if !args.retire.is_empty() {
-        steps.withdraw(&args.retire);
+        steps.print_withdraw(&args.retire);
     }
 
-    if edited > 0 {
-        output::complain(
+    if edited_count > 0 {
+        output::stderr_line(
             "not all files are up to date, so do not hand out any yet: fix the files listed \
              above, and run `consigner init update` again",
         );
         return Ok(Exit::Partly);
     }
 
-    print_next_steps(args, &old, &steps);
+    print_next_steps(args, &old_plan, &steps);
     Ok(Exit::Done)
 }
 
@@ -117,23 +117,23 @@ fn has_new_settings(old: &Plan, plan: &Plan) -> bool {
 fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
     let plan = steps.plan;
     if !args.remove.is_empty() {
-        steps.remove(&args.remove);
+        steps.print_remove(&args.remove);
     }
 
     // Without a policy, retiring a name changes `api.clients` or `api.admins`, which takes a
     // restart.
-    let only_removes =
-        !(args.remove.is_empty() && args.retire.is_empty() && args.revoke.is_empty())
-            && (args.retire.is_empty() || shared::admits_by_policy(plan));
+    let retiring_needs_restart = !args.retire.is_empty() && !shared::admits_by_policy(plan);
+    let removes_nothing =
+        args.remove.is_empty() && args.retire.is_empty() && args.revoke.is_empty();
 
-    if has_new_settings(old, plan) || !only_removes {
-        steps.restart_nodes();
+    if has_new_settings(old, plan) || removes_nothing || retiring_needs_restart {
+        steps.print_restart_nodes();
     } else if !args.revoke.is_empty() {
-        steps.hand_out_revocation_lists();
+        steps.print_hand_out_revocation_lists();
     }
 
     if args.new_master_key {
-        steps.move_to_new_master_key();
+        steps.print_rewrap();
     }
 }
 
@@ -158,7 +158,7 @@ fn revoke_names(
     }
 
     plan.has_revocation_lists = true;
-    Ok(revoke::sign_lists(plan, batch)?)
+    Ok(revoke::sign_crls(plan, batch)?)
 }
 
 fn retire_names(plan: &mut Plan, names: &[String]) -> CommandResult<()> {

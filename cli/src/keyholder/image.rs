@@ -32,7 +32,7 @@ pub(super) struct ImageArgs {
     #[arg(long, value_name = "FILE")]
     module: Vec<PathBuf>,
     /// Use this AWS KMS key as the master key
-    #[arg(long, value_name = "ARN", group = "master", value_parser = key_arn)]
+    #[arg(long, value_name = "ARN", group = "master", value_parser = parse_key_arn)]
     kms_key: Option<String>,
     /// The CAs of KMS, as PEM [default: Amazon's roots]
     #[arg(long, value_name = "FILE", conflicts_with = "key_file")]
@@ -41,7 +41,7 @@ pub(super) struct ImageArgs {
     #[arg(long, value_name = "FILE", group = "master")]
     key_file: Option<PathBuf>,
     /// The IAM role of the hosts. It determines PCR3, and the enclave runs only under this role
-    #[arg(long, value_name = "ARN", value_parser = role_arn)]
+    #[arg(long, value_name = "ARN", value_parser = parse_role_arn)]
     host_role: Option<String>,
     /// Certificate of the image's signer. It determines PCR8, and the enclave hands its keys over
     /// to other images from the same signer
@@ -80,17 +80,15 @@ pub(super) fn main(args: &ImageArgs) -> CommandResult {
         .map(read_signer);
     let (signer, expires) = signer.transpose().map_err(usage)?.unzip();
 
-    let (
-        image,
-        Measurements {
-            pcr0,
-            pcr1,
-            pcr2,
-            pcr8,
-        },
-    ) = contents(args)
+    let (image, measurements) = read_contents(args)
         .and_then(|contents| contents.pack(signer.as_ref()))
         .map_err(usage)?;
+    let Measurements {
+        pcr0,
+        pcr1,
+        pcr2,
+        pcr8,
+    } = measurements;
 
     let out = args.out.display();
     write_file_durably(&RealDisk, &args.out, &image)
@@ -128,7 +126,7 @@ pub(super) fn main(args: &ImageArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-fn contents(args: &ImageArgs) -> Result<Contents> {
+fn read_contents(args: &ImageArgs) -> Result<Contents> {
     let program = Part::read(&args.program)?;
     program.check_static()?;
     Ok(Contents {
@@ -139,7 +137,7 @@ fn contents(args: &ImageArgs) -> Result<Contents> {
             .iter()
             .map(|path| Part::read(path))
             .collect::<Result<_>>()?,
-        settings: serde_json::to_vec(&settings(args)?)?,
+        settings: serde_json::to_vec(&build_settings(args)?)?,
     })
 }
 
@@ -185,7 +183,7 @@ fn check_replaceable(out: &Path) -> Result<()> {
     Ok(())
 }
 
-fn settings(args: &ImageArgs) -> Result<Settings> {
+fn build_settings(args: &ImageArgs) -> Result<Settings> {
     let key_file_digest = args
         .key_file
         .as_deref()
@@ -196,7 +194,7 @@ fn settings(args: &ImageArgs) -> Result<Settings> {
     let kms_ca = args.kms_ca.as_deref().map(pem::certificates).transpose()?;
     let kms_ca = kms_ca.map_or_else(
         || AMAZON_ROOTS.to_owned(),
-        |all| all.iter().map(|der| to_pem(der)).collect(),
+        |certificates| certificates.iter().map(|der| to_pem(der)).collect(),
     );
 
     let root_ca = args
@@ -204,10 +202,10 @@ fn settings(args: &ImageArgs) -> Result<Settings> {
         .as_deref()
         .map(|path| match pem::certificates(path)?.as_slice() {
             [root] => Ok(to_pem(root)),
-            all => bail!(
+            certificates => bail!(
                 "{} holds {} certificates: use a file that contains only the root certificate",
                 path.display(),
-                all.len()
+                certificates.len()
             ),
         });
 
@@ -232,7 +230,7 @@ fn settings(args: &ImageArgs) -> Result<Settings> {
 
 /// Accepts only a key ARN. KMS identifies the key by its ARN in every response, and an alias could
 /// be moved to another key.
-fn key_arn(text: &str) -> std::result::Result<String, &'static str> {
+fn parse_key_arn(text: &str) -> std::result::Result<String, &'static str> {
     let is_word = |word: &str| {
         !word.is_empty()
             && word
@@ -257,7 +255,7 @@ fn key_arn(text: &str) -> std::result::Result<String, &'static str> {
 
 /// Accepts only a role ARN, because Nitro measures the ARN of the role, not of an instance profile
 /// or a session.
-fn role_arn(text: &str) -> std::result::Result<String, &'static str> {
+fn parse_role_arn(text: &str) -> std::result::Result<String, &'static str> {
     let is_role = |resource: &str| {
         resource
             .strip_prefix("role/")

@@ -4,7 +4,7 @@ mod image;
 mod run;
 mod unlock;
 
-use crate::exit::{CommandResult, blocking};
+use crate::exit::{CommandResult, run_async};
 use clap::{Args, Subcommand};
 
 /// `consigner keyholder`.
@@ -38,6 +38,6 @@ pub fn main(args: KeyholderArgs) -> CommandResult {
     match args.command {
         KeyholderCommand::Run(args) => run::main(&args),
         KeyholderCommand::Image(args) => image::main(&args),
-        KeyholderCommand::Unlock(args) => blocking(unlock::main(args)),
+        KeyholderCommand::Unlock(args) => run_async(unlock::main(args)),
     }
 }

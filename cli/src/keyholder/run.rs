@@ -80,10 +80,10 @@ mod linux {
         let nsm = args
             .nsm
             .as_deref()
-            .map(|path| Nsm::open(path).with_context(|| named("--nsm", path)))
+            .map(|path| Nsm::open(path).with_context(|| flag_and_path("--nsm", path)))
             .transpose()?;
         let socket = match &args.listen {
-            Some(path) => socket::listen(path).with_context(|| named("--listen", path))?,
+            Some(path) => socket::listen(path).with_context(|| flag_and_path("--listen", path))?,
             None => socket::standard_input().ok_or_else(|| {
                 usage("standard input is not a socket; specify one with --listen")
             })?,
@@ -100,11 +100,11 @@ mod linux {
     }
 
     fn read_settings(file: &Path) -> CommandResult<Settings> {
-        let bytes = std::fs::read(file).with_context(|| named("--settings", file))?;
-        Ok(serde_json::from_slice(&bytes).with_context(|| named("--settings", file))?)
+        let bytes = std::fs::read(file).with_context(|| flag_and_path("--settings", file))?;
+        Ok(serde_json::from_slice(&bytes).with_context(|| flag_and_path("--settings", file))?)
     }
 
-    fn named(flag: &str, path: &Path) -> String {
+    fn flag_and_path(flag: &str, path: &Path) -> String {
         format!("{flag} {}", path.display())
     }
 }

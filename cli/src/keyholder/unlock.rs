@@ -71,9 +71,9 @@ enum Status {
 }
 
 pub(super) async fn main(args: UnlockArgs) -> CommandResult {
-    crate::keys::harden();
+    crate::keys::harden_or_warn();
     let trust = args.enclave.trust(&args.access)?;
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     let key = MasterKey::from_key_file(&args.key_file)
         .map_err(|source| usage(format!("--key-file: {}", one_line(&source))))?;
 
@@ -93,10 +93,10 @@ pub(super) async fn main(args: UnlockArgs) -> CommandResult {
         .map(|Visit { node, url, outcome }| NodeReport {
             node,
             url,
-            ..outcome.unwrap_or_else(error)
+            ..outcome.unwrap_or_else(error_report)
         })
         .collect();
-    if !args.access.printed_json(&json!({ "data": reports })) {
+    if !args.access.print_if_json(&json!({ "data": reports })) {
         reports.iter().for_each(NodeReport::print);
     }
 
@@ -126,17 +126,18 @@ impl Unlocker {
     /// if it has restarted since `evidence` was fetched.
     async fn unlock(&self, node: &ClusterClient, mut evidence: KeyholderEvidence) -> NodeReport {
         let started = Instant::now();
-        let id = |evidence: &KeyholderEvidence| evidence.report.as_ref().map(|report| report.node);
+        let node_id =
+            |evidence: &KeyholderEvidence| evidence.report.as_ref().map(|report| report.node);
 
         loop {
-            match self.attempt(node, &evidence).await {
-                Ok(line) => return line,
-                Err(reason) if started.elapsed() > START_TIMEOUT => return error(reason),
+            match self.try_unlock(node, &evidence).await {
+                Ok(node_report) => return node_report,
+                Err(reason) if started.elapsed() > START_TIMEOUT => return error_report(reason),
                 Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
             }
 
             match keyholder::show(node).await {
-                Ok(latest) if id(&latest) == id(&evidence) => evidence = latest,
+                Ok(latest) if node_id(&latest) == node_id(&evidence) => evidence = latest,
                 // The request failed, or a load balancer routed it to another node; try a new
                 // connection.
                 Ok(_) | Err(_) => node.reconnect(),
@@ -145,7 +146,7 @@ impl Unlocker {
     }
 
     /// Returns `Err` only for transient failures.
-    async fn attempt(
+    async fn try_unlock(
         &self,
         node: &ClusterClient,
         evidence: &KeyholderEvidence,
@@ -155,11 +156,11 @@ impl Unlocker {
             .as_ref()
             .and_then(|report| report.status.as_ref());
 
-        let accepted = match self.trust.judge(evidence) {
+        let accepted = match self.trust.verify_evidence(evidence) {
             Ok(accepted) => accepted,
             Err(TrustError::NoKeyholder) => Accepted::Node,
             Err(TrustError::Down(cause)) => return Err(cause),
-            Err(rejection) => return Ok(error(format!("nothing was sent: {rejection}"))),
+            Err(rejection) => return Ok(error_report(format!("nothing was sent: {rejection}"))),
         };
         let Some(&recipient) = accepted.recipient() else {
             return Ok(NodeReport {
@@ -170,23 +171,19 @@ impl Unlocker {
         };
 
         if matches!(accepted, Accepted::Process(_))
-            && let Some(cause) = self.objection_to_process(current_status)
+            && let Some(cause) = self.reason_to_refuse_process(current_status)
         {
-            return Ok(error(format!("nothing was sent: {cause}")));
+            return Ok(error_report(format!("nothing was sent: {cause}")));
         }
 
         let parcel =
             Parcel::of_master_key(&self.key, &recipient).map_err(|cause| cause.to_string())?;
-        match keyholder::unlock(
-            node,
-            &Unlock {
-                recipient,
-                parcel: parcel.into(),
-            },
-        )
-        .await
-        {
-            Ok(status) => Ok(self.outcome(accepted.encryption(), &status)),
+        let request = Unlock {
+            recipient,
+            parcel: parcel.into(),
+        };
+        match keyholder::unlock(node, &request).await {
+            Ok(status) => Ok(self.build_report(accepted.encryption(), &status)),
             Err(
                 cause @ CallError::Status {
                     status: StatusCode::MISDIRECTED_REQUEST,
@@ -194,11 +191,11 @@ impl Unlocker {
                 },
             ) => Err(one_line(&cause)),
             Err(cause) if cause.is_transient() => Err(one_line(&cause)),
-            Err(cause) => Ok(error(one_line(&cause))),
+            Err(cause) => Ok(error_report(one_line(&cause))),
         }
     }
 
-    fn objection_to_process(&self, status: Option<&KeyholderStatus>) -> Option<String> {
+    fn reason_to_refuse_process(&self, status: Option<&KeyholderStatus>) -> Option<String> {
         if !self.accepts_unattested {
             let reason = "the keyholder presented no attestation document; if it is meant to be a process, add --unattested";
             return Some(reason.to_owned());
@@ -212,30 +209,30 @@ impl Unlocker {
             ..
         } = status?;
         let fingerprint = self.fingerprint();
-        (own_master_key.is_none() && !needed.is_empty() && !needed.contains(&fingerprint)).then(
-            || {
-                format!(
-                    "the key file is master key {fingerprint}, but the cluster's keys need {}; \
+        let would_adopt_wrong_key =
+            own_master_key.is_none() && !needed.is_empty() && !needed.contains(&fingerprint);
+        would_adopt_wrong_key.then(|| {
+            format!(
+                "the key file is master key {fingerprint}, but the cluster's keys need {}; \
                      use the file with the master key that they need, or start the keyholder with \
                      a new master key as its --key-file",
-                    needed.join(" and ")
-                )
-            },
-        )
+                needed.join(" and ")
+            )
+        })
     }
 
-    fn outcome(&self, encryption: Encryption, status: &KeyholderStatus) -> NodeReport {
+    fn build_report(&self, encryption: Encryption, status: &KeyholderStatus) -> NodeReport {
         let fingerprint = self.fingerprint();
         let is_own = status.own_master_key.as_ref() == Some(&fingerprint);
         let is_needed = status.needed_master_keys.contains(&fingerprint);
         let keys_open = status.closed_keys == 0;
 
-        let form = if encryption == Encryption::Attested {
+        let attestation_text = if encryption == Encryption::Attested {
             "attested enclave"
         } else {
             "not attested"
         };
-        let key = match (is_own, is_needed) {
+        let master_key_text = match (is_own, is_needed) {
             (true, _) => "is the keyholder's own",
             (false, true) => "is not the keyholder's own, so it is used only to decrypt keys",
             (false, false) => {
@@ -243,7 +240,7 @@ impl Unlocker {
                  keys; check --key-file"
             }
         };
-        let keys = match &status.why_closed {
+        let keys_text = match &status.why_closed {
             Some(reason) => format!("{} keys are decrypted; {reason}", status.keys),
             None if status.keys == 0 => "the cluster has no keys yet".to_owned(),
             None => format!("all {} keys are decrypted", status.keys),
@@ -259,7 +256,9 @@ impl Unlocker {
             own_master_key: Some(is_own),
             keys_open: Some(keys_open),
             keys: Some(status.keys),
-            message: format!("{form}; master key {fingerprint} {key}; {keys}"),
+            message: format!(
+                "{attestation_text}; master key {fingerprint} {master_key_text}; {keys_text}"
+            ),
             ..NodeReport::default()
         }
     }
@@ -269,7 +268,7 @@ impl Unlocker {
     }
 }
 
-fn error(message: String) -> NodeReport {
+fn error_report(message: String) -> NodeReport {
     NodeReport {
         message,
         ..NodeReport::default()

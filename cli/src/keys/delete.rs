@@ -54,7 +54,7 @@ pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
         )));
     }
 
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     let deletion = keys::delete(&client, &public_keys).await?;
 
     // Written before any output, so that every key reported as deleted has its history on disk.
@@ -72,20 +72,20 @@ pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
         })?;
     }
 
-    print(args, &public_keys, &deletion);
+    print_deletion(args, &public_keys, &deletion);
     if args.slashing_protection_out.is_some() {
         crate::history::report_floors(&client, &KeySelection::These(public_keys)).await;
     }
     Ok(exit_code(&deletion))
 }
 
-fn print(args: &DeleteArgs, public_keys: &[PublicKey], deletion: &Deletion) {
+fn print_deletion(args: &DeleteArgs, public_keys: &[PublicKey], deletion: &Deletion) {
     let keys = public_keys.iter().zip(&deletion.data);
     let entry = |(key, result): (_, &KeyStatus)| json!({"pubkey": key, "status": result.status, "message": result.message});
     let data: Vec<_> = keys.clone().map(entry).collect();
     if args
         .access
-        .printed_json(&json!({"data": data, "slashing_protection": args.slashing_protection_out}))
+        .print_if_json(&json!({"data": data, "slashing_protection": args.slashing_protection_out}))
     {
         return;
     }

@@ -3,14 +3,14 @@
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
-use crate::records::time_or_age;
+use crate::records::parse_time_or_age;
 use consigner_api::client::ClusterClient;
 use consigner_api::client::keys::{self, IdleFor};
 use consigner_api::wire::{IdleReason, IdleReport, IdleValidator};
 use consigner_base::time::now_ms;
 
 /// Reads the value of `--idle`.
-pub(super) fn idle_for(text: &str) -> Result<IdleFor, String> {
+pub(super) fn parse_idle_for(text: &str) -> Result<IdleFor, String> {
     let now = now_ms();
     let idle_for = match text
         .strip_suffix("epochs")
@@ -23,9 +23,9 @@ pub(super) fn idle_for(text: &str) -> Result<IdleFor, String> {
             .filter(|count| *count > 0)
             .map(IdleFor::Epochs),
         None => {
-            // Round to the nearest second, because `time_or_age` reads the clock slightly later
+            // Round to the nearest second, because `parse_time_or_age` reads the clock slightly later
             // than `now`.
-            let seconds = time_or_age(text)
+            let seconds = parse_time_or_age(text)
                 .ok()
                 .and_then(|then| now.checked_sub(then))
                 .map(|ago_ms| (ago_ms + 500) / 1000);
@@ -46,13 +46,13 @@ pub(super) async fn main(
     idle_for: IdleFor,
 ) -> CommandResult {
     let report = keys::idle(client, idle_for).await?;
-    if !access.printed_json(&report) {
-        print(&report);
+    if !access.print_if_json(&report) {
+        print_report(&report);
     }
     Ok(Exit::Done)
 }
 
-fn print(report: &IdleReport) {
+fn print_report(report: &IdleReport) {
     let IdleReport {
         epoch,
         has_clock,
@@ -65,7 +65,7 @@ fn print(report: &IdleReport) {
     if !data.is_empty() {
         output::print_table(
             &["VALIDATOR", "LAST EPOCH", "DATE", "NOTE"],
-            data.iter().map(row),
+            data.iter().map(validator_row),
         );
     }
     output::line(&format!(
@@ -88,7 +88,7 @@ fn print(report: &IdleReport) {
     }
 }
 
-fn row(validator: &IdleValidator) -> Vec<String> {
+fn validator_row(validator: &IdleValidator) -> Vec<String> {
     let IdleValidator {
         pubkey,
         reason,
@@ -116,17 +116,17 @@ mod tests {
 
     #[test]
     fn idle_takes_a_time_a_number_of_epochs_or_a_past_date() {
-        assert_eq!(idle_for("10epochs"), Ok(IdleFor::Epochs(10)));
+        assert_eq!(parse_idle_for("10epochs"), Ok(IdleFor::Epochs(10)));
         assert!(matches!(
-            idle_for("2h"),
+            parse_idle_for("2h"),
             Ok(IdleFor::Seconds(7_100..=7_200))
         ));
         assert!(matches!(
-            idle_for("2020-12-01"),
+            parse_idle_for("2020-12-01"),
             Ok(IdleFor::Seconds(100_000_000..))
         ));
         for text in ["", "3", "0s", "0epochs", "1w", "9999-01-01"] {
-            assert!(idle_for(text).is_err(), "{text}");
+            assert!(parse_idle_for(text).is_err(), "{text}");
         }
     }
 }

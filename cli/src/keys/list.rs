@@ -21,7 +21,7 @@ pub(super) struct ListArgs {
     access: AccessArgs,
     /// Only validators without an attestation for this long (2h, 7d, 10epochs) or since a date
     /// [default: 3epochs]
-    #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "3epochs", value_parser = idle::idle_for)]
+    #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "3epochs", value_parser = idle::parse_idle_for)]
     idle: Option<IdleFor>,
 }
 
@@ -58,14 +58,14 @@ struct Endpoint {
 }
 
 pub(super) async fn main(args: &ListArgs) -> CommandResult {
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     if let Some(idle_for) = args.idle {
         return idle::main(&args.access, &client, idle_for).await;
     }
 
-    let listing = listing(&client).await;
-    if !args.access.printed_json(&listing) {
-        print(&listing);
+    let listing = fetch_listing(&client).await;
+    if !args.access.print_if_json(&listing) {
+        print_listing(&listing);
     }
 
     let failed = listing
@@ -76,7 +76,7 @@ pub(super) async fn main(args: &ListArgs) -> CommandResult {
     Ok(Exit::from_failures(failed, listing.endpoints.len()))
 }
 
-async fn listing(client: &ClusterClient) -> Listing {
+async fn fetch_listing(client: &ClusterClient) -> Listing {
     let mut endpoints = Vec::new();
     let mut merged = BTreeMap::new();
 
@@ -113,7 +113,7 @@ async fn listing(client: &ClusterClient) -> Listing {
     }
 }
 
-fn print(listing: &Listing) {
+fn print_listing(listing: &Listing) {
     let endpoint_count = listing.endpoints.len();
     let errors: Vec<&String> = listing
         .endpoints
@@ -121,8 +121,10 @@ fn print(listing: &Listing) {
         .filter_map(|endpoint| endpoint.error.as_ref())
         .collect();
     if errors.len() == endpoint_count {
-        output::complain("no node lists its keys");
-        return errors.into_iter().for_each(|error| output::complain(error));
+        output::stderr_line("no node lists its keys");
+        return errors
+            .into_iter()
+            .for_each(|error| output::stderr_line(error));
     }
 
     let row = |key: &ListedKey| {

@@ -52,10 +52,10 @@ enum KeysCommand {
 }
 
 /// Call this before the first secret or mnemonic is in memory.
-pub(crate) fn harden() {
+pub(crate) fn harden_or_warn() {
     let hardening = consigner_keys::harden_process();
     if !hardening.complete() {
-        output::complain(&format!("warning: {hardening}"));
+        output::stderr_line(&format!("warning: {hardening}"));
     }
 }
 

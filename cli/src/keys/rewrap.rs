@@ -32,7 +32,7 @@ pub(super) struct RewrapArgs {
     #[arg(long)]
     force_new_data_key: bool,
     /// How long to wait for a member that does not answer or cannot decrypt the new data key
-    #[arg(long, value_name = "TIME", default_value = "10min", value_parser = crate::durations::seconds_or_number)]
+    #[arg(long, value_name = "TIME", default_value = "10min", value_parser = crate::durations::parse_seconds_or_number)]
     patience: Duration,
 }
 
@@ -79,16 +79,16 @@ struct RewrapReport {
 }
 
 pub(super) async fn main(args: &RewrapArgs) -> CommandResult {
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     let mut report = RewrapReport::default();
     let result = rewrap(args, &client, &mut report).await;
 
-    if !args.access.printed_json(&report) && !report.data_key.is_empty() {
-        print(&report);
+    if !args.access.print_if_json(&report) && !report.data_key.is_empty() {
+        print_report(&report);
     }
 
     if let Err(error) = result {
-        output::complain(&error.to_string());
+        output::stderr_line(&error.to_string());
         let has_all_keys = !report.data_key.is_empty() && report.remaining == Some(0);
         return Ok(if report.moved > 0 || has_all_keys {
             Exit::Partly
@@ -109,9 +109,9 @@ async fn rewrap(
     // Wait for every member: one that is down might be unable to unwrap the new data key, and
     // nobody would notice until it restarts.
     let views = wait_for_members(client, timeout, |views| {
-        report.remaining = Some(keys_outside(&views[0].1, ""));
-        report.sealer = wanted_sealer(args.to.as_deref(), views)?;
-        let failing = failing(&report.sealer, views);
+        report.remaining = Some(count_keys_not_under(&views[0].1, ""));
+        report.sealer = target_sealer(args.to.as_deref(), views)?;
+        let failing = members_with_failing_sealer(&report.sealer, views);
         if failing.is_empty() {
             check_master_keys_agree(&report.sealer, views)?;
         }
@@ -125,39 +125,41 @@ async fn rewrap(
         .iter()
         .map(|data_key| data_key.id.clone())
         .collect();
-    let reusable = (!args.force_new_data_key)
-        .then(|| reusable(&report.sealer, &views))
-        .flatten();
+    let reusable = if args.force_new_data_key {
+        None
+    } else {
+        find_reusable_data_key(&report.sealer, &views)
+    };
     let id = match reusable {
         Some(id) => id,
         None => retry_and_explain(timeout, || keys::new_data_key(client, &report.sealer)).await?,
     };
 
-    report.remaining = Some(keys_outside(&views[0].1, &id));
-    let opened = wait_for_members(client, timeout, |views| {
-        check_master_keys_agree(&report.sealer, views)
-            .map(|()| members_unable_to_unwrap(&id, views))
+    report.remaining = Some(count_keys_not_under(&views[0].1, &id));
+    let ready_views = wait_for_members(client, timeout, |views| {
+        check_master_keys_agree(&report.sealer, views)?;
+        Ok(members_unable_to_unwrap(&id, views))
     })
     .await;
 
-    if opened.is_err() && !existing_ids.contains(&id) {
+    if ready_views.is_err() && !existing_ids.contains(&id) {
         // A member failed to unwrap the data key that this run created, so remove the key again. If
         // that fails, the next rewrap removes it.
         let _best_effort = keys::remove_data_keys(client, std::slice::from_ref(&id)).await;
     }
 
-    let mut view = opened?.swap_remove(0).1;
+    let (_node, mut view) = ready_views?.swap_remove(0);
     report.data_key = id;
     report.master = sealer_of(&view, &report.sealer)
         .map(|sealer| sealer.master.clone())
         .unwrap_or_default();
 
     for _ in 0..ROUNDS_MAX {
-        move_all(client, report, timeout).await?;
-        remove_others(client, &view, report, timeout).await?;
+        rewrap_all_keys(client, report, timeout).await?;
+        remove_old_data_keys(client, &view, report, timeout).await?;
         // A concurrent import may have used an old data key, or created a new one.
         view = retry(timeout, CallError::is_transient, || keys::data_keys(client)).await?;
-        report.remaining = Some(keys_outside(&view, &report.data_key));
+        report.remaining = Some(count_keys_not_under(&view, &report.data_key));
         if view
             .data
             .iter()
@@ -169,10 +171,10 @@ async fn rewrap(
     bail!("imports keep using another data key; repeat the command when they are done")
 }
 
-type View = (u64, DataKeys);
+type MemberView = (u64, DataKeys);
 
 /// Counts the keys that are sealed under data keys other than `id`.
-fn keys_outside(view: &DataKeys, id: &str) -> u64 {
+fn count_keys_not_under(view: &DataKeys, id: &str) -> u64 {
     view.data
         .iter()
         .filter(|data_key| data_key.id != id)
@@ -180,13 +182,13 @@ fn keys_outside(view: &DataKeys, id: &str) -> u64 {
         .sum()
 }
 
-async fn remove_others(
+async fn remove_old_data_keys(
     client: &ClusterClient,
     view: &DataKeys,
     report: &mut RewrapReport,
     timeout: Duration,
 ) -> Result<()> {
-    let others: Vec<String> = view
+    let old_ids: Vec<String> = view
         .data
         .iter()
         .map(|data_key| data_key.id.clone())
@@ -194,12 +196,12 @@ async fn remove_others(
         .collect();
     report
         .removed
-        .retain(|removed| !others.contains(&removed.id));
+        .retain(|removed| !old_ids.contains(&removed.id));
 
-    for others in others.chunks(REMOVED_MAX) {
+    for old_ids in old_ids.chunks(REMOVED_MAX) {
         report.removed.extend(
             retry(timeout, CallError::is_transient, || {
-                keys::remove_data_keys(client, others)
+                keys::remove_data_keys(client, old_ids)
             })
             .await?,
         );
@@ -240,7 +242,7 @@ async fn erase_on_members(
         };
         match retry_and_explain(timeout, || keys::erase_data_keys(&member)).await {
             Ok(()) => report.erased_on.push(node),
-            Err(error) if error.is_unknown_path() => output::complain(&format!(
+            Err(error) if error.is_unknown_path() => output::stderr_line(&format!(
                 "warning: node {node} runs an earlier release and cannot erase old data keys, so \
                  a retired master key can still decrypt the keys on its disk. Upgrade the node \
                  and repeat the command"
@@ -267,7 +269,7 @@ async fn retry_and_explain<T, F: Future<Output = std::result::Result<T, CallErro
     let explained = std::sync::Once::new();
     let is_transient = |error: &CallError| {
         if error.is_transient() {
-            explained.call_once(|| output::complain(&format!("waiting: {}", one_line(error))));
+            explained.call_once(|| output::stderr_line(&format!("waiting: {}", one_line(error))));
         }
         error.is_transient()
     };
@@ -275,8 +277,8 @@ async fn retry_and_explain<T, F: Future<Output = std::result::Result<T, CallErro
 }
 
 /// A message for each member that could not unwrap data key `id` if it restarted now.
-fn members_unable_to_unwrap(id: &str, views: &[View]) -> Vec<String> {
-    let line = |(node, view): &View| {
+fn members_unable_to_unwrap(id: &str, views: &[MemberView]) -> Vec<String> {
+    let describe = |(node, view): &MemberView| {
         let reason = match view.data.iter().find(|data_key| data_key.id == id) {
             Some(DataKeyEntry {
                 error: Some(reason),
@@ -291,11 +293,11 @@ fn members_unable_to_unwrap(id: &str, views: &[View]) -> Vec<String> {
         ))
     };
 
-    views.iter().filter_map(line).collect()
+    views.iter().filter_map(describe).collect()
 }
 
 /// The views of the members that answer, and a line for each that does not.
-async fn member_views(client: &ClusterClient) -> (Vec<View>, Vec<String>) {
+async fn fetch_member_views(client: &ClusterClient) -> (Vec<MemberView>, Vec<String>) {
     let members = match members::find(client).await {
         Ok(members) => members,
         Err(error) => return (Vec::new(), vec![one_line(&error)]),
@@ -326,13 +328,13 @@ async fn member_views(client: &ClusterClient) -> (Vec<View>, Vec<String>) {
 async fn wait_for_members(
     client: &ClusterClient,
     timeout: Duration,
-    mut find_missing: impl FnMut(&[View]) -> Result<Vec<String>>,
-) -> Result<Vec<View>> {
+    mut find_missing: impl FnMut(&[MemberView]) -> Result<Vec<String>>,
+) -> Result<Vec<MemberView>> {
     let started = Instant::now();
     let mut last_explained = started;
 
     loop {
-        let (views, mut missing) = member_views(client).await;
+        let (views, mut missing) = fetch_member_views(client).await;
         if !views.is_empty() {
             missing.extend(find_missing(&views)?);
             if missing.is_empty() {
@@ -350,7 +352,7 @@ async fn wait_for_members(
 
         if last_explained.elapsed() > EXPLAIN_INTERVAL {
             last_explained = Instant::now();
-            output::complain(&format!("waiting: {}", missing.join("; ")));
+            output::stderr_line(&format!("waiting: {}", missing.join("; ")));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -358,7 +360,7 @@ async fn wait_for_members(
 
 /// The requested sealer kind, or else the kind that all nodes use. Fails unless it is configured on
 /// every node.
-fn wanted_sealer(requested: Option<&str>, views: &[View]) -> Result<String> {
+fn target_sealer(requested: Option<&str>, views: &[MemberView]) -> Result<String> {
     let (first_node, first) = &views[0];
     let wanted = requested.unwrap_or(&first.in_use);
 
@@ -390,29 +392,29 @@ fn sealer_of<'a>(view: &'a DataKeys, kind: &str) -> Option<&'a SealerEntry> {
 
 /// A message for each member whose sealer fails. Such a member may report a data key as current
 /// although its master key was replaced.
-fn failing(kind: &str, views: &[View]) -> Vec<String> {
-    let line = |(node, view): &View| {
+fn members_with_failing_sealer(kind: &str, views: &[MemberView]) -> Vec<String> {
+    let describe = |(node, view): &MemberView| {
         Some(format!(
             "node {node} cannot use sealer {kind}: {}",
             sealer_of(view, kind)?.error.as_ref()?
         ))
     };
-    views.iter().filter_map(line).collect()
+    views.iter().filter_map(describe).collect()
 }
 
 /// Fails if the members disagree on whether a data key is under the current master key. Comparing
 /// the names of the master keys would not work: a key can have several names, and earlier releases
 /// report nothing but the name.
-fn check_master_keys_agree(kind: &str, views: &[View]) -> Result<()> {
+fn check_master_keys_agree(kind: &str, views: &[MemberView]) -> Result<()> {
     let entries = || {
         views
             .iter()
             .flat_map(|(_, view)| &view.data)
             .filter(|entry| entry.sealer == kind)
     };
-    if !entries()
-        .any(|one| entries().any(|other| one.id == other.id && one.current != other.current))
-    {
+    let members_disagree = entries()
+        .any(|one| entries().any(|other| one.id == other.id && one.current != other.current));
+    if !members_disagree {
         return Ok(());
     }
 
@@ -429,7 +431,7 @@ fn check_master_keys_agree(kind: &str, views: &[View]) -> Result<()> {
 
 /// Picks an existing data key to reuse: among those that every node reports as under the current
 /// master key, the one that already seals the most keys.
-fn reusable(sealer: &str, views: &[View]) -> Option<String> {
+fn find_reusable_data_key(sealer: &str, views: &[MemberView]) -> Option<String> {
     let is_current = |id: &str, view: &DataKeys| {
         view.data
             .iter()
@@ -447,7 +449,7 @@ fn reusable(sealer: &str, views: &[View]) -> Option<String> {
 
 /// Asks each member in turn to move keys; a member can move only keys whose data key it has
 /// unwrapped.
-async fn move_all(
+async fn rewrap_all_keys(
     client: &ClusterClient,
     report: &mut RewrapReport,
     timeout: Duration,
@@ -458,13 +460,14 @@ async fn move_all(
 
     for (node, url) in members {
         let reason = match url {
-            Ok(url) => match move_through(&client.only(&url), report, &mut progress, timeout).await
-            {
-                // Any remaining keys were imported meanwhile, and are left to the next round.
-                Ok(skipped) if skipped.is_empty() => return Ok(()),
-                Ok(skipped) => skipped.join("; "),
-                Err(error) => error.to_string(),
-            },
+            Ok(url) => {
+                match rewrap_on_member(&client.only(&url), report, &mut progress, timeout).await {
+                    // Any remaining keys were imported meanwhile, and are left to the next round.
+                    Ok(skipped) if skipped.is_empty() => return Ok(()),
+                    Ok(skipped) => skipped.join("; "),
+                    Err(error) => error.to_string(),
+                }
+            }
             Err(reason) => reason,
         };
         reasons.push(format!("node {node}: {reason}"));
@@ -478,7 +481,7 @@ async fn move_all(
 
 /// Has one member move keys until it makes no more progress. Returns its reasons for skipping the
 /// remaining keys.
-async fn move_through(
+async fn rewrap_on_member(
     member: &ClusterClient,
     report: &mut RewrapReport,
     progress: &mut Option<Progress>,
@@ -496,7 +499,7 @@ async fn move_through(
         let total = report.moved + step.remaining as u64;
         progress
             .get_or_insert_with(|| Progress::new("moved", "keys", total))
-            .reached(report.moved);
+            .update(report.moved);
 
         if step.remaining == 0 || step.moved == 0 {
             return Ok(Vec::from_iter(step.why));
@@ -504,7 +507,7 @@ async fn move_through(
     }
 }
 
-fn print(report: &RewrapReport) {
+fn print_report(report: &RewrapReport) {
     let RewrapReport {
         data_key,
         sealer,
@@ -536,7 +539,7 @@ mod tests {
 
     use super::*;
 
-    fn view(node: u64, in_use: &str, data_keys: &[(&str, &str, bool, u64)]) -> View {
+    fn view(node: u64, in_use: &str, data_keys: &[(&str, &str, bool, u64)]) -> MemberView {
         let sealer = |kind: &&str| SealerEntry {
             kind: (*kind).into(),
             master: "m".into(),
@@ -565,17 +568,17 @@ mod tests {
     #[test]
     fn the_wanted_sealer_is_set_up_on_every_node_or_said() {
         let alike = [view(1, "aws-kms", &[]), view(2, "aws-kms", &[])];
-        assert_eq!(wanted_sealer(None, &alike).unwrap(), "aws-kms");
-        assert_eq!(wanted_sealer(Some("local"), &alike).unwrap(), "local");
+        assert_eq!(target_sealer(None, &alike).unwrap(), "aws-kms");
+        assert_eq!(target_sealer(Some("local"), &alike).unwrap(), "local");
 
         let different = [view(1, "aws-kms", &[]), view(2, "local", &[])];
         assert!(
-            wanted_sealer(None, &different)
+            target_sealer(None, &different)
                 .unwrap_err()
                 .to_string()
                 .contains("node 2")
         );
-        let missing = wanted_sealer(Some("aws-kms"), &different)
+        let missing = target_sealer(Some("aws-kms"), &different)
             .unwrap_err()
             .to_string();
         assert!(
@@ -586,11 +589,11 @@ mod tests {
         let mut silent = alike;
         silent[1].1.sealers[1].error = Some("throttled".into());
         assert_eq!(
-            failing("aws-kms", &silent),
+            members_with_failing_sealer("aws-kms", &silent),
             ["node 2 cannot use sealer aws-kms: throttled"]
         );
         assert!(
-            failing("local", &silent).is_empty(),
+            members_with_failing_sealer("local", &silent).is_empty(),
             "the others do not matter"
         );
     }
@@ -631,14 +634,17 @@ mod tests {
         ];
         let views = [view(1, "local", &keys), view(2, "local", &keys)];
         assert_eq!(
-            reusable("local", &views).as_deref(),
+            find_reusable_data_key("local", &views).as_deref(),
             Some("b"),
             "most keys lie there already"
         );
 
         let rotated = [("a", "local", true, 1), ("b", "local", false, 5)];
         let views = [view(1, "local", &keys), view(2, "local", &rotated)];
-        assert_eq!(reusable("local", &views).as_deref(), Some("a"));
-        assert_eq!(reusable("vault-transit", &views), None);
+        assert_eq!(
+            find_reusable_data_key("local", &views).as_deref(),
+            Some("a")
+        );
+        assert_eq!(find_reusable_data_key("vault-transit", &views), None);
     }
 }

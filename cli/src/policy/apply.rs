@@ -49,8 +49,8 @@ Exit codes: 0 applied, 1 refused or outcome unknown, 2 usage or an invalid docum
 
 pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
     let document = args.file.as_deref().map(read).transpose().map_err(usage)?;
-    let client = args.access.admin()?;
-    let (dry_run, known_warnings) = match document {
+    let client = args.access.admin_client()?;
+    let (dry_run_request, known_warnings) = match document {
         Some((policy, _)) => (
             ApplyPolicy {
                 policy,
@@ -59,14 +59,14 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
             },
             Vec::new(),
         ),
-        None => edited(&client, &args.edits).await?,
+        None => request_for_edits(&client, &args.edits).await?,
     };
 
     // Send the dry run and the real request to the same node. If a response is lost, a retry on
     // another node would mistake this change for somebody else's.
     let (node, planned) = client
         .first_to_answer(async |node| {
-            node.post_within(path::POLICY_APPLY, &dry_run, QUICK_TIMEOUT)
+            node.post_within(path::POLICY_APPLY, &dry_run_request, QUICK_TIMEOUT)
                 .await
         })
         .await?;
@@ -88,14 +88,14 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
             &ApplyPolicy {
                 dry_run: false,
                 replaces,
-                ..dry_run
+                ..dry_run_request
             },
         )
         .await?
     };
 
     let report = json!({"version": version, "dry_run": args.dry_run, "changes": changes, "warnings": warnings});
-    if !args.access.printed_json(&report) {
+    if !args.access.print_if_json(&report) {
         let note = if args.dry_run {
             "nothing was applied; "
         } else {
@@ -108,7 +108,7 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
 
 /// Applies `edits` to the cluster's current policy. Returns a dry-run request for the result, and
 /// the warnings that the policy already had before the edits.
-async fn edited(
+async fn request_for_edits(
     client: &ClusterClient,
     edits: &Edits,
 ) -> CommandResult<(ApplyPolicy, Vec<String>)> {
@@ -181,6 +181,6 @@ fn print_changes(applied: &PolicyApplied, known_warnings: &[String]) {
         .iter()
         .filter(|warning| !known_warnings.contains(warning))
     {
-        output::complain(&format!("warning: {warning}"));
+        output::stderr_line(&format!("warning: {warning}"));
     }
 }

@@ -36,7 +36,7 @@ pub(super) struct CheckArgs {
     json: bool,
     /// The caller's credential: cn:NAME, dns:NAME, uri:URI, fingerprint:SHA-256 of its certificate,
     /// token:ID, or jwt:CLAIM=VALUE (jwt:issuer=.., jwt:subject=..); may be repeated
-    #[arg(long = "as", value_name = "IDENTITY", required = true, value_parser = credential)]
+    #[arg(long = "as", value_name = "IDENTITY", required = true, value_parser = parse_credential)]
     credentials: Vec<String>,
     /// The validator to check the operation for
     #[arg(long, value_name = "PUBKEY")]
@@ -45,7 +45,7 @@ pub(super) struct CheckArgs {
     #[arg(long, value_name = "FILE")]
     key: Vec<String>,
     /// A signing type (ATTESTATION), list-keys, or a verb (keymanager.delete, admin.policy-write)
-    #[arg(long, value_name = "OPERATION", value_parser = operation)]
+    #[arg(long, value_name = "OPERATION", value_parser = parse_operation)]
     operation: Operation,
 }
 
@@ -59,7 +59,7 @@ const EXAMPLES: &str = "Examples:
 
 Exit codes: 0 allowed, 1 denied (or not answered: see the message), 2 usage.";
 
-fn operation(text: &str) -> Result<Operation, String> {
+fn parse_operation(text: &str) -> Result<Operation, String> {
     Operation::parse(text).ok_or_else(|| {
         let names: Vec<&str> = Operation::all().map(Operation::name).collect();
         format!("expected one of {}", names.join(", "))
@@ -67,7 +67,7 @@ fn operation(text: &str) -> Result<Operation, String> {
 }
 
 /// Checks only the kind of credential; the nodes check its value.
-fn credential(text: &str) -> Result<String, String> {
+fn parse_credential(text: &str) -> Result<String, String> {
     const KINDS: [&str; 6] = ["cn", "dns", "uri", "fingerprint", "token", "jwt"];
     match text.split_once(':') {
         Some((kind, value)) if KINDS.contains(&kind) && !value.is_empty() => Ok(text.to_owned()),
@@ -78,7 +78,7 @@ fn credential(text: &str) -> Result<String, String> {
 }
 
 pub(super) async fn main(args: CheckArgs) -> CommandResult {
-    let (access, public_key) = args.keys().map_err(usage)?;
+    let (access, public_key) = args.split_key_flag().map_err(usage)?;
     let key = public_key.map(|key| key.to_string());
     let request = CheckPolicy {
         r#as: args.credentials,
@@ -87,12 +87,12 @@ pub(super) async fn main(args: CheckArgs) -> CommandResult {
     };
 
     let checked = access
-        .admin()?
+        .admin_client()?
         .post_within(path::POLICY_CHECK, &request, QUICK_TIMEOUT)
         .await?;
 
-    if !access.printed_json(&checked) {
-        output::line(&sentence(&checked));
+    if !access.print_if_json(&checked) {
+        output::line(&describe_decision(&checked));
     }
     Ok(if checked.allowed {
         Exit::Done
@@ -103,7 +103,7 @@ pub(super) async fn main(args: CheckArgs) -> CommandResult {
 
 impl CheckArgs {
     /// Splits `--key` into the operator's key file and the validator's public key.
-    fn keys(&self) -> Result<(AccessArgs, Option<PublicKey>), &'static str> {
+    fn split_key_flag(&self) -> Result<(AccessArgs, Option<PublicKey>), &'static str> {
         let public_key = |text: &String| text.parse::<PublicKey>().ok();
         let (validators, files): (Vec<_>, Vec<_>) =
             self.key.iter().partition(|text| public_key(text).is_some());
@@ -133,7 +133,7 @@ impl CheckArgs {
     }
 }
 
-fn sentence(checked: &PolicyChecked) -> String {
+fn describe_decision(checked: &PolicyChecked) -> String {
     match checked {
         PolicyChecked {
             allowed: true,
@@ -179,28 +179,34 @@ mod tests {
         let rest = "--as cn:a --operation ATTESTATION";
 
         let (access, key) = parsed(&format!("--dir d --key {validator} {rest}"))
-            .keys()
+            .split_key_flag()
             .unwrap();
         assert_eq!((access.key, key), (None, Some(validator)));
 
         let line =
             format!("--endpoint https://a:1 --ca c --cert d --key k.pem --key {validator} {rest}");
-        let (access, key) = parsed(&line).keys().unwrap();
+        let (access, key) = parsed(&line).split_key_flag().unwrap();
         assert_eq!((access.key, key), (Some("k.pem".into()), Some(validator)));
 
         assert!(
             parsed(&format!("--dir d --key 0x1234 {rest}"))
-                .keys()
+                .split_key_flag()
                 .is_err()
         );
         assert!(
             parsed(&format!(
                 "--dir d --key {validator} --key {validator} {rest}"
             ))
-            .keys()
+            .split_key_flag()
             .is_err()
         );
-        assert_eq!(parsed(&format!("--dir d {rest}")).keys().unwrap().1, None);
+        assert_eq!(
+            parsed(&format!("--dir d {rest}"))
+                .split_key_flag()
+                .unwrap()
+                .1,
+            None
+        );
     }
 
     #[test]
@@ -210,7 +216,7 @@ mod tests {
             reason: Some("no".to_owned()),
             ..PolicyChecked::default()
         };
-        assert_eq!(sentence(&denied), "denied: no");
+        assert_eq!(describe_decision(&denied), "denied: no");
 
         let allowed = PolicyChecked {
             allowed: true,
@@ -220,11 +226,11 @@ mod tests {
             reason: None,
         };
         assert_eq!(
-            sentence(&allowed),
+            describe_decision(&allowed),
             "allowed: client vc has this permission through role r"
         );
         assert!(
-            operation("attestation")
+            parse_operation("attestation")
                 .unwrap_err()
                 .contains("ATTESTATION")
         );
@@ -239,12 +245,12 @@ mod tests {
             "token:0123",
             "jwt:issuer=https://a",
         ] {
-            assert_eq!(credential(text).as_deref(), Ok(text));
+            assert_eq!(parse_credential(text).as_deref(), Ok(text));
         }
 
         for text in ["vc-1", "", "cn:", "CN:vc-1", "ip:127.0.0.1", ":x"] {
             assert!(
-                credential(text)
+                parse_credential(text)
                     .unwrap_err()
                     .contains("expected one of cn:NAME"),
                 "{text}"

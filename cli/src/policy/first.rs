@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// How long to retry, since a newly formed cluster must first elect a leader.
-const WAIT: Duration = Duration::from_secs(60);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A valid document, read before the cluster is formed.
 pub struct FirstPolicy {
@@ -29,7 +29,7 @@ impl FirstPolicy {
     /// Applies the policy, unless the cluster already has one. A cluster that holds keys
     /// (`is_in_use`) is left unchanged too, so that its clients keep their access.
     pub async fn apply(&self, client: &ClusterClient, is_in_use: bool) -> CommandResult<()> {
-        let applied = client::retry(WAIT, CallError::is_transient, || {
+        let applied = client::retry(APPLY_TIMEOUT, CallError::is_transient, || {
             self.try_to_apply(client, is_in_use)
         })
         .await;
@@ -61,7 +61,7 @@ impl FirstPolicy {
         };
 
         if is_in_use {
-            output::complain(&format!(
+            output::stderr_line(&format!(
                 "warning: the cluster holds keys and has no policy, so no policy was applied. To \
                  apply one, run `consigner policy apply {}`",
                 self.file.display()

@@ -21,16 +21,16 @@ const EXAMPLES: &str = "Examples:
 Prints the policy from the first node that answers, in canonical form: the original's comments are lost.";
 
 pub(super) async fn main(args: &ShowArgs) -> CommandResult {
-    let current = args.access.admin()?.get(path::POLICY).await?;
-    if !args.access.printed_json(&current) {
-        print(&current);
+    let current = args.access.admin_client()?.get(path::POLICY).await?;
+    if !args.access.print_if_json(&current) {
+        print_policy(&current);
     }
     Ok(Exit::Done)
 }
 
 /// Prints the version as a YAML comment, so that the output is a document that can be applied
 /// again.
-fn print(
+fn print_policy(
     CurrentPolicy {
         version,
         since,

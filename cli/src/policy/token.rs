@@ -4,7 +4,7 @@
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
-use crate::progress::human;
+use crate::progress::format_duration;
 use clap::{Args, Subcommand};
 use consigner_api::TOKEN_LIFE_MAX;
 use consigner_api::wire::{
@@ -58,7 +58,7 @@ struct CreateArgs {
     )]
     roles: Vec<String>,
     /// When it expires: 12h or 30d from now, or a date such as 2027-01-31 (default: never)
-    #[arg(long, alias = "expires-in", value_name = "TIME", value_parser = expiry)]
+    #[arg(long, alias = "expires-in", value_name = "TIME", value_parser = parse_expiry)]
     expires: Option<Duration>,
     /// Write the token to this new file, readable only by its owner, instead of standard output
     #[arg(long, value_name = "FILE")]
@@ -99,8 +99,8 @@ const REVOKE_EXAMPLES: &str = "Example:
 When the command returns, no node accepts the tokens any more. It is safe to repeat. Exit codes: 0 all are revoked, 1 none,
 2 usage, 3 some are unknown or failed.";
 
-fn expiry(text: &str) -> Result<Duration, String> {
-    let expiry = crate::durations::lifetime(text)?;
+fn parse_expiry(text: &str) -> Result<Duration, String> {
+    let expiry = crate::durations::parse_lifetime(text)?;
     if expiry > TOKEN_LIFE_MAX {
         Err("a token can be valid for at most ten years".to_owned())
     } else {
@@ -124,7 +124,7 @@ async fn create(args: &CreateArgs) -> CommandResult {
         )));
     }
 
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     // Send the request to a single node: if the response were lost, failing over to another node
     // would create a second token.
     let (node, _) = client
@@ -163,51 +163,51 @@ async fn create(args: &CreateArgs) -> CommandResult {
     } else {
         // Only the token goes to stdout, so that it can be piped into a file or a secret store.
         output::line(&token.0);
-        output::complain(&format!("token {id} was created; it is not shown again"));
+        output::stderr_line(&format!("token {id} was created; it is not shown again"));
     }
     Ok(Exit::Done)
 }
 
 async fn list(args: &ListArgs) -> CommandResult {
-    let tokens: Data<TokenEntry> = args.access.admin()?.get(path::TOKENS).await?;
-    if !args.access.printed_json(&tokens) {
+    let tokens: Data<TokenEntry> = args.access.admin_client()?.get(path::TOKENS).await?;
+    if !args.access.print_if_json(&tokens) {
         output::print_table(
             &["ID", "NAME", "ROLES", "ENDS"],
-            tokens.data.iter().map(row),
+            tokens.data.iter().map(token_row),
         );
         output::line(&format!("{} tokens", tokens.data.len()));
     }
     Ok(Exit::Done)
 }
 
-fn row(token: &TokenEntry) -> Vec<String> {
-    let ends = match (token.expires_ms, token.expired) {
+fn token_row(token: &TokenEntry) -> Vec<String> {
+    let expiry = match (token.expires_ms, token.expired) {
         (None, _) => "never".to_owned(),
-        (Some(ends), true) => format!("expired, {}", format_ms(ends)),
-        (Some(ends), false) => format!("in {}, {}", left(ends), format_ms(ends)),
+        (Some(expiry), true) => format!("expired, {}", format_ms(expiry)),
+        (Some(expiry), false) => format!("in {}, {}", format_time_left(expiry), format_ms(expiry)),
     };
     vec![
         token.id.clone(),
         token.name.clone(),
         token.roles.join(","),
-        ends,
+        expiry,
     ]
 }
 
 /// The time left according to this machine's clock. Whether the token has expired is decided by the
 /// node's clock.
-fn left(ends_ms: u64) -> String {
+fn format_time_left(ends_ms: u64) -> String {
     let left = Duration::from_millis(ends_ms.saturating_sub(now_ms()));
     let days = left.as_secs() / (24 * 60 * 60);
     if days > 0 {
         format!("{days} d")
     } else {
-        human(left)
+        format_duration(left)
     }
 }
 
 async fn revoke(args: &RevokeArgs) -> CommandResult {
-    let client = args.access.admin()?;
+    let client = args.access.admin_client()?;
     let mut data = Vec::new();
     let mut rows = Vec::new();
     let mut failed = 0;
@@ -225,7 +225,7 @@ async fn revoke(args: &RevokeArgs) -> CommandResult {
         rows.push(vec![id, status, message.unwrap_or_default()]);
     }
 
-    if !args.access.printed_json(&Data { data }) {
+    if !args.access.print_if_json(&Data { data }) {
         output::print_table(&["ID", "STATUS", "MESSAGE"], rows);
     }
     Ok(Exit::from_failures(failed, args.ids.len()))
@@ -245,7 +245,7 @@ mod tests {
             ("12h", 43_200),
             ("30d", 2_592_000),
         ] {
-            assert_eq!(expiry(text).unwrap().as_secs(), seconds, "{text}");
+            assert_eq!(parse_expiry(text).unwrap().as_secs(), seconds, "{text}");
         }
 
         for text in [
@@ -261,7 +261,7 @@ mod tests {
             "2020-01-31",
             "9999-01-31",
         ] {
-            assert!(expiry(text).is_err(), "{text}");
+            assert!(parse_expiry(text).is_err(), "{text}");
         }
     }
 }

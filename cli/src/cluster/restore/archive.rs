@@ -3,7 +3,7 @@
 //! Archive rows can only raise watermarks, so a tampered archive cannot cause double signing. Any
 //! signatures missing from the archive are covered by the floor.
 
-use crate::run::load;
+use crate::run::load_config;
 use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_raft::restore::Records;
@@ -20,7 +20,7 @@ pub(super) async fn read(
     new: &ClusterIdentity,
 ) -> Result<Records> {
     let path = file.display();
-    let loaded = match load(file) {
+    let loaded = match load_config(file) {
         Ok(loaded) => loaded,
         Err(error) => bail!("{path} cannot be used to find the archive: {error}"),
     };
@@ -31,11 +31,11 @@ pub(super) async fn read(
              segments of old nodes"
         )
     };
-    records(config.database, old, new).await
+    read_records(config.database, old, new).await
 }
 
 #[cfg(not(feature = "postgres"))]
-async fn records(
+async fn read_records(
     _: ArchiveDb,
     _: Option<&ClusterIdentity>,
     _: &ClusterIdentity,
@@ -49,7 +49,7 @@ async fn records(
 const DEADLINE: std::time::Duration = std::time::Duration::from_secs(600);
 
 #[cfg(feature = "postgres")]
-async fn records(
+async fn read_records(
     database: ArchiveDb,
     old: Option<&ClusterIdentity>,
     new: &ClusterIdentity,
@@ -77,12 +77,12 @@ async fn records(
     check_network(&clusters, genesis_root).map_err(with_hint)?;
 
     // The new cluster may already be registered, but must not have written anything.
-    if let Some(same) = clusters
+    if let Some(own_entry) = clusters
         .iter()
         .find(|archived| archived.cluster_id == new.cluster_id)
-        && archive.head(same).await.map_err(with_hint)?.is_some()
+        && archive.head(own_entry).await.map_err(with_hint)?.is_some()
     {
-        bail!("{}", same_cluster(new));
+        bail!("{}", reused_id_message(new));
     }
 
     let old_cluster = clusters.iter().rfind(|archived| match old {
@@ -124,7 +124,7 @@ async fn records(
 }
 
 /// The error message for a restore that reuses the lost cluster's ID.
-pub(super) fn same_cluster(new: &ClusterIdentity) -> String {
+pub(super) fn reused_id_message(new: &ClusterIdentity) -> String {
     format!(
         "cluster.id in the configuration is {}, the same as the lost cluster's: a restored \
          cluster needs a new one, so that no old node can ever talk to it (16 random bytes, e.g. \

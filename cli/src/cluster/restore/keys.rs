@@ -2,7 +2,7 @@
 //! sign elsewhere.
 
 use crate::output;
-use crate::progress::human;
+use crate::progress::format_duration;
 use consigner_raft::restore::{Combined, delete_keys};
 use consigner_rules::PublicKey;
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub(super) fn exclude_deleted(combined: &mut Combined, deleted: &[PublicKey]) {
     let (held, unknown): (Vec<PublicKey>, Vec<PublicKey>) =
         deleted.iter().partition(|key| combined.state.holds(key));
     for key in unknown {
-        output::complain(&format!(
+        output::stderr_line(&format!(
             "--deleted {key}: no source holds this key, so it will not be restored"
         ));
     }
@@ -31,7 +31,7 @@ pub(super) fn exclude_deleted(combined: &mut Combined, deleted: &[PublicKey]) {
 
 /// The confirmation prompt to show before keys are restored. Returns `None` if there are no keys,
 /// or if the sources are recent enough to include every deletion.
-pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
+pub(super) fn confirmation_prompt(combined: &Combined, now_ms: u64) -> Option<String> {
     let keys: Vec<PublicKey> = combined
         .state
         .keys()
@@ -55,7 +55,8 @@ pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
         .filter(|report| report.kind == "survivor")
         .count();
     let age_ms = now_ms.saturating_sub(base.newest_ms);
-    if base.kind == "survivor" && 2 * survivor_count > member_count && age_ms < FRESH_MS {
+    let has_majority_of_disks = 2 * survivor_count > member_count;
+    if base.kind == "survivor" && has_majority_of_disks && age_ms < FRESH_MS {
         return None;
     }
 
@@ -64,18 +65,18 @@ pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
         .take(LISTED_MAX)
         .map(ToString::to_string)
         .collect();
-    let more = keys.len().saturating_sub(LISTED_MAX);
-    let more = if more == 0 {
+    let omitted = keys.len().saturating_sub(LISTED_MAX);
+    let omitted = if omitted == 0 {
         String::new()
     } else {
-        format!(" and {more} more")
+        format!(" and {omitted} more")
     };
 
     let count = keys.len();
     let name = &base.name;
-    let age = human(Duration::from_millis(age_ms));
+    let age = format_duration(Duration::from_millis(age_ms));
     Some(format!(
-        "{count} keys come back from {name}, which is {age} old, and will sign: {}{more}. A key \
+        "{count} keys come back from {name}, which is {age} old, and will sign: {}{omitted}. A key \
          that was deleted since then may be signing elsewhere: exclude it with --deleted. Restore \
          these?",
         listed.join(" ")

@@ -12,10 +12,10 @@ mod policy;
 mod report;
 mod sources;
 
-use crate::confirm::confirmed;
+use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit, failed, usage};
 use crate::output;
-use crate::run::load;
+use crate::run::load_config;
 use consigner_base::error::Context as _;
 use consigner_base::time::now_ms;
 use consigner_keys::backup::{ClusterSealers, Resealed, reseal_for};
@@ -56,9 +56,9 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
         )));
     }
 
-    let loaded = load(&args.config)?;
+    let loaded = load_config(&args.config)?;
     for remark in &loaded.remarks {
-        output::complain(remark);
+        output::stderr_line(remark);
     }
 
     let sealer = &loaded.config.keys.sealer;
@@ -72,7 +72,7 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
         )));
     }
 
-    crate::keys::harden();
+    crate::keys::harden_or_warn();
     restore(args, &loaded.config).await?.print(args.json);
     Ok(Exit::Done)
 }
@@ -133,8 +133,8 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         .context("--resume-at-epoch")?;
     }
 
-    if let Some(question) = keys::question(&combined, now_ms()) {
-        confirmed(args.yes, &question)?;
+    if let Some(question) = keys::confirmation_prompt(&combined, now_ms()) {
+        require_confirmation(args.yes, &question)?;
     }
 
     let resealed = reseal(config, &combined).await?;
@@ -161,9 +161,9 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         keys: resealed.keys,
     };
     let mut state = state.into_restored(input);
-    let administrators = policy::settle(&mut state, args.policy.as_deref())?;
+    let administrators = policy::replace_and_check(&mut state, args.policy.as_deref())?;
     if let Some(resumption) = &floor {
-        resume(&mut state, resumption.floor)?;
+        apply_floor(&mut state, resumption.floor)?;
     }
 
     write(&new_node(config), &state, &restored)?;
@@ -195,20 +195,23 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
 /// Unseals the old cluster's keys and seals them for the new one. Key derivation from a passphrase
 /// depends on the cluster ID, so the configured sealers are built once for each cluster.
 async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed> {
-    let to = config.cluster_id;
-    let from = combined.identity.as_ref().map_or(to, |old| old.cluster_id);
-    let old = sealers::build(&config.keys.sealer, from, None).await?;
-    let new = sealers::build(&config.keys.sealer, to, None).await?;
+    let new_cluster = config.cluster_id;
+    let old_cluster = combined
+        .identity
+        .as_ref()
+        .map_or(new_cluster, |old| old.cluster_id);
+    let old = sealers::build(&config.keys.sealer, old_cluster, None).await?;
+    let new = sealers::build(&config.keys.sealer, new_cluster, None).await?;
 
     let data_keys: Vec<_> = combined.state.data_keys().cloned().collect();
     let keys = combined.state.keys().cloned().collect();
     let old = ClusterSealers {
         sealers: &old,
-        cluster: from,
+        cluster: old_cluster,
     };
     let new = ClusterSealers {
         sealers: &new,
-        cluster: to,
+        cluster: new_cluster,
     };
 
     Ok(reseal_for(old, new, &data_keys, keys)
@@ -218,7 +221,7 @@ async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed>
 
 /// Sets the floor with the same state machine command as `cluster resume`, so that the same rules
 /// apply.
-fn resume(state: &mut State, floor: Floor) -> CommandResult<()> {
+fn apply_floor(state: &mut State, floor: Floor) -> CommandResult<()> {
     let commands = vec![Command::CorrectFloors(Correction {
         asked_at_ms: now_ms(),
         limit: floor,

@@ -24,9 +24,10 @@ pub(super) struct Administrators {
 
 impl Administrators {
     pub(super) fn describe(&self) -> String {
-        let describe_restriction = |what: &str, only: &Option<Vec<String>>| {
-            only.as_ref()
-                .map_or_else(String::new, |only| format!(", {what} {}", only.join(", ")))
+        let describe_restriction = |prefix: &str, allowed: &Option<Vec<String>>| {
+            allowed.as_ref().map_or_else(String::new, |allowed| {
+                format!(", {prefix} {}", allowed.join(", "))
+            })
         };
         let hosts = describe_restriction("when connecting to the hosts", &self.hosts);
         let addresses = describe_restriction("from", &self.addresses);
@@ -39,7 +40,10 @@ impl Administrators {
 
 /// Replaces the restored policy with the one in `file`, if given, and returns the administrators.
 /// Returns `None` if there is no policy; each node's configuration then names the administrators.
-pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Administrators>> {
+pub(super) fn replace_and_check(
+    state: &mut State,
+    file: Option<&Path>,
+) -> Result<Option<Administrators>> {
     if let Some(file) = file {
         let (_, policy) = read(file).map_err(Error::new).context("--policy")?;
         let command = Command::SetPolicy {

@@ -1,6 +1,6 @@
 //! The report of a restore: each source's contribution, and the operator's next steps.
 
-use super::super::backup::describe;
+use super::super::backup::describe_maxima;
 use super::policy::Administrators;
 use crate::output::{self, cell};
 use consigner_raft::Maxima;
@@ -58,10 +58,13 @@ impl RestoreReport {
             maxima,
             ..
         } = self;
-        let old = self.old();
+        let old_cluster = self.old_cluster_name();
 
         self.print_sources();
-        output::line(&format!("all sources together: {}", describe(maxima)));
+        output::line(&format!(
+            "all sources together: {}",
+            describe_maxima(maxima)
+        ));
         output::line(&if self.sources.iter().any(|source| source.base) {
             format!(
                 "{keys} keys sealed anew by the sealer {sealer}; tokens and join tokens were not \
@@ -99,7 +102,7 @@ impl RestoreReport {
         }
 
         output::line(&format!(
-            "{}: cluster {new_cluster}, restored from {old}, node {node} alone",
+            "{}: cluster {new_cluster}, restored from {old_cluster}, node {node} alone",
             data_dir.display()
         ));
         for (number, step) in (1..).zip(self.next_steps()) {
@@ -107,7 +110,7 @@ impl RestoreReport {
         }
     }
 
-    fn old(&self) -> String {
+    fn old_cluster_name(&self) -> String {
         self.old_cluster
             .map_or_else(|| "the old cluster".to_owned(), |old| old.to_string())
     }
@@ -116,7 +119,7 @@ impl RestoreReport {
         let row = |source: &SourceReport| {
             vec![
                 source.name.clone(),
-                kind(source),
+                describe_kind(source),
                 cell(source.position.map(|position| position.index)),
                 source.uncommitted.to_string(),
                 source.maxima.validators.to_string(),
@@ -147,24 +150,21 @@ impl RestoreReport {
             "make sure that no node of {} ever starts again: revoke its access to KMS or Vault, \
              lock its disks and its key file away. Keep the old disks until the new cluster is \
              signing",
-            self.old()
+            self.old_cluster_name()
         )];
         steps.extend(self.owner_warning.clone());
         steps.push(format!("consigner run --config {config}"));
 
-        let resume = "the cluster does not sign until you run: consigner cluster resume --at-epoch";
-        steps.push(
-            match (
-                self.signs_from_epoch.zip(self.wait.as_ref()),
-                self.earliest_epoch,
-            ) {
-                (Some((epoch, wait)), _) => format!("it signs from epoch {epoch} on, {wait}"),
-                (None, Some(least)) => format!("{resume} now, or an epoch from {least} on"),
-                (None, None) => {
-                    format!("{resume} now (this requires a correct clock and genesis-time)")
-                }
-            },
-        );
+        let resume_hint =
+            "the cluster does not sign until you run: consigner cluster resume --at-epoch";
+        let scheduled_start = self.signs_from_epoch.zip(self.wait.as_ref());
+        steps.push(match (scheduled_start, self.earliest_epoch) {
+            (Some((epoch, wait)), _) => format!("it signs from epoch {epoch} on, {wait}"),
+            (None, Some(earliest)) => format!("{resume_hint} now, or an epoch from {earliest} on"),
+            (None, None) => {
+                format!("{resume_hint} now (this requires a correct clock and genesis-time)")
+            }
+        });
 
         steps.push(
             "add the other nodes: consigner cluster join-token and consigner cluster add, once \
@@ -175,7 +175,7 @@ impl RestoreReport {
     }
 }
 
-fn kind(source: &SourceReport) -> String {
+fn describe_kind(source: &SourceReport) -> String {
     let SourceReport {
         kind,
         base,

@@ -24,7 +24,7 @@ pub(super) async fn read(
     spec: &NetworkSpec,
     new: &ClusterIdentity,
 ) -> Result<Combined> {
-    let mut sources = backups(args)?;
+    let mut sources = read_backups(args)?;
     for dir in &args.survivors {
         let is_accepted = args.accept_digest_of.contains(dir);
         let result = if is_accepted {
@@ -36,30 +36,30 @@ pub(super) async fn read(
     }
 
     for source in &sources {
-        check(&source.name, &source.identity, spec, new)?;
+        check_source_identity(&source.name, &source.identity, spec, new)?;
     }
 
     for dir in &args.survivors {
         if let Ok(Some(recorded)) = consigner_storage::network::read(dir) {
             spec.check(&recorded, now_ms())
-                .with_context(|| other_chain(dir.display()))?;
+                .with_context(|| wrong_network_message(dir.display()))?;
         }
     }
 
     let mut records: Vec<Records> = args
         .interchanges
         .iter()
-        .map(|file| interchange(file, new))
+        .map(|file| read_interchange(file, new))
         .collect::<Result<_>>()?;
     if !args.allow_future {
-        check_future(&records, &sources, chain)?;
+        check_not_ahead_of_clock(&records, &sources, chain)?;
     }
 
     if let Some(file) = &args.archive {
         let archived =
             archive::read(file, sources.first().map(|source| &source.identity), new).await?;
         if let Some(identity) = &archived.identity {
-            check(&archived.name, identity, spec, new)?;
+            check_source_identity(&archived.name, identity, spec, new)?;
         }
         records.push(archived);
     }
@@ -67,7 +67,7 @@ pub(super) async fn read(
     combine(sources, records)
 }
 
-fn backups(args: &RestoreArgs) -> Result<Vec<Source>> {
+fn read_backups(args: &RestoreArgs) -> Result<Vec<Source>> {
     let mut sources = Vec::new();
     for (number, file) in args.backups.iter().enumerate() {
         let passphrase_file = args
@@ -78,36 +78,36 @@ fn backups(args: &RestoreArgs) -> Result<Vec<Source>> {
             break;
         };
 
-        let content = backup::open(file, &backup::read_passphrase(passphrase_file)?)?;
+        let content = backup::read_and_decrypt(file, &backup::read_passphrase(passphrase_file)?)?;
         let name = file.display().to_string();
-        let read = Source::from_backup(&name, &content);
-        let (source, _summary) = read.context(&name)?;
+        let parsed = Source::from_backup(&name, &content);
+        let (source, _summary) = parsed.context(&name)?;
         sources.push(source);
     }
     Ok(sources)
 }
 
-fn check(
+fn check_source_identity(
     name: &str,
     old: &ClusterIdentity,
     spec: &NetworkSpec,
     new: &ClusterIdentity,
 ) -> Result<()> {
     spec.check_identity(old)
-        .with_context(|| other_chain(name))?;
+        .with_context(|| wrong_network_message(name))?;
     if old.cluster_id == new.cluster_id {
-        bail!("{}", archive::same_cluster(new));
+        bail!("{}", archive::reused_id_message(new));
     }
     Ok(())
 }
 
-fn other_chain(name: impl std::fmt::Display) -> String {
+fn wrong_network_message(name: impl std::fmt::Display) -> String {
     format!("{name} belongs to another network than the one in the configuration")
 }
 
 /// Refuses a file with a record far ahead of the clock, unless a backup or a survivor already has
 /// that record.
-fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Result<()> {
+fn check_not_ahead_of_clock(files: &[Records], sources: &[Source], chain: &Network) -> Result<()> {
     let mut newest_known_epochs = BTreeMap::new();
     for history in sources.iter().flat_map(|source| source.state.histories()) {
         let newest = newest_known_epochs.entry(history.public_key).or_default();
@@ -118,14 +118,18 @@ fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Resul
         name, histories, ..
     } in files
     {
-        let newer = histories.iter().filter(|one| {
-            newest_epoch(chain, one) > newest_known_epochs.get(&one.public_key).copied().flatten()
+        let newer_histories = histories.iter().filter(|history| {
+            let newest_known = newest_known_epochs
+                .get(&history.public_key)
+                .copied()
+                .flatten();
+            newest_epoch(chain, history) > newest_known
         });
         check_ahead(
             chain,
             chain.genesis_time().unwrap_or_default(),
             now_ms(),
-            newer,
+            newer_histories,
         )
         .with_context(|| {
             format!(
@@ -137,7 +141,7 @@ fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Resul
     Ok(())
 }
 
-fn interchange(file: &Path, new: &ClusterIdentity) -> Result<Records> {
+fn read_interchange(file: &Path, new: &ClusterIdentity) -> Result<Records> {
     let name = file.display().to_string();
     let parsed =
         read_histories(&[file.to_owned()]).map_err(|error| Error::new(error.to_string()))?;

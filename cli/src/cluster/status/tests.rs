@@ -174,10 +174,10 @@ fn a_frame_clears_the_screen_of_a_terminal_only() {
         overview: None,
     });
 
-    assert!(frame(&status, false, true).starts_with(CLEAR));
-    assert!(!frame(&status, false, false).contains('\u{1b}'));
+    assert!(render_frame(&status, false, true).starts_with(CLEAR));
+    assert!(!render_frame(&status, false, false).contains('\u{1b}'));
 
-    let json = frame(&status, true, true);
+    let json = render_frame(&status, true, true);
     assert!(!json.contains('\n') && !json.contains('\u{1b}'));
     assert_eq!(
         serde_json::from_str::<serde_json::Value>(&json).unwrap()["nodes"][0]["status"]["boot_counter"],
@@ -198,17 +198,20 @@ fn endpoints_of_different_clusters_are_named() {
         at("other", Some("0xc"), Some("0xb")),
     );
 
-    assert_eq!(clusters(std::slice::from_ref(&old)), Vec::<String>::new());
     assert_eq!(
-        clusters(&[old.clone(), young.clone()]),
+        cluster_id_lines(std::slice::from_ref(&old)),
+        Vec::<String>::new()
+    );
+    assert_eq!(
+        cluster_id_lines(&[old.clone(), young.clone()]),
         ["cluster 0xc, no instance id yet"]
     );
     assert_eq!(
-        clusters(&[old, young, one.clone()]),
+        cluster_id_lines(&[old, young, one.clone()]),
         ["cluster 0xc, instance 0xa"]
     );
 
-    let lines = clusters(&[one, other]);
+    let lines = cluster_id_lines(&[one, other]);
     assert!(lines[0].contains("DIFFERENT CLUSTERS"), "{lines:?}");
     assert_eq!(
         lines[1..],

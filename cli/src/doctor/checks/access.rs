@@ -10,8 +10,8 @@ use consigner_storage::audit::{AuditError, Expect, VerifyReport, verify};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Checks which clients may sign and administer while no policy is applied.
-pub fn clients(api: &ApiConfig, policy: Option<u64>) -> CheckResult {
-    CheckResult::all([("api.clients", &api.clients), ("api.admins", &api.admins)].map(|(key, names)| match policy {
+pub fn check_clients(api: &ApiConfig, policy_version: Option<u64>) -> CheckResult {
+    CheckResult::combine([("api.clients", &api.clients), ("api.admins", &api.admins)].map(|(key, names)| match policy_version {
         _ if *names == [consigner_api::ClientPolicy::BY_POLICY] => {
             CheckResult::pass(format!("{key}: only the policy grants access"))
         }
@@ -32,7 +32,7 @@ pub fn clients(api: &ApiConfig, policy: Option<u64>) -> CheckResult {
 }
 
 /// Checks that a policy is applied; `version` is 0 if none is.
-pub fn policy(version: u64) -> CheckResult {
+pub fn check_policy(version: u64) -> CheckResult {
     if version > 0 {
         return CheckResult::pass(format!(
             "version {version} is applied; what it does not grant is denied"
@@ -47,7 +47,7 @@ pub fn policy(version: u64) -> CheckResult {
 }
 
 /// Reports tokens that never expire, and expired ones that were not removed.
-pub fn tokens(tokens: &[TokenEntry], now: SystemTime) -> CheckResult {
+pub fn check_tokens(tokens: &[TokenEntry], now: SystemTime) -> CheckResult {
     let now_ms = now
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
@@ -57,7 +57,7 @@ pub fn tokens(tokens: &[TokenEntry], now: SystemTime) -> CheckResult {
             format!("token {} ({}) never expires", token.id, token.name),
             "`consigner policy token create --role .. --expires ..`, then revoke the old one",
         ),
-        Some(end) if u128::from(end) <= now_ms => CheckResult::warn(
+        Some(expires_ms) if u128::from(expires_ms) <= now_ms => CheckResult::warn(
             format!("token {} ({}) has expired", token.id, token.name),
             "`consigner policy token revoke`",
         ),
@@ -68,11 +68,11 @@ pub fn tokens(tokens: &[TokenEntry], now: SystemTime) -> CheckResult {
         0 => "there is no token".to_owned(),
         count => format!("{count} token(s), each with an expiry"),
     };
-    CheckResult::worst(tokens.iter().map(check_token), pass_reason)
+    CheckResult::worst_of(tokens.iter().map(check_token), pass_reason)
 }
 
 /// Reports each missing protection of the key manager API.
-pub fn key_manager(config: &Config) -> CheckResult {
+pub fn check_key_manager(config: &Config) -> CheckResult {
     let Some(keymanager) = &config.keymanager else {
         return CheckResult::pass("off");
     };
@@ -121,15 +121,15 @@ pub fn key_manager(config: &Config) -> CheckResult {
         ));
     }
 
-    CheckResult::worst(
+    CheckResult::worst_of(
         results,
         "enabled on a separate, restricted listener that requires a certificate and a token",
     )
 }
 
 /// Checks the rate limits per identity, and the delays after wrong tokens.
-pub fn limits(config: &Config, policy: Option<u64>) -> CheckResult {
-    let rates = match (config.limits.per_identity, policy) {
+pub fn check_limits(config: &Config, policy_version: Option<u64>) -> CheckResult {
+    let rates = match (config.limits.per_identity, policy_version) {
         (Some(rate), _) => {
             CheckResult::pass(format!("{} requests/s for an identity", rate.per_second))
         }
@@ -156,11 +156,11 @@ pub fn limits(config: &Config, policy: Option<u64>) -> CheckResult {
         ),
     };
 
-    CheckResult::all([rates, back_off_result])
+    CheckResult::combine([rates, back_off_result])
 }
 
 /// Whether decisions are recorded.
-pub fn audit(config: &Config) -> CheckResult {
+pub fn check_audit_enabled(config: &Config) -> CheckResult {
     match config.audit {
         Some(_) => CheckResult::pass("decisions go into a hash chain with signed checkpoints"),
         None => CheckResult::fail("decisions are not recorded", "audit.enabled: true"),
@@ -169,7 +169,7 @@ pub fn audit(config: &Config) -> CheckResult {
 
 /// Verifies the whole audit log as `consigner audit verify` does, and compares it with the
 /// cluster's `anchors` if those were fetched.
-pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> CheckResult {
+pub async fn check_audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> CheckResult {
     let Some(audit) = config.audit.clone() else {
         return CheckResult::skip("no audit log is kept");
     };
@@ -185,14 +185,17 @@ pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> Ch
     };
 
     match tokio::task::spawn_blocking(move || verify(&audit.dir, &expect, &mut |_, _| ())).await {
-        Ok(verified) => record(&verified, has_anchors),
+        Ok(verified) => audit_log_result(&verified, has_anchors),
         Err(error) => CheckResult::skip(format!("reading was interrupted: {error}")),
     }
 }
 
 /// Turns the result of verifying an audit log into a check result. `has_anchors` says whether the
 /// log was compared with the cluster's anchors.
-pub fn record(verified: &Result<VerifyReport, AuditError>, has_anchors: bool) -> CheckResult {
+pub fn audit_log_result(
+    verified: &Result<VerifyReport, AuditError>,
+    has_anchors: bool,
+) -> CheckResult {
     match verified {
         // A self-consistent chain proves nothing against an attacker who has the node's key.
         Ok(VerifyReport { lines, .. }) if !has_anchors => CheckResult::warn(

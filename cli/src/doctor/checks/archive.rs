@@ -8,7 +8,7 @@ use consigner_raft::OutboxLevel;
 use consigner_storage::database::{ChannelBinding, PasswordSource, ServerProof};
 
 /// Checks TLS, client certificate and channel binding of the database connection.
-pub fn connection(postgres: Option<&PostgresConfig>) -> CheckResult {
+pub fn check_connection(postgres: Option<&PostgresConfig>) -> CheckResult {
     let Some(postgres) = postgres else {
         return CheckResult::skip(
             "no archive database is configured, so there is no connection to check",
@@ -23,7 +23,7 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> CheckResult {
         );
     };
 
-    let certificate = identity.is_none().then(|| {
+    let certificate_warning = identity.is_none().then(|| {
         CheckResult::warn(
             "no client certificate for the database: a stolen password is enough to write",
             "set archive.postgres.cert and archive.postgres.key, and use clientcert=verify-full \
@@ -33,21 +33,21 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> CheckResult {
 
     let is_unbound = database.password != PasswordSource::None
         && database.channel_binding == ChannelBinding::Prefer;
-    let binding = is_unbound.then(|| {
+    let binding_warning = is_unbound.then(|| {
         CheckResult::warn(
             "archive.postgres.channel-binding is prefer: any holder of a certificate of the CA could relay the login",
             "set it to require, unless you connect through PgBouncer, which lacks channel binding",
         )
     });
 
-    CheckResult::worst(
-        certificate.into_iter().chain(binding),
+    CheckResult::worst_of(
+        certificate_warning.into_iter().chain(binding_warning),
         "the server's certificate and name are verified; this node presents a client certificate",
     )
 }
 
 /// Whether the records of signatures are kept permanently.
-pub fn kept(archive: &ArchiveConfig) -> CheckResult {
+pub fn check_retention(archive: &ArchiveConfig) -> CheckResult {
     if archive.postgres.is_some() {
         return CheckResult::pass(
             "in a database; the nodes delete rows only after the database has stored them",
@@ -65,14 +65,14 @@ pub fn kept(archive: &ArchiveConfig) -> CheckResult {
 
 /// Whether the export keeps up on every node. A view is `None` if that node did not report its
 /// archive status.
-pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> CheckResult {
+pub fn check_export_keeps_up(views: &[(String, Option<ArchiveView>)]) -> CheckResult {
     if views.iter().all(|(_, view)| view.is_none()) {
         return CheckResult::skip("no node reports its archive status");
     }
 
     let check_node = |(node, view): &(String, Option<ArchiveView>)| match view {
         Some(view) => {
-            CheckResult::worst([check_exporter(node, view), check_outbox(node, view)], "")
+            CheckResult::worst_of([check_exporter(node, view), check_outbox(node, view)], "")
         }
         None => CheckResult::skip(format!("{node} does not report its archive status")),
     };
@@ -89,7 +89,7 @@ pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> CheckResult {
         None => "each node keeps its own local archive".to_owned(),
     };
 
-    CheckResult::worst(results, pass_reason)
+    CheckResult::worst_of(results, pass_reason)
 }
 
 fn check_exporter(node: &str, view: &ArchiveView) -> CheckResult {
@@ -203,7 +203,7 @@ mod tests {
                 Status::Fail,
             ),
         ] {
-            let verdict = keeps_up(&views);
+            let verdict = check_export_keeps_up(&views);
             assert_eq!(verdict.status, expected, "{verdict:?}");
         }
     }

@@ -24,7 +24,7 @@ const LEAF_DAYS_MAX: i64 = 398;
 const CA_DAYS_MAX: i64 = 7305;
 
 /// Checks the expiry of one certificate or revocation list.
-pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> CheckResult {
+pub fn check_expiry(listener: &str, expiry: &Expiry, now: i64) -> CheckResult {
     let Expiry {
         what,
         subject,
@@ -72,19 +72,23 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> CheckResult {
 
 /// Checks the certificate that a listener presents: its expiry, and whether it is valid for too
 /// long.
-pub fn presented(listener: &str, certificate: &CertificateInfo) -> CheckResult {
+pub fn check_presented(listener: &str, certificate: &CertificateInfo) -> CheckResult {
     let expiry = Expiry {
         what: ExpiryKind::Certificate,
         subject: certificate.name.clone(),
         unix: certificate.not_after,
     };
-    CheckResult::all([
-        ends(listener, &expiry, time::now_secs().cast_signed()),
-        length(listener, certificate, false),
+    CheckResult::combine([
+        check_expiry(listener, &expiry, time::now_secs().cast_signed()),
+        check_validity_period(listener, certificate, false),
     ])
 }
 
-fn length(listener: &str, certificate: &CertificateInfo, is_ca: bool) -> CheckResult {
+fn check_validity_period(
+    listener: &str,
+    certificate: &CertificateInfo,
+    is_ca: bool,
+) -> CheckResult {
     let days = (certificate.not_after - certificate.not_before) / DAY;
     let (what, max) = if is_ca {
         ("CA", CA_DAYS_MAX)
@@ -109,8 +113,8 @@ fn length(listener: &str, certificate: &CertificateInfo, is_ca: bool) -> CheckRe
 }
 
 /// The certificates in a PEM file. Returns an empty list for an unusable file, since
-/// [`files_and_lifetimes`] reports those.
-fn read(file: Option<&PathBuf>) -> Vec<CertificateInfo> {
+/// [`check_files_and_lifetimes`] reports those.
+fn read_certificates(file: Option<&PathBuf>) -> Vec<CertificateInfo> {
     let all = file
         .and_then(|file| pem::certificates(file).ok())
         .unwrap_or_default();
@@ -120,24 +124,24 @@ fn read(file: Option<&PathBuf>) -> Vec<CertificateInfo> {
 }
 
 /// The listener's own certificate, unless it is encrypted in a PKCS#12 file.
-fn leaf(listener: &Listener) -> Option<CertificateInfo> {
+fn leaf_certificate(listener: &Listener) -> Option<CertificateInfo> {
     let ServerIdentity::Pem { cert, .. } = &listener.tls.identity else {
         return None;
     };
-    read(Some(cert)).into_iter().next()
+    read_certificates(Some(cert)).into_iter().next()
 }
 
 /// Checks that the TLS files load as they would at startup, and how long they are valid.
-pub fn files_and_lifetimes(config: &Config) -> (CheckResult, CheckResult) {
+pub fn check_files_and_lifetimes(config: &Config) -> (CheckResult, CheckResult) {
     let mut files = Vec::new();
     let mut lifetimes = Vec::new();
     for listener in config.listeners() {
         let section = listener.section.as_str();
-        if listener
+        let is_file_unset = listener
             .tls_files()
             .iter()
-            .any(|(_, file)| file.as_os_str().is_empty())
-        {
+            .any(|(_, file)| file.as_os_str().is_empty());
+        if is_file_unset {
             let fix = format!("set a certificate, its key and the callers' CAs in {section}.tls");
             files.push(CheckResult::fail(
                 format!("{section}: certificate, key or CA is not configured"),
@@ -146,20 +150,21 @@ pub fn files_and_lifetimes(config: &Config) -> (CheckResult, CheckResult) {
             continue;
         }
 
-        lifetimes.extend(leaf(listener).map(|leaf| length(section, &leaf, false)));
         lifetimes.extend(
-            read(listener.tls.trust.ca())
+            leaf_certificate(listener).map(|leaf| check_validity_period(section, &leaf, false)),
+        );
+        lifetimes.extend(
+            read_certificates(listener.tls.trust.ca())
                 .iter()
-                .map(|ca| length(section, ca, true)),
+                .map(|ca| check_validity_period(section, ca, true)),
         );
 
         match ReloadableTls::load(listener.tls.clone(), &[]) {
             Ok(loaded) => {
                 lifetimes.extend(
-                    loaded
-                        .expiries()
-                        .iter()
-                        .map(|expiry| ends(section, expiry, time::now_secs().cast_signed())),
+                    loaded.expiries().iter().map(|expiry| {
+                        check_expiry(section, expiry, time::now_secs().cast_signed())
+                    }),
                 );
 
                 let certificate = loaded.certificate();
@@ -191,25 +196,21 @@ pub fn files_and_lifetimes(config: &Config) -> (CheckResult, CheckResult) {
     }
 
     (
-        CheckResult::all(files),
-        CheckResult::worst(lifetimes, "none expires soon, none is valid for too long"),
+        CheckResult::combine(files),
+        CheckResult::worst_of(lifetimes, "none expires soon, none is valid for too long"),
     )
 }
 
 /// Whether the certificates name the hosts that the node advertises, and the node itself.
-pub fn names(config: &Config) -> CheckResult {
+pub fn check_names(config: &Config) -> CheckResult {
     let mut results = Vec::new();
-    if let Some((url, certificate)) = config
-        .api
-        .advertise_url
-        .as_ref()
-        .zip(leaf(&config.api.listener))
-    {
-        results.push(host("api.advertise-url", host_of(url), &certificate));
+    let api_certificate = leaf_certificate(&config.api.listener);
+    if let (Some(url), Some(certificate)) = (&config.api.advertise_url, api_certificate) {
+        results.push(check_host("api.advertise-url", host_of(url), &certificate));
     }
 
-    if let Some(certificate) = leaf(&config.peer.listener) {
-        results.push(host(
+    if let Some(certificate) = leaf_certificate(&config.peer.listener) {
+        results.push(check_host(
             "peer.advertise",
             host_of(&config.peer.advertise),
             &certificate,
@@ -231,11 +232,11 @@ pub fn names(config: &Config) -> CheckResult {
     if results.is_empty() {
         CheckResult::skip("no PEM certificate to check")
     } else {
-        CheckResult::all(results)
+        CheckResult::combine(results)
     }
 }
 
-fn host(key: &str, host: &str, certificate: &CertificateInfo) -> CheckResult {
+fn check_host(key: &str, host: &str, certificate: &CertificateInfo) -> CheckResult {
     if certificate.is_for(host) {
         return CheckResult::pass(format!("{key}: the certificate names {host}"));
     }
@@ -253,9 +254,9 @@ fn host(key: &str, host: &str, certificate: &CertificateInfo) -> CheckResult {
 
 /// Whether clients and nodes have different CAs, and the API and the peer listener different
 /// certificates.
-pub fn separate_cas(config: &Config) -> CheckResult {
-    let clients = read(config.api.listener.tls.trust.ca());
-    let peers = read(config.peer.listener.tls.trust.ca());
+pub fn check_separate_cas(config: &Config) -> CheckResult {
+    let clients = read_certificates(config.api.listener.tls.trust.ca());
+    let peers = read_certificates(config.peer.listener.tls.trust.ca());
     if clients.is_empty() || peers.is_empty() {
         return CheckResult::skip("no PEM CA certificate to compare");
     }
@@ -271,8 +272,8 @@ pub fn separate_cas(config: &Config) -> CheckResult {
         )
     });
 
-    let shared_leaf = leaf(&config.api.listener)
-        .filter(|api| Some(api) == leaf(&config.peer.listener).as_ref())
+    let shared_leaf = leaf_certificate(&config.api.listener)
+        .filter(|api| Some(api) == leaf_certificate(&config.peer.listener).as_ref())
         .map(|_| {
             let reason = "api and peer show the same certificate: one stolen key serves for both";
             CheckResult::warn(
@@ -281,14 +282,14 @@ pub fn separate_cas(config: &Config) -> CheckResult {
             )
         });
 
-    CheckResult::worst(
+    CheckResult::worst_of(
         shared_ca.into_iter().chain(shared_leaf),
         "clients and peers have separate CAs",
     )
 }
 
 /// Whether administrators have a CA of their own.
-pub fn admin_ca(config: &Config) -> CheckResult {
+pub fn check_admin_ca(config: &Config) -> CheckResult {
     let tls = &config.api.listener.tls;
     let fix = "set api.tls.admin-ca to a separate CA for administrators";
     if tls.admin_ca.is_none() {
@@ -299,11 +300,9 @@ pub fn admin_ca(config: &Config) -> CheckResult {
         );
     }
 
-    let clients = read(tls.trust.ca());
-    if read(tls.admin_ca.as_ref())
-        .iter()
-        .any(|ca| clients.contains(ca))
-    {
+    let clients = read_certificates(tls.trust.ca());
+    let admins = read_certificates(tls.admin_ca.as_ref());
+    if admins.iter().any(|ca| clients.contains(ca)) {
         return CheckResult::warn(
             "api.tls.admin-ca and api.tls.client-ca share a CA: it does not separate \
              administrators from clients",
@@ -315,7 +314,7 @@ pub fn admin_ca(config: &Config) -> CheckResult {
 }
 
 /// Whether a client's certificate can be revoked.
-pub fn revocation(config: &Config) -> CheckResult {
+pub fn check_revocation(config: &Config) -> CheckResult {
     let configured = config.client_listeners().into_iter().map(|Listener { section, tls, .. }| match tls.crls.len() {
         0 if tls.trust.ca().is_none() => CheckResult::pass(format!("{section}: clients are pinned by fingerprint")),
         0 => CheckResult::warn(
@@ -327,17 +326,19 @@ pub fn revocation(config: &Config) -> CheckResult {
         ),
         lists => CheckResult::pass(format!("{section}: {lists} file(s) of revocation lists")),
     });
-    CheckResult::all(configured.chain(config.listeners().into_iter().flat_map(missing_lists)))
+    CheckResult::combine(
+        configured.chain(config.listeners().into_iter().flat_map(check_missing_crls)),
+    )
 }
 
 /// Reports CAs without a revocation list. Once a listener has any list, it rejects every
 /// certificate chain that includes such a CA.
-fn missing_lists(Listener { section, tls, .. }: &Listener) -> Vec<CheckResult> {
+fn check_missing_crls(Listener { section, tls, .. }: &Listener) -> Vec<CheckResult> {
     if tls.crls.is_empty() {
         return Vec::new();
     }
 
-    // `files_and_lifetimes` reports files that do not load.
+    // `check_files_and_lifetimes` reports files that do not load.
     let Ok(loaded) = ReloadableTls::load(tls.clone(), &[]) else {
         return Vec::new();
     };
@@ -451,7 +452,11 @@ mod tests {
                 subject: "CN=x".into(),
                 unix: NOW + days * DAY,
             };
-            assert_eq!(ends("api", &expiry, NOW).status, status, "{what:?} {days}");
+            assert_eq!(
+                check_expiry("api", &expiry, NOW).status,
+                status,
+                "{what:?} {days}"
+            );
         }
 
         for (seconds, status) in [(DAY / 2, Pass), (60, Warn)] {
@@ -460,7 +465,7 @@ mod tests {
                 subject: "CN=x".into(),
                 unix: NOW + seconds,
             };
-            assert_eq!(ends("api", &daily, NOW).status, status, "{seconds}");
+            assert_eq!(check_expiry("api", &daily, NOW).status, status, "{seconds}");
         }
     }
 
@@ -479,7 +484,7 @@ mod tests {
                 ..Default::default()
             };
             assert_eq!(
-                length("api", &certificate, is_ca).status,
+                check_validity_period("api", &certificate, is_ca).status,
                 status,
                 "{days} {is_ca}"
             );

@@ -16,7 +16,7 @@ const CLOCK_WARN_S: f64 = 1.0;
 
 /// Checks that all endpoints belong to one cluster, since two clusters with the same keys would
 /// both sign.
-pub fn one(endpoints: &[Endpoint]) -> CheckResult {
+pub fn check_single_cluster(endpoints: &[Endpoint]) -> CheckResult {
     let ids: Vec<String> = endpoints
         .iter()
         .filter_map(|endpoint| Some(format!("{} {}", endpoint.url, endpoint.ids()?)))
@@ -36,7 +36,7 @@ pub fn one(endpoints: &[Endpoint]) -> CheckResult {
 }
 
 /// Checks the number of voters, and whether enough of them are available for a quorum.
-pub fn size(quorum: Quorum) -> CheckResult {
+pub fn check_quorum(quorum: Quorum) -> CheckResult {
     let voters = quorum.voters;
     let available = quorum.available;
     let needed = quorum.needed();
@@ -74,7 +74,7 @@ pub fn size(quorum: Quorum) -> CheckResult {
 }
 
 /// Checks that every node is ready.
-pub fn ready(health: &ClusterHealth<'_>) -> CheckResult {
+pub fn check_ready(health: &ClusterHealth<'_>) -> CheckResult {
     let mut failures = Vec::new();
     for member in &health.members {
         let id = member.id;
@@ -88,11 +88,11 @@ pub fn ready(health: &ClusterHealth<'_>) -> CheckResult {
         failures.push(CheckResult::fail(reason, "check that node's log"));
     }
 
-    CheckResult::worst(failures, "all are ready")
+    CheckResult::worst_of(failures, "all are ready")
 }
 
 /// Checks that all nodes run the same version.
-pub fn versions(health: &ClusterHealth<'_>) -> CheckResult {
+pub fn check_versions(health: &ClusterHealth<'_>) -> CheckResult {
     match Vec::from_iter(&health.versions)[..] {
         [] => CheckResult::skip("no node reports its version"),
         [version] if health.reports().count() == 1 => {
@@ -100,13 +100,13 @@ pub fn versions(health: &ClusterHealth<'_>) -> CheckResult {
         }
         [version] => CheckResult::pass(format!("version {version} on all")),
         _ => {
-            let mut each: Vec<String> = health
+            let mut node_versions: Vec<String> = health
                 .reports()
                 .map(|node| format!("{} {}", node.member.name, node.version))
                 .collect();
-            each.sort();
+            node_versions.sort();
             CheckResult::fail(
-                format!("version differs: {}", each.join(", ")),
+                format!("version differs: {}", node_versions.join(", ")),
                 "run the same version on all nodes: old and new rules in one cluster could decide \
                  differently",
             )
@@ -115,7 +115,7 @@ pub fn versions(health: &ClusterHealth<'_>) -> CheckResult {
 }
 
 /// Checks that all nodes report the same value for `what`, such as the lease.
-pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> CheckResult {
+pub fn check_equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> CheckResult {
     let values: BTreeSet<&String> = by_node.values().collect();
     match (values.len(), values.first()) {
         (0, _) | (_, None) => CheckResult::skip(format!("no node reports its {what}")),
@@ -124,29 +124,32 @@ pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> Check
         }
         (1, Some(value)) => CheckResult::pass(format!("{what} {value}")),
         _ => {
-            let each: Vec<String> = by_node
+            let node_values: Vec<String> = by_node
                 .iter()
                 .map(|(node, value)| format!("{node} {value}"))
                 .collect();
-            CheckResult::fail(format!("{what} differs: {}", each.join(", ")), fix)
+            CheckResult::fail(format!("{what} differs: {}", node_values.join(", ")), fix)
         }
     }
 }
 
 /// Checks that nodes at the same log index have the same state.
-pub fn state(health: &ClusterHealth<'_>) -> CheckResult {
+pub fn check_state(health: &ClusterHealth<'_>) -> CheckResult {
     match &health.state {
         StateComparison::Unknown => CheckResult::skip("no two nodes were at the same log index"),
         StateComparison::Equal { index, members } => {
             CheckResult::pass(format!("{members} nodes agree at log index {index}"))
         }
         StateComparison::Diverged { index, digests } => {
-            let each: Vec<String> = digests
+            let node_digests: Vec<String> = digests
                 .iter()
                 .map(|(node, digest)| format!("node {node} {digest:.10}"))
                 .collect();
             CheckResult::fail(
-                format!("nodes differ at log index {index}: {}", each.join(", ")),
+                format!(
+                    "nodes differ at log index {index}: {}",
+                    node_digests.join(", ")
+                ),
                 "stop the node that differs from the majority, and report it",
             )
         }
@@ -155,7 +158,7 @@ pub fn state(health: &ClusterHealth<'_>) -> CheckResult {
 
 /// Checks that the ceiling and the gap rule are active on every node, since any of them may become
 /// leader.
-pub fn clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> CheckResult {
+pub fn check_clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> CheckResult {
     const RISK: &str = "a node started from a restored disk can double-sign, and a single request for a \
          far-future slot or epoch can block a validator from signing";
     let check_node = |node: TimeStatus| match node {
@@ -194,18 +197,18 @@ pub fn clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> CheckRes
     if results.is_empty() {
         CheckResult::skip("no node reports its clock protection status")
     } else {
-        CheckResult::worst(results, "on")
+        CheckResult::worst_of(results, "on")
     }
 }
 
-/// The part of [`clock_protection`] that can be checked from a configuration alone.
-pub fn configured_clock_protection(config: &Config) -> CheckResult {
+/// The part of [`check_clock_protection`] that can be checked from a configuration alone.
+pub fn check_configured_clock_protection(config: &Config) -> CheckResult {
     let Ok((network, _)) = network::load(&config.network) else {
         return CheckResult::skip("the network cannot be loaded");
     };
 
     let settings = network::time_settings(config, &network);
-    clock_protection([TimeStatus {
+    check_clock_protection([TimeStatus {
         is_enabled: settings.is_enabled,
         has_genesis_time: settings.clock.is_some(),
         is_in_force: true,
@@ -235,7 +238,7 @@ impl ClockOffset {
 }
 
 /// Checks the largest provable skew between any two clocks, this machine's included.
-pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> CheckResult {
+pub fn check_clock_skew(offsets: &BTreeMap<String, ClockOffset>) -> CheckResult {
     if offsets.is_empty() {
         return CheckResult::skip("no node reported its time");
     }
@@ -252,27 +255,28 @@ pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> CheckResult {
         .chain(offsets.iter().map(|(node, offset)| (node.clone(), *offset)))
         .collect();
 
-    let mut worst = (0.0, String::new());
-    for (name, a) in &all {
-        for (other_name, b) in &all {
-            let apart = a.low - b.high;
-            if apart > worst.0 {
-                worst = (
-                    apart,
-                    format!("{name} is at least {apart:.1} s ahead of {other_name}"),
-                );
+    let mut largest_skew = 0.0;
+    let mut reason = String::new();
+    for (name, offset_a) in &all {
+        for (other_name, offset_b) in &all {
+            let skew = offset_a.low - offset_b.high;
+            if skew > largest_skew {
+                largest_skew = skew;
+                reason = format!("{name} is at least {skew:.1} s ahead of {other_name}");
             }
         }
     }
 
     let fix = "synchronise the clocks (chrony, systemd-timesyncd)";
-    match worst {
-        (apart, reason) if apart >= CLOCK_FAIL_S => CheckResult::fail(reason, fix),
-        (apart, reason) if apart >= CLOCK_WARN_S => CheckResult::warn(reason, fix),
-        _ => CheckResult::pass(format!(
+    if largest_skew >= CLOCK_FAIL_S {
+        CheckResult::fail(reason, fix)
+    } else if largest_skew >= CLOCK_WARN_S {
+        CheckResult::warn(reason, fix)
+    } else {
+        CheckResult::pass(format!(
             "{} node(s) and this machine agree, as far as Date headers (1 s) show",
             offsets.len()
-        )),
+        ))
     }
 }
 
@@ -337,7 +341,7 @@ mod tests {
         };
         let nodes = [node(1, None, "", None), missing, node(3, None, "", None)];
 
-        let result = judged(|health| size(health.quorum), &nodes);
+        let result = judged(|health| check_quorum(health.quorum), &nodes);
 
         assert_eq!(result.status, Fail);
         assert!(result.reason.starts_with("1 of 2 voters"), "{result:?}");
@@ -346,18 +350,18 @@ mod tests {
     #[test]
     fn different_versions_are_listed_by_node() {
         let mut nodes = [node(1, None, "", None), node(2, None, "", None)];
-        assert_eq!(judged(versions, &[]).status, Skip);
+        assert_eq!(judged(check_versions, &[]).status, Skip);
         assert_eq!(
-            judged(versions, &nodes[..1]),
+            judged(check_versions, &nodes[..1]),
             CheckResult::pass("version 1")
         );
         assert_eq!(
-            judged(versions, &nodes),
+            judged(check_versions, &nodes),
             CheckResult::pass("version 1 on all")
         );
 
         nodes[1].status.as_mut().unwrap().version = "2".into();
-        let result = judged(versions, &nodes);
+        let result = judged(check_versions, &nodes);
         assert_eq!(result.status, Fail);
         assert_eq!(result.reason, "version differs: node1 1, node2 2");
     }
@@ -381,7 +385,11 @@ mod tests {
                 available: answering,
                 is_confirmed: true,
             };
-            assert_eq!(size(quorum).status, status, "{answering} of {voters}");
+            assert_eq!(
+                check_quorum(quorum).status,
+                status,
+                "{answering} of {voters}"
+            );
         }
     }
 
@@ -437,7 +445,7 @@ mod tests {
                 "blocked",
             ),
         ] {
-            let verdict = clock_protection([on.clone(), node]);
+            let verdict = check_clock_protection([on.clone(), node]);
             assert!(
                 verdict.status == status && verdict.reason.contains(reason),
                 "{}",
@@ -459,7 +467,11 @@ mod tests {
             (vec![at(Some("a")), at(None), at(Some("a"))], Pass),
             (vec![at(Some("a")), at(Some("b"))], Fail),
         ] {
-            assert_eq!(one(&endpoints).status, status, "{endpoints:?}");
+            assert_eq!(
+                check_single_cluster(&endpoints).status,
+                status,
+                "{endpoints:?}"
+            );
         }
     }
 
@@ -486,7 +498,7 @@ mod tests {
                 "node 3 does not answer its peers: refused",
             ),
         ] {
-            let verdict = judged(ready, &nodes);
+            let verdict = judged(check_ready, &nodes);
             assert_eq!(verdict.status, status);
             assert!(verdict.reason.contains(expected), "{}", verdict.reason);
         }
@@ -506,7 +518,7 @@ mod tests {
                 .map(|(node, value)| ((*node).to_owned(), (*value).to_owned()))
                 .collect();
             assert_eq!(
-                equal("version", &by_node, "fix").status,
+                check_equal("version", &by_node, "fix").status,
                 status,
                 "{by_node:?}"
             );
@@ -533,7 +545,7 @@ mod tests {
                 Fail,
             ),
         ] {
-            assert_eq!(judged(state, &nodes).status, status, "{nodes:?}");
+            assert_eq!(judged(check_state, &nodes).status, status, "{nodes:?}");
         }
     }
 
@@ -553,7 +565,7 @@ mod tests {
                 ClockOffset::from_date_header(date, sent_at, received_at),
             )]);
             assert_eq!(
-                clocks(&offsets).status,
+                check_clock_skew(&offsets).status,
                 status,
                 "{date} {sent_at} {received_at}"
             );
@@ -570,10 +582,12 @@ mod tests {
             ),
         ]);
         assert!(
-            clocks(&apart).reason.starts_with("node1 is at least 4."),
+            check_clock_skew(&apart)
+                .reason
+                .starts_with("node1 is at least 4."),
             "{}",
-            clocks(&apart).reason
+            check_clock_skew(&apart).reason
         );
-        assert_eq!(clocks(&BTreeMap::new()).status, Skip);
+        assert_eq!(check_clock_skew(&BTreeMap::new()).status, Skip);
     }
 }

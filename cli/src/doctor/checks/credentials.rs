@@ -13,36 +13,34 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Long-lived credentials in files, in URLs and in key configuration documents.
-pub fn logins(node: &NodeSetup) -> CheckResult {
+pub fn check_credentials(node: &NodeSetup) -> CheckResult {
     let KeysConfig { sealer, source, .. } = &node.config.keys;
     let settings = &node.settings;
 
     let services = [
-        sealer
-            .vault_transit
-            .as_ref()
-            .map(|transit| vault(settings, "keys.sealer.vault-transit", &transit.vault.auth)),
+        sealer.vault_transit.as_ref().map(|transit| {
+            check_vault_auth(settings, "keys.sealer.vault-transit", &transit.vault.auth)
+        }),
         source
             .vault_kv
             .as_ref()
-            .map(|kv| vault(settings, "keys.source.vault-kv", &kv.vault.auth)),
+            .map(|kv| check_vault_auth(settings, "keys.source.vault-kv", &kv.vault.auth)),
         sealer
             .aws_kms
             .as_ref()
-            .map(|kms| aws("keys.sealer.aws-kms", kms.aws.profile.as_deref())),
-        source
-            .aws_secrets
-            .as_ref()
-            .map(|secrets| aws("keys.source.aws-secrets", secrets.aws.profile.as_deref())),
+            .map(|kms| check_aws_auth("keys.sealer.aws-kms", kms.aws.profile.as_deref())),
+        source.aws_secrets.as_ref().map(|secrets| {
+            check_aws_auth("keys.source.aws-secrets", secrets.aws.profile.as_deref())
+        }),
         source
             .azure_vault
             .as_ref()
-            .map(|source| azure(settings, source.vault.client_secret.as_ref())),
+            .map(|source| check_azure_auth(settings, source.vault.client_secret.as_ref())),
         source
             .gcp_secrets
             .as_ref()
             .map(|_| CheckResult::pass("keys.source.gcp-secrets uses the default credentials")),
-        source.key_config.as_deref().map(literals),
+        source.key_config.as_deref().map(check_inline_secrets),
     ];
 
     let mut results: Vec<CheckResult> = services.into_iter().flatten().collect();
@@ -51,18 +49,18 @@ pub fn logins(node: &NodeSetup) -> CheckResult {
             settings
                 .texts(key.path)
                 .iter()
-                .filter_map(|text| password_in_url(key.path, text)),
+                .filter_map(|text| check_password_in_url(key.path, text)),
         );
     }
 
     if results.is_empty() {
         CheckResult::pass("no vault, cloud service or inline secret is configured")
     } else {
-        CheckResult::all(results)
+        CheckResult::combine(results)
     }
 }
 
-fn vault(settings: &Settings, section: &str, auth: &VaultAuth) -> CheckResult {
+fn check_vault_auth(settings: &Settings, section: &str, auth: &VaultAuth) -> CheckResult {
     if let VaultAuth::Token { file: Some(_) } = auth {
         let fix = format!(
             "set {section}.auth to approle, kubernetes or cert, whose tokens expire and are \
@@ -77,7 +75,7 @@ fn vault(settings: &Settings, section: &str, auth: &VaultAuth) -> CheckResult {
     CheckResult::pass(format!("{section} logs in by {method}"))
 }
 
-fn azure(settings: &Settings, secret: Option<&ClientSecret>) -> CheckResult {
+fn check_azure_auth(settings: &Settings, secret: Option<&ClientSecret>) -> CheckResult {
     if let Some(ClientSecret::File(_)) = secret {
         let fix =
             "set auth-mode to a managed or workload identity, which needs no secret on the disk";
@@ -90,7 +88,7 @@ fn azure(settings: &Settings, secret: Option<&ClientSecret>) -> CheckResult {
     CheckResult::pass(format!("keys.source.azure-vault logs in by {method}"))
 }
 
-fn aws(section: &str, profile: Option<&str>) -> CheckResult {
+fn check_aws_auth(section: &str, profile: Option<&str>) -> CheckResult {
     match profile {
         Some(profile) => CheckResult::warn(
             format!(
@@ -104,12 +102,13 @@ fn aws(section: &str, profile: Option<&str>) -> CheckResult {
     }
 }
 
-fn password_in_url(key: &str, text: &str) -> Option<CheckResult> {
-    let authority = text.split_once("://")?.1.split(['/', '?', '#']).next()?;
-    let user = authority.rsplit_once('@')?.0;
+fn check_password_in_url(key: &str, text: &str) -> Option<CheckResult> {
+    let (_scheme, rest) = text.split_once("://")?;
+    let authority = rest.split(['/', '?', '#']).next()?;
+    let (userinfo, _host) = authority.rsplit_once('@')?;
 
     // A user name is normal in a database URL; only a password there is a secret.
-    let is_secret = key != "archive.postgres.url" || user.contains(':');
+    let is_secret = key != "archive.postgres.url" || userinfo.contains(':');
     let fix = format!(
         "remove the credentials from {key}; supply them through a file, the environment or a \
              role"
@@ -120,12 +119,11 @@ fn password_in_url(key: &str, text: &str) -> Option<CheckResult> {
 
 /// Reports secrets written directly into key configuration files. The files are parsed by the
 /// node's own code, which erases the secrets on drop.
-fn literals(directory: &Path) -> CheckResult {
-    let candidates = match (KeyConfigSource {
+fn check_inline_secrets(directory: &Path) -> CheckResult {
+    let source = KeyConfigSource {
         directory: directory.to_owned(),
-    })
-    .read()
-    {
+    };
+    let candidates = match source.read() {
         Ok(candidates) => candidates,
         Err(SourceError::NoKeystores { .. }) => Vec::new(),
         Err(error) => return CheckResult::skip(one_line(&error)),
@@ -167,7 +165,7 @@ fn literals(directory: &Path) -> CheckResult {
             fix,
         )
     };
-    CheckResult::worst(
+    CheckResult::worst_of(
         counts.into_iter().map(fail),
         "no key configuration file holds a secret",
     )
@@ -175,7 +173,7 @@ fn literals(directory: &Path) -> CheckResult {
 
 /// Whether every service is reached over TLS. The configuration accepts `http://` for loopback
 /// only.
-pub fn services(settings: &Settings) -> CheckResult {
+pub fn check_services_use_tls(settings: &Settings) -> CheckResult {
     let plain = KEYS
         .iter()
         .filter(|key| matches!(key.form, Form::Url | Form::Link))
@@ -193,5 +191,5 @@ pub fn services(settings: &Settings) -> CheckResult {
                 "use an https:// address and configure the server's CA",
             ))
         });
-    CheckResult::worst(plain, "every configured service is reached over TLS")
+    CheckResult::worst_of(plain, "every configured service is reached over TLS")
 }

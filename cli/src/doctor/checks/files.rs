@@ -40,7 +40,7 @@ fn node_user(node: &NodeSetup) -> FileUser {
 
 /// Runs `check` on a file, provided that it exists and the node's user can read it. `check`
 /// receives the metadata and the text "WHAT: PATH has mode MODE".
-fn inspect(
+fn check_file(
     node: &NodeSetup,
     what: &str,
     path: &Path,
@@ -67,26 +67,26 @@ fn inspect(
 }
 
 /// Checks a secret file's permissions by the same rule as at startup; see [`FileUser::loose_mode`].
-fn secret(node: &NodeSetup, what: &str, path: &Path, reader: &FileUser) -> CheckResult {
-    inspect(node, what, path, |metadata, mode| {
+fn check_secret_file(node: &NodeSetup, what: &str, path: &Path, reader: &FileUser) -> CheckResult {
+    check_file(node, what, path, |metadata, mode_text| {
         match reader.loose_mode(path, metadata) {
             Some(_) => CheckResult::fail(
-                format!("{mode}; others can read or change it"),
+                format!("{mode_text}; others can read or change it"),
                 format!("chmod 600 {}", path.display()),
             ),
-            None => CheckResult::pass(mode),
+            None => CheckResult::pass(mode_text),
         }
     })
 }
 
 /// Whether others can change the configuration file.
-pub fn configuration(node: &NodeSetup) -> CheckResult {
+pub fn check_config_file(node: &NodeSetup) -> CheckResult {
     let path = &node.settings.file;
-    inspect(node, "configuration", path, |metadata, mode| {
+    check_file(node, "configuration", path, |metadata, mode_text| {
         match metadata.mode() & FOREIGN_WRITE_BITS {
             0 => CheckResult::pass("others cannot change it"),
             _ => CheckResult::fail(
-                format!("{mode}; others can change it"),
+                format!("{mode_text}; others can change it"),
                 format!("chmod go-w {}", path.display()),
             ),
         }
@@ -94,34 +94,34 @@ pub fn configuration(node: &NodeSetup) -> CheckResult {
 }
 
 /// Private keys, key files, tokens and passwords.
-pub fn secrets(node: &NodeSetup) -> CheckResult {
+pub fn check_secrets(node: &NodeSetup) -> CheckResult {
     let reader = node_user(node);
     let files = node.secrets();
     let results = files
         .iter()
-        .map(|file| secret(node, &file.key, &file.path, &reader));
-    CheckResult::worst(results, format!("{} file(s), all private", files.len()))
+        .map(|file| check_secret_file(node, &file.key, &file.path, &reader));
+    CheckResult::worst_of(results, format!("{} file(s), all private", files.len()))
 }
 
 /// Keystores, their passwords and key configuration files.
-pub fn sources(node: &NodeSetup, sources: &SourceFiles) -> CheckResult {
+pub fn check_key_sources(node: &NodeSetup, sources: &SourceFiles) -> CheckResult {
     let reader = node_user(node);
     let results = sources
         .files
         .iter()
-        .map(|path| secret(node, "key source", path, &reader));
+        .map(|path| check_secret_file(node, "key source", path, &reader));
     let pass_reason = match sources.files.len() {
         0 => "no key source in files".to_owned(),
         count => format!("{count} file(s), all private"),
     };
-    CheckResult::worst(
+    CheckResult::worst_of(
         results.chain(sources.unread.iter().map(CheckResult::skip)),
         pass_reason,
     )
 }
 
 /// Whether other users can read or change the data directory.
-pub fn data_dir(node: &NodeSetup) -> CheckResult {
+pub fn check_data_dir(node: &NodeSetup) -> CheckResult {
     let Some(dir) = node.data_dir() else {
         return CheckResult::skip("node.data-dir is not set");
     };
@@ -130,14 +130,16 @@ pub fn data_dir(node: &NodeSetup) -> CheckResult {
     }
 
     let fix = format!("chmod 700 {}", dir.display());
-    inspect(node, "node.data-dir", dir, |metadata, mode| {
+    check_file(node, "node.data-dir", dir, |metadata, mode_text| {
         match metadata.mode() & FOREIGN_MODE_BITS {
-            0 => CheckResult::pass(mode),
+            0 => CheckResult::pass(mode_text),
             bits if bits & FOREIGN_WRITE_BITS != 0 => {
-                CheckResult::fail(format!("{mode}; others can replace files in it"), fix)
+                CheckResult::fail(format!("{mode_text}; others can replace files in it"), fix)
             }
             _ => CheckResult::warn(
-                format!("{mode}; others may be able to read histories, public keys and addresses"),
+                format!(
+                    "{mode_text}; others may be able to read histories, public keys and addresses"
+                ),
                 fix,
             ),
         }
@@ -145,7 +147,7 @@ pub fn data_dir(node: &NodeSetup) -> CheckResult {
 }
 
 /// Whether all files belong to the node's user or to root: any other owner could replace them.
-pub fn owners(node: &NodeSetup, sources: &SourceFiles) -> CheckResult {
+pub fn check_owners(node: &NodeSetup, sources: &SourceFiles) -> CheckResult {
     let uid = node_user(node).uid;
     let secrets = node.secrets();
     let mut paths: Vec<&Path> = secrets.iter().map(|file| file.path.as_path()).collect();
@@ -159,7 +161,10 @@ pub fn owners(node: &NodeSetup, sources: &SourceFiles) -> CheckResult {
     );
 
     let foreign = paths.into_iter().filter_map(|path| {
-        let owner = Some(path.metadata().ok()?.uid()).filter(|owner| ![0, uid].contains(owner))?;
+        let owner = path.metadata().ok()?.uid();
+        if owner == 0 || owner == uid {
+            return None;
+        }
         let path = path.display();
         let reason = format!(
             "{path} belongs to user {owner}, the node runs as {uid}: the file's owner can \
@@ -170,7 +175,7 @@ pub fn owners(node: &NodeSetup, sources: &SourceFiles) -> CheckResult {
             format!("chown root or {uid}: {path}"),
         ))
     });
-    CheckResult::worst(foreign, format!("all belong to root or to user {uid}"))
+    CheckResult::worst_of(foreign, format!("all belong to root or to user {uid}"))
 }
 
 /// Files of the key sources.
@@ -184,10 +189,10 @@ pub struct SourceFiles {
 
 impl SourceFiles {
     /// Every keystore, password and key configuration file below the sources.
-    pub fn of(source: &SourceConfig) -> Self {
+    pub fn scan(source: &SourceConfig) -> Self {
         let mut found = Self::default();
         if let Some(directory) = &source.key_config {
-            found.add(directory, 0, &|path| {
+            found.add_recursively(directory, 0, &|path| {
                 matches!(
                     path.extension().and_then(OsStr::to_str),
                     Some("yaml" | "yml" | "json" | "txt" | "password")
@@ -196,16 +201,16 @@ impl SourceFiles {
         }
 
         if let Some(keystores) = &source.keystores {
-            found.add(&keystores.keystores, 0, &|_| true);
+            found.add_recursively(&keystores.keystores, 0, &|_| true);
             if let Passwords::Directory(directory) = &keystores.passwords {
-                found.add(directory, 0, &|_| true);
+                found.add_recursively(directory, 0, &|_| true);
             }
         }
 
         found
     }
 
-    fn add(&mut self, path: &Path, depth: usize, is_wanted: &dyn Fn(&Path) -> bool) {
+    fn add_recursively(&mut self, path: &Path, depth: usize, is_wanted: &dyn Fn(&Path) -> bool) {
         if path.is_file() {
             self.files.push(path.to_owned());
             return;
@@ -228,7 +233,7 @@ impl SourceFiles {
                 continue;
             }
             if entry.is_dir() && depth < DEPTH_MAX {
-                self.add(&entry, depth + 1, is_wanted);
+                self.add_recursively(&entry, depth + 1, is_wanted);
             } else if entry.is_file() && is_wanted(&entry) {
                 self.files.push(entry);
             }

@@ -1,7 +1,7 @@
 //! Checks of the keyholder: what a configuration asks for, and what a running node can prove.
 
 use crate::doctor::report::CheckResult;
-use crate::enclave::{Accepted, Trust, TrustError, measured};
+use crate::enclave::{Accepted, Trust, TrustError, format_measurements};
 use consigner_api::client::keyholder::KeyholderEvidence;
 use consigner_api::wire::KeyholderStatus;
 use consigner_node::config::Config;
@@ -16,13 +16,13 @@ const REMOVE_HOST_KEY: &str =
     "remove keys.sealer.local.* and the files from the host, and use `consigner keyholder unlock`";
 
 /// The enclave that a configuration accepts.
-fn accepted(config: &Config) -> Option<&Measurements> {
+fn accepted_measurements(config: &Config) -> Option<&Measurements> {
     config.keys.keyholder.as_ref()?.enclave.as_ref()
 }
 
 /// Whether the configuration asks for an enclave.
-pub fn enclave(config: &Config) -> CheckResult {
-    match (accepted(config), &config.keys.keyholder) {
+pub fn check_enclave(config: &Config) -> CheckResult {
+    match (accepted_measurements(config), &config.keys.keyholder) {
         (Some(_), _) => {
             CheckResult::pass("the node accepts only a keyholder that attests an enclave")
         }
@@ -35,9 +35,9 @@ pub fn enclave(config: &Config) -> CheckResult {
 
 /// Checks the keyholder settings of a configuration against the enclave measurements that the
 /// operator `expected`.
-pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
+pub fn check_configured(config: &Config, expected: &Measurements) -> CheckResult {
     let expects_enclave = *expected != Measurements::default();
-    let (keyholder, accepted) = match (&config.keys.keyholder, accepted(config)) {
+    let (keyholder, accepted) = match (&config.keys.keyholder, accepted_measurements(config)) {
         (Some(keyholder), Some(accepted)) => (keyholder, accepted),
         _ if expects_enclave => {
             let fix = "set keys.keyholder.address, and keys.keyholder.pcr0 or keys.keyholder.pcr8";
@@ -64,11 +64,10 @@ pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
             .pcr0
             .iter()
             .any(|pcr0| !expected.pcr0.contains(pcr0));
-    if (!expected.pcr0.is_empty() && accepts_other_image)
-        || expected
-            .pcr8
-            .is_some_and(|pcr8| accepted.pcr8 != Some(pcr8))
-    {
+    let accepts_other_signer = expected
+        .pcr8
+        .is_some_and(|pcr8| accepted.pcr8 != Some(pcr8));
+    if (!expected.pcr0.is_empty() && accepts_other_image) || accepts_other_signer {
         let fix = "set keys.keyholder.pcr0 and keys.keyholder.pcr8 to the same values as --pcr0 and \
              --pcr8";
         results.push(CheckResult::fail(
@@ -90,7 +89,7 @@ pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
         ));
     }
 
-    CheckResult::worst(
+    CheckResult::worst_of(
         results,
         format!(
             "the keys are in an enclave at {}, whose expected measurements are configured",
@@ -100,28 +99,34 @@ pub fn configured(config: &Config, expected: &Measurements) -> CheckResult {
 }
 
 /// Checks the keyholder of a running node against an attestation document made for this run.
-pub fn running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
+pub fn check_running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
     let status = evidence
         .report
         .as_ref()
         .and_then(|report| report.status.as_ref());
 
     let mut weaknesses = Vec::new();
-    let (form, is_enclave) = match trust.judge(evidence) {
+    let (kind_text, is_enclave) = match trust.verify_evidence(evidence) {
         Ok(Accepted::Node) => return CheckResult::skip(IN_THE_NODE),
         Ok(Accepted::Process(_)) => ("a process, not attested".to_owned(), false),
         Ok(Accepted::Enclave(_, document)) => (
-            format!("an enclave with {}, verified", measured(&document)),
+            format!(
+                "an enclave with {}, verified",
+                format_measurements(&document)
+            ),
             true,
         ),
-        Err(TrustError::Unnamed(document)) => {
+        Err(TrustError::NoExpectedMeasurement(document)) => {
             let fix = "specify your image with --pcr0, or its signer with --pcr8";
             weaknesses.push(CheckResult::warn(
                 "no expected measurements were given to compare with the reported ones",
                 fix,
             ));
             (
-                format!("an enclave with {}, not verified", measured(&document)),
+                format!(
+                    "an enclave with {}, not verified",
+                    format_measurements(&document)
+                ),
                 true,
             )
         }
@@ -160,9 +165,9 @@ pub fn running(trust: &Trust, evidence: &KeyholderEvidence) -> CheckResult {
         ""
     };
 
-    let result = CheckResult::worst(weaknesses, format!("{sandbox}, locked memory{caveat}"));
+    let result = CheckResult::worst_of(weaknesses, format!("{sandbox}, locked memory{caveat}"));
     CheckResult {
-        reason: format!("{form}{keys}: {}", result.reason),
+        reason: format!("{kind_text}{keys}: {}", result.reason),
         ..result
     }
 }

@@ -12,7 +12,7 @@ use consigner_node::config::sealer::{LocalSecret, SealerKind};
 const MASTER_KEY_DAYS_MAX: u64 = 365;
 
 /// Checks the sealer that wraps the data keys.
-pub fn sealer(config: &Config) -> CheckResult {
+pub fn check_sealer(config: &Config) -> CheckResult {
     let sealer = &config.keys.sealer;
     if sealer.in_use != SealerKind::Local {
         return CheckResult::pass(format!(
@@ -42,7 +42,7 @@ pub fn sealer(config: &Config) -> CheckResult {
 
 /// Checks that the master key is stored outside the data directory, so that a copy of the directory
 /// cannot be decrypted.
-pub fn at_rest(node: &NodeSetup) -> CheckResult {
+pub fn check_at_rest(node: &NodeSetup) -> CheckResult {
     let Some(data_dir) = node.data_dir() else {
         return CheckResult::skip("node.data-dir is not set");
     };
@@ -68,7 +68,7 @@ pub fn at_rest(node: &NodeSetup) -> CheckResult {
 }
 
 /// Reports publicly known keys, and keys stored in the clear.
-pub fn development(config: &Config) -> CheckResult {
+pub fn check_development_keys(config: &Config) -> CheckResult {
     let fix = "remove keys.import; import real keys with `consigner keys import`";
     let is_local = config
         .addresses()
@@ -95,7 +95,7 @@ pub fn development(config: &Config) -> CheckResult {
 }
 
 /// How keys were generated.
-pub fn generation(config: &Config) -> CheckResult {
+pub fn check_generation(config: &Config) -> CheckResult {
     if config.keys.import.interop_count > 0 || config.keys.import.raw_keys_file.is_some() {
         let fix = "generate keys offline with `consigner keys generate`";
         return CheckResult::warn("keys of keys.import were not generated in secret", fix);
@@ -107,17 +107,12 @@ pub fn generation(config: &Config) -> CheckResult {
 }
 
 /// Earlier master keys that are still configured, and the age of the key file.
-pub fn rotation(node: &NodeSetup) -> CheckResult {
+pub fn check_rotation(node: &NodeSetup) -> CheckResult {
     let sealer = &node.config.keys.sealer;
     let local = sealer.local.as_ref();
-    let previous = node
-        .settings
-        .texts("keys.sealer.local.previous-key-files")
-        .len()
-        + node
-            .settings
-            .texts("keys.sealer.local.previous-passphrase-files")
-            .len();
+    let count_entries = |key: &str| node.settings.texts(key).len();
+    let previous = count_entries("keys.sealer.local.previous-key-files")
+        + count_entries("keys.sealer.local.previous-passphrase-files");
 
     if previous > 0 {
         return CheckResult::warn(
@@ -140,7 +135,8 @@ pub fn rotation(node: &NodeSetup) -> CheckResult {
 
     let age = local.and_then(|local| {
         let (LocalSecret::KeyFile(file) | LocalSecret::PassphraseFile(file)) = &local.secret;
-        file.metadata().ok()?.modified().ok()?.elapsed().ok()
+        let modified_at = file.metadata().ok()?.modified().ok()?;
+        modified_at.elapsed().ok()
     });
     match age.map(|age| age.as_secs() / 86_400) {
         Some(days) if days > MASTER_KEY_DAYS_MAX => CheckResult::warn(
@@ -156,7 +152,7 @@ pub fn rotation(node: &NodeSetup) -> CheckResult {
 
 /// Checks that the queried node can unwrap every data key, and that each is wrapped by the sealer
 /// in use. Age is not checked, because the cluster does not record it.
-pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
+pub fn check_data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
     let fix = "`consigner keys rewrap`";
     let check_key = |key: &DataKeyEntry| {
         let id: String = key.id.chars().take(8).collect();
@@ -191,12 +187,12 @@ pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> CheckResult {
     let pass_reason = format!(
         "{count} data key(s), all under the current master key of {in_use}; their age is not recorded"
     );
-    CheckResult::worst(keys.iter().map(check_key), pass_reason)
+    CheckResult::worst_of(keys.iter().map(check_key), pass_reason)
 }
 
 /// Checks that each node has unsealed all keys, and that its sealers worked when it last tried
 /// them.
-pub fn opening(health: &ClusterHealth<'_>) -> CheckResult {
+pub fn check_unsealing(health: &ClusterHealth<'_>) -> CheckResult {
     let mut results = Vec::new();
     for node in health.reports() {
         let id = node.id;
@@ -222,14 +218,14 @@ pub fn opening(health: &ClusterHealth<'_>) -> CheckResult {
         }
     }
 
-    CheckResult::worst(
+    CheckResult::worst_of(
         results,
         "all keys are decrypted, and the sealers worked when each node last tested them",
     )
 }
 
 /// Whether all nodes wrap under the same master key.
-pub fn master_key(health: &ClusterHealth<'_>) -> CheckResult {
+pub fn check_same_master_key(health: &ClusterHealth<'_>) -> CheckResult {
     if let Some(mismatch) = &health.master_key_mismatch {
         return CheckResult::fail(
             mismatch,
@@ -277,7 +273,7 @@ mod tests {
             ),
         ];
         for (keys, status) in cases {
-            assert_eq!(data_keys("local", keys).status, status, "{keys:?}");
+            assert_eq!(check_data_keys("local", keys).status, status, "{keys:?}");
         }
     }
 }

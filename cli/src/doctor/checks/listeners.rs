@@ -18,7 +18,7 @@ pub fn allows_anybody(list: &IpAllowlist) -> bool {
 }
 
 /// Where the node listens, and who may connect.
-pub fn bind(node: &NodeSetup) -> CheckResult {
+pub fn check_bind_addresses(node: &NodeSetup) -> CheckResult {
     let check_listener = |section: ListenerName, listen: SocketAddr, allowlist: &IpAllowlist| {
         let fix = format!(
             "set {section}.listen to an internal address, and {section}.ip-allowlist to the \
@@ -62,11 +62,11 @@ pub fn bind(node: &NodeSetup) -> CheckResult {
         check_listener(ListenerName::Metrics, metrics.listen, &metrics.ip_allowlist)
     });
 
-    CheckResult::all(listeners.chain(metrics))
+    CheckResult::combine(listeners.chain(metrics))
 }
 
 /// Which Host headers are served.
-pub fn hosts(node: &NodeSetup) -> CheckResult {
+pub fn check_host_allowlists(node: &NodeSetup) -> CheckResult {
     let listeners = node
         .config
         .client_listeners()
@@ -78,7 +78,7 @@ pub fn hosts(node: &NodeSetup) -> CheckResult {
         .iter()
         .map(|metrics| (ListenerName::Metrics, &metrics.host_allowlist));
 
-    CheckResult::all(listeners.chain(metrics).map(|(section, allowlist)| {
+    CheckResult::combine(listeners.chain(metrics).map(|(section, allowlist)| {
         let key = format!("{section}.host-allowlist");
         // Only a wildcard matches a host name with a space.
         if allowlist.allows("any host") {
@@ -92,7 +92,7 @@ pub fn hosts(node: &NodeSetup) -> CheckResult {
 }
 
 /// Whether callers need a certificate.
-pub fn mutual_tls(config: &Config) -> CheckResult {
+pub fn check_mutual_tls(config: &Config) -> CheckResult {
     let listeners = config.listeners().into_iter().map(|Listener { section, tls, .. }| match tls.client_auth {
         ClientAuth::Required => CheckResult::pass(format!("{section} asks every caller for a certificate")),
         ClientAuth::Optional if *section == ListenerName::Token => CheckResult::warn(
@@ -118,12 +118,12 @@ pub fn mutual_tls(config: &Config) -> CheckResult {
         )
     });
 
-    CheckResult::all(listeners.chain(metrics))
+    CheckResult::combine(listeners.chain(metrics))
 }
 
 /// The oldest TLS version of each listener, and its cipher suites.
-pub fn versions(config: &Config) -> CheckResult {
-    CheckResult::all(
+pub fn check_tls_versions(config: &Config) -> CheckResult {
+    CheckResult::combine(
         config
             .listeners()
             .into_iter()

@@ -14,7 +14,7 @@ pub struct Volume {
 }
 
 /// Encryption below the file system.
-pub fn volume(directory: &str, volume: Option<&Volume>) -> CheckResult {
+pub fn check_volume(directory: &str, volume: Option<&Volume>) -> CheckResult {
     let fix =
         "put the data directory on dm-crypt (LUKS), or on a volume that its provider encrypts";
     let Some(Volume {
@@ -40,7 +40,7 @@ pub fn volume(directory: &str, volume: Option<&Volume>) -> CheckResult {
 }
 
 /// Checks the swap areas in `/proc/swaps`; `encrypted` returns whether a device is encrypted.
-pub fn swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> CheckResult {
+pub fn check_swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> CheckResult {
     let Some(swaps) = swaps else {
         return CheckResult::skip("/proc/swaps cannot be read");
     };
@@ -77,14 +77,13 @@ pub enum ClockSync {
     Unknown,
 }
 
-/// Clock synchronisation. No slashable signature depends on a clock; certificates, tokens and
-/// `future-slots` do.
-pub fn clock(sync: &ClockSync) -> CheckResult {
+/// Checks that the clock is synchronised.
+pub fn check_clock(sync: &ClockSync) -> CheckResult {
     let fix = "run chrony or systemd-timesyncd";
     match sync {
-        ClockSync::Yes(who) => CheckResult::pass(format!("synchronised, says {who}")),
-        ClockSync::No(who) => {
-            CheckResult::fail(format!("not synchronised, according to {who}"), fix)
+        ClockSync::Yes(service) => CheckResult::pass(format!("synchronised, says {service}")),
+        ClockSync::No(service) => {
+            CheckResult::fail(format!("not synchronised, according to {service}"), fix)
         }
         ClockSync::Unknown => CheckResult::warn(
             "neither chrony nor systemd says whether the clock is synchronised",
@@ -111,7 +110,11 @@ mod tests {
             (Some(of("ext4", &["LVM-abc"])), Warn),
             (Some(of("ext4", &["LVM-abc", "CRYPT-LUKS2-abc-root"])), Pass),
         ] {
-            assert_eq!(volume("/d", below.as_ref()).status, status, "{below:?}");
+            assert_eq!(
+                check_volume("/d", below.as_ref()).status,
+                status,
+                "{below:?}"
+            );
         }
     }
 
@@ -130,7 +133,7 @@ mod tests {
         ] {
             let text = areas.map(|areas| format!("{HEAD}{areas}"));
             assert_eq!(
-                swap(text.as_deref(), |area| area == "/dev/dm-1").status,
+                check_swap(text.as_deref(), |area| area == "/dev/dm-1").status,
                 status,
                 "{areas:?}"
             );
@@ -144,7 +147,7 @@ mod tests {
             (ClockSync::No("systemd".into()), Fail),
             (ClockSync::Unknown, Warn),
         ] {
-            assert_eq!(clock(&sync).status, status, "{sync:?}");
+            assert_eq!(check_clock(&sync).status, status, "{sync:?}");
         }
     }
 }

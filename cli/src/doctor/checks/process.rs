@@ -53,7 +53,7 @@ fn status_field<'a>(status: &'a str, name: &str) -> Option<Vec<&'a str>> {
 }
 
 /// Core dumps: the limit, the flag of the process, and where the kernel sends dumps.
-pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> CheckResult {
+pub fn check_core_dumps(process: Process, core_pattern: Option<&str>) -> CheckResult {
     let fix = "set LimitCORE=0 (systemd) or ulimit -c 0; a node also disables core dumps itself at \
          startup";
     match (process.core_max, process.undumpable) {
@@ -79,7 +79,7 @@ pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> CheckResult {
 
 /// Checks the amount of locked memory and its limit. `holds_keys` says whether the process should
 /// already have locked some.
-pub fn memory_lock(process: Process, holds_keys: bool) -> CheckResult {
+pub fn check_memory_lock(process: Process, holds_keys: bool) -> CheckResult {
     let fix = "LimitMEMLOCK=infinity (systemd), ulimit -l unlimited, or CAP_IPC_LOCK";
     let Some(limit) = process.memlock_max else {
         return CheckResult::skip("/proc/PID/limits cannot be read");
@@ -154,7 +154,7 @@ Max locked memory         unlimited            8388608              bytes
                 ..Process::default()
             };
             assert_eq!(
-                core_dumps(process, pattern).status,
+                check_core_dumps(process, pattern).status,
                 status,
                 "{process:?} {pattern:?}"
             );
@@ -181,7 +181,11 @@ Max locked memory         unlimited            8388608              bytes
                 locked_kib,
                 ..Process::default()
             };
-            assert_eq!(memory_lock(process, keys).status, status, "{process:?}");
+            assert_eq!(
+                check_memory_lock(process, keys).status,
+                status,
+                "{process:?}"
+            );
         }
     }
 }

@@ -31,40 +31,43 @@ pub fn weak_hello(version: u16, host: &str) -> Vec<u8> {
     body.extend([0x5a; 32]);
     // No session, so that nothing is resumed.
     body.push(0);
-    body.extend(with_length16(&numbers(SUITES_WEAK)));
+    body.extend(length_prefixed(&encode_u16s(SUITES_WEAK)));
     // No compression.
     body.extend([1, 0]);
-    body.extend(with_length16(&extensions(host)));
+    body.extend(length_prefixed(&extensions(host)));
 
     let mut message = vec![1, 0];
-    message.extend(with_length16(&body));
+    message.extend(length_prefixed(&body));
 
     let mut record = vec![0x16, 3, 1];
-    record.extend(with_length16(&message));
+    record.extend(length_prefixed(&message));
     record
 }
 
 fn extensions(host: &str) -> Vec<u8> {
-    let mut all = Vec::new();
-    let mut add = |number: u16, content: Vec<u8>| {
-        all.extend(number.to_be_bytes());
-        all.extend(with_length16(&content));
+    let mut bytes = Vec::new();
+    let mut add_extension = |number: u16, content: Vec<u8>| {
+        bytes.extend(number.to_be_bytes());
+        bytes.extend(length_prefixed(&content));
     };
 
     if host.parse::<IpAddr>().is_err() && !host.is_empty() {
         let mut name = vec![0];
-        name.extend(with_length16(host.as_bytes()));
-        add(SERVER_NAME, with_length16(&name));
+        name.extend(length_prefixed(host.as_bytes()));
+        add_extension(SERVER_NAME, length_prefixed(&name));
     }
 
-    add(SUPPORTED_GROUPS, with_length16(&numbers(GROUPS)));
-    add(POINT_FORMATS, vec![1, 0]);
-    add(SIGNATURE_ALGORITHMS, with_length16(&numbers(SIGNATURES)));
-    add(EXTENDED_MASTER_SECRET, Vec::new());
-    all
+    add_extension(SUPPORTED_GROUPS, length_prefixed(&encode_u16s(GROUPS)));
+    add_extension(POINT_FORMATS, vec![1, 0]);
+    add_extension(
+        SIGNATURE_ALGORITHMS,
+        length_prefixed(&encode_u16s(SIGNATURES)),
+    );
+    add_extension(EXTENDED_MASTER_SECRET, Vec::new());
+    bytes
 }
 
-fn numbers(numbers: &[u16]) -> Vec<u8> {
+fn encode_u16s(numbers: &[u16]) -> Vec<u8> {
     numbers
         .iter()
         .flat_map(|number| number.to_be_bytes())
@@ -73,9 +76,9 @@ fn numbers(numbers: &[u16]) -> Vec<u8> {
 
 /// Prefixes `content` with its 16-bit length. Nothing is truncated in practice, because host names
 /// are at most 253 bytes.
-fn with_length16(content: &[u8]) -> Vec<u8> {
+fn length_prefixed(content: &[u8]) -> Vec<u8> {
     let length = u16::try_from(content.len()).unwrap_or(u16::MAX);
-    let mut all = length.to_be_bytes().to_vec();
-    all.extend_from_slice(&content[..usize::from(length)]);
-    all
+    let mut bytes = length.to_be_bytes().to_vec();
+    bytes.extend_from_slice(&content[..usize::from(length)]);
+    bytes
 }

@@ -7,7 +7,7 @@ const NOT_OURS: &str = "another program listens at this address, or is a proxy i
 const USE_TLS: &str = "enable TLS on every listener except metrics";
 
 /// Whether a caller without a certificate gets in.
-pub fn mutual_tls(listener: &str, probe: &ProbeResult) -> CheckResult {
+pub fn check_mutual_tls(listener: &str, probe: &ProbeResult) -> CheckResult {
     match probe.certificate {
         _ if probe.accepts_anonymous => CheckResult::fail(
             format!("{listener}: a handshake without a certificate succeeds"),
@@ -25,7 +25,7 @@ pub fn mutual_tls(listener: &str, probe: &ProbeResult) -> CheckResult {
 }
 
 /// Which versions and suites are accepted.
-pub fn versions(listener: &str, probe: &ProbeResult) -> CheckResult {
+pub fn check_tls_versions(listener: &str, probe: &ProbeResult) -> CheckResult {
     match (probe.certificate.is_some(), probe.tls13) {
         _ if !probe.weak.is_empty() => CheckResult::fail(
             format!("{listener} accepts {}", probe.weak.join(", ")),
@@ -44,7 +44,7 @@ pub fn versions(listener: &str, probe: &ProbeResult) -> CheckResult {
 }
 
 /// Whether plain HTTP is answered.
-pub fn plain_http(listener: &str, probe: &ProbeResult) -> CheckResult {
+pub fn check_plain_http(listener: &str, probe: &ProbeResult) -> CheckResult {
     match &probe.plain_http {
         None => CheckResult::pass(format!("{listener} does not answer plain HTTP")),
         // Some proxies answer this way before they close.

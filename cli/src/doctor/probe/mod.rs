@@ -39,7 +39,7 @@ pub struct ProbeResult {
 }
 
 /// Probes one listener; fails if nothing listens there.
-pub async fn look(address: &str, host: &str) -> io::Result<ProbeResult> {
+pub async fn probe_address(address: &str, host: &str) -> io::Result<ProbeResult> {
     dial::tcp_within(address, DEADLINE).await?;
 
     let tls12 = anonymous(address, host, TlsVersion::Tls12, DEADLINE).await;
@@ -88,5 +88,8 @@ async fn exchange(address: &str, request: &[u8], bytes_max: u64) -> Option<Vec<u
             .map(|_| response)
     };
 
-    timeout(DEADLINE, exchange).await.ok()?.ok()
+    match timeout(DEADLINE, exchange).await {
+        Ok(Ok(response)) => Some(response),
+        Ok(Err(_)) | Err(_) => None,
+    }
 }

@@ -60,20 +60,20 @@ async fn a_strict_listener_is_seen_to_be_strict_and_a_lax_one_lax() {
 
     for (number, (change, certificate, versions)) in cases.into_iter().enumerate() {
         let address = listener(dir.path(), change, &stop).await;
-        let probe = look(&address, "localhost").await.unwrap();
+        let probe = probe_address(&address, "localhost").await.unwrap();
 
         assert_eq!(
-            judge::mutual_tls("d", &probe).status,
+            judge::check_mutual_tls("d", &probe).status,
             certificate,
             "{number}: {probe:?}"
         );
         assert_eq!(
-            judge::versions("d", &probe).status,
+            judge::check_tls_versions("d", &probe).status,
             versions,
             "{number}: {probe:?}"
         );
         assert_eq!(
-            judge::plain_http("d", &probe).status,
+            judge::check_plain_http("d", &probe).status,
             Pass,
             "{number}: {probe:?}"
         );
@@ -119,15 +119,15 @@ async fn plain_http_is_noticed() {
         (b"", Pass),
     ] {
         let address = parrot(answer).await;
-        let probe = look(&address, "127.0.0.1").await.unwrap();
+        let probe = probe_address(&address, "127.0.0.1").await.unwrap();
 
-        assert_eq!(judge::plain_http("d", &probe).status, status);
+        assert_eq!(judge::check_plain_http("d", &probe).status, status);
         assert_eq!(
-            judge::mutual_tls("d", &probe).status,
+            judge::check_mutual_tls("d", &probe).status,
             Fail,
             "it speaks no TLS"
         );
-        assert_eq!(judge::versions("d", &probe).status, Fail);
+        assert_eq!(judge::check_tls_versions("d", &probe).status, Fail);
     }
 }
 
@@ -149,8 +149,10 @@ const OLD: &[u8] = &{
 
 #[tokio::test]
 async fn old_versions_and_weak_suites_are_noticed() {
-    let probe = look(&parrot(OLD).await, "old.example").await.unwrap();
-    let verdict = judge::versions("d", &probe);
+    let probe = probe_address(&parrot(OLD).await, "old.example")
+        .await
+        .unwrap();
+    let verdict = judge::check_tls_versions("d", &probe);
     assert_eq!(verdict.status, Fail);
     assert!(
         verdict
@@ -159,7 +161,7 @@ async fn old_versions_and_weak_suites_are_noticed() {
         "{}",
         verdict.reason
     );
-    assert_eq!(judge::mutual_tls("d", &probe).status, Fail);
+    assert_eq!(judge::check_mutual_tls("d", &probe).status, Fail);
 }
 
 #[tokio::test]
@@ -168,7 +170,7 @@ async fn where_nobody_listens_is_an_error() {
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
 
-    assert!(look(&address, "localhost").await.is_err());
+    assert!(probe_address(&address, "localhost").await.is_err());
 }
 
 #[test]
@@ -204,6 +206,10 @@ fn what_is_said_of_what_was_seen() {
             Fail,
         ),
     ] {
-        assert_eq!(judge::versions("d", &probe).status, versions, "{probe:?}");
+        assert_eq!(
+            judge::check_tls_versions("d", &probe).status,
+            versions,
+            "{probe:?}"
+        );
     }
 }

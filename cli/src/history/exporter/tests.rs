@@ -166,7 +166,7 @@ fn rows_and_pages_give_the_same_bytes() {
             slot: 5,
             signing_root: Some(ROOT),
         }),
-        ..history(OTHER, [None, Some(4), Some(4)])
+        ..history_from_marks(OTHER, [None, Some(4), Some(4)])
     };
     let page = file(vec![validator(1, &[5], &[])]);
     let minimal = file(vec![validator(1, &[5], &[]), validator(2, &[5], &[(4, 5)])]);

@@ -138,9 +138,11 @@ pub(super) struct Plan {
 impl GenerateArgs {
     /// Checks all flags before anything is generated.
     pub(super) fn plan(&self) -> Result<Plan> {
-        let end = self.start_index.checked_add(self.count);
-        let indexes = self.start_index
-            ..end.context("--start-index and --count: there are 2^31 validators at most")?;
+        let end = self
+            .start_index
+            .checked_add(self.count)
+            .context("--start-index and --count: there are 2^31 validators at most")?;
+        let indexes = self.start_index..end;
 
         let network = network::read(&self.network).context("--network")?;
         let mut terms = DepositTerms::new(self.credentials()?, &network);
@@ -161,7 +163,7 @@ impl GenerateArgs {
             indexes,
             passphrase,
             terms,
-            password: self.password()?,
+            password: self.read_password()?,
             kdf,
             threads: self.threads(),
         })
@@ -183,7 +185,7 @@ impl GenerateArgs {
     fn credentials(&self) -> Result<WithdrawalCredentials> {
         let Some(text) = &self.withdrawal_address else {
             let warning = "warning: without --withdrawal-address the deposits carry BLS withdrawal credentials of the mnemonic";
-            output::complain(warning);
+            output::stderr_line(warning);
             return Ok(WithdrawalCredentials::Bls);
         };
 
@@ -191,7 +193,7 @@ impl GenerateArgs {
             .parse::<Address>()
             .with_context(|| format!("--withdrawal-address {text}"))?;
         if !Address::is_checksummed(text) {
-            output::complain(&format!(
+            output::stderr_line(&format!(
                 "warning: {text} has no mixed-case (EIP-55) checksum; double-check it"
             ));
         }
@@ -203,7 +205,7 @@ impl GenerateArgs {
         })
     }
 
-    fn password(&self) -> Result<Password> {
+    fn read_password(&self) -> Result<Password> {
         let content = read_secret(&self.password_file)?;
         let file = self.password_file.display();
         let text = content.typed().with_context(|| file.to_string())?;
@@ -215,7 +217,7 @@ impl GenerateArgs {
             );
         }
         if text.trim() != text {
-            output::complain(&format!(
+            output::stderr_line(&format!(
                 "warning: {file}: the spaces at the start or end belong to the password"
             ));
         }
@@ -236,7 +238,7 @@ pub(super) fn read_secret(path: &Path) -> Result<SecretFile> {
         & 0o777;
 
     if mode & FOREIGN_MODE_BITS != 0 {
-        output::complain(&format!(
+        output::stderr_line(&format!(
             "warning: {} has mode {mode:03o}; others can read it: chmod 600 it",
             path.display()
         ));

@@ -10,7 +10,7 @@ mod flags;
 mod passphrase;
 mod words;
 
-use super::harden;
+use super::harden_or_warn;
 use super::import::{BATCH, Importer, SendError};
 use crate::enclave::Encryption;
 use crate::exit::{CommandResult, Exit, failed, usage};
@@ -57,22 +57,22 @@ struct GenerateReport {
 }
 
 pub(super) async fn main(args: GenerateArgs) -> CommandResult {
-    harden();
+    harden_or_warn();
     let plan = args.plan().map_err(usage)?;
 
     // Checked first, so that a typo in the access flags does not leave keys generated but not
     // imported.
     let importer = if args.import {
-        Some(importer(&args).await?)
+        Some(prepare_importer(&args).await?)
     } else {
         None
     };
 
-    let (keys, mut report, mnemonic) = make(&args, &plan).await?;
+    let (keys, mut report, mnemonic) = generate_and_write(&args, &plan).await?;
     let mut exit = Exit::Done;
     if let Some(importer) = importer {
         exit = import(&importer, &keys, &mut report.data, &args.out).await;
-        report.encryption = importer.encryption();
+        report.encryption = importer.weakest_encryption();
     }
 
     if args.access.json {
@@ -85,14 +85,14 @@ pub(super) async fn main(args: GenerateArgs) -> CommandResult {
 
 /// Creates the importer and checks the nodes. Fails if the nodes are not trusted with secrets, but
 /// not if they are merely unavailable: the keys can be imported later.
-async fn importer(args: &GenerateArgs) -> CommandResult<Importer> {
+async fn prepare_importer(args: &GenerateArgs) -> CommandResult<Importer> {
     let mut importer = Importer::new(
-        &args.access.admin()?,
+        &args.access.admin_client()?,
         args.enclave.trust(&args.access)?,
         args.justified_epoch,
     );
 
-    match importer.survey().await {
+    match importer.check_and_rank_nodes().await {
         Err(error @ SendError::Refused { .. }) => {
             Err(failed(format!("nothing was generated or sent: {error}")))
         }
@@ -104,16 +104,16 @@ async fn importer(args: &GenerateArgs) -> CommandResult<Importer> {
 async fn import(
     importer: &Importer,
     keys: &[Arc<ValidatorKeys>],
-    lines: &mut [GeneratedKey],
+    entries: &mut [GeneratedKey],
     out: &Path,
 ) -> Exit {
     let mut exit = Exit::Done;
-    for (keys, lines) in keys.chunks(BATCH).zip(lines.chunks_mut(BATCH)) {
+    for (keys, entries) in keys.chunks(BATCH).zip(entries.chunks_mut(BATCH)) {
         let secrets: Vec<_> = keys.iter().map(|keys| keys.signing_key()).collect();
         let failure = match importer.send(&secrets, None, &[]).await {
             Ok(statuses) => {
-                for (line, result) in lines.iter_mut().zip(&statuses) {
-                    line.status = Some(result.status.clone());
+                for (entry, result) in entries.iter_mut().zip(&statuses) {
+                    entry.status = Some(result.status.clone());
                 }
                 statuses
                     .into_iter()
@@ -125,7 +125,7 @@ async fn import(
 
         if let Some(failure) = failure {
             let out = out.display();
-            output::complain(&format!(
+            output::stderr_line(&format!(
                 "not all keys are imported: {failure}; repeat: consigner keys import --from {out}"
             ));
             exit = Exit::Partly;
@@ -152,14 +152,14 @@ type GenerateOutput = (
 );
 
 /// Generates the keys and writes all files.
-async fn make(args: &GenerateArgs, plan: &Plan) -> Result<GenerateOutput> {
-    let mnemonic = words::obtain(args)?;
+async fn generate_and_write(args: &GenerateArgs, plan: &Plan) -> Result<GenerateOutput> {
+    let mnemonic = words::read_or_generate(args)?;
 
     // Look for earlier keys only with an existing mnemonic; a new one cannot have any that would
     // show how the passphrase file was read.
     let earlier = args.mnemonic_file.is_some().then(|| EarlierKeys {
         out: &args.out,
-        cluster: (args.import || args.access.flags_name_cluster()).then_some(&args.access),
+        cluster: (args.import || args.access.flags_specify_cluster()).then_some(&args.access),
     });
     let seed = plan
         .passphrase
@@ -175,14 +175,14 @@ async fn make(args: &GenerateArgs, plan: &Plan) -> Result<GenerateOutput> {
     }
 
     create_private_dir(&args.out).with_context(|| args.out.display().to_string())?;
-    let mut time = now_secs();
+    let mut timestamp = now_secs();
     // Every file name contains the timestamp, so skip one that a run in the same second has used.
-    while args.out.join(deposit_data_file_name(time)).exists() {
-        time += 1;
+    while args.out.join(deposit_data_file_name(timestamp)).exists() {
+        timestamp += 1;
     }
 
-    let data = write_keystores(&keys, plan, &args.out, time).await?;
-    let deposit_data = args.out.join(deposit_data_file_name(time));
+    let data = write_keystores(&keys, plan, &args.out, timestamp).await?;
+    let deposit_data = args.out.join(deposit_data_file_name(timestamp));
     write_private(&deposit_data, deposit_data_json(&deposits).as_bytes())?;
 
     Ok((
@@ -213,7 +213,7 @@ async fn write_keystores(
     time: u64,
 ) -> Result<Vec<GeneratedKey>> {
     let mut progress = Progress::new("written", "keystores", keys.len() as u64);
-    let work = keys.iter().map(|keys| {
+    let writes = keys.iter().map(|keys| {
         write_keystore(
             keys.clone(),
             plan.password.clone(),
@@ -222,14 +222,14 @@ async fn write_keystores(
         )
     });
 
-    let mut written = futures::stream::iter(work).buffered(plan.threads.get());
-    let mut lines = Vec::with_capacity(keys.len());
-    while let Some(line) = written.next().await {
-        lines.push(line?);
-        progress.reached(lines.len() as u64);
+    let mut results = futures::stream::iter(writes).buffered(plan.threads.get());
+    let mut entries = Vec::with_capacity(keys.len());
+    while let Some(entry) = results.next().await {
+        entries.push(entry?);
+        progress.update(entries.len() as u64);
     }
 
-    Ok(lines)
+    Ok(entries)
 }
 
 /// Encryption takes most of a second, so it runs on a blocking thread.
@@ -255,12 +255,12 @@ async fn write_keystore(
 
 impl GenerateReport {
     fn print(&self) {
-        let row = |line: &GeneratedKey| {
-            let keystore = line.keystore.display().to_string();
+        let row = |entry: &GeneratedKey| {
+            let keystore = entry.keystore.display().to_string();
             vec![
-                line.index.to_string(),
-                line.pubkey.to_string(),
-                output::cell(line.status.as_ref()),
+                entry.index.to_string(),
+                entry.pubkey.to_string(),
+                output::cell(entry.status.as_ref()),
                 keystore,
             ]
         };

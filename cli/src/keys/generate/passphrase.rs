@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 /// index 0, and this many on each side of the run's first index.
 const SEARCH_WINDOW: u32 = 16;
 
-const CHOOSE: &str = "choose with --mnemonic-passphrase-as typed or saved";
+const CHOOSE_HINT: &str = "choose with --mnemonic-passphrase-as typed or saved";
 
 /// A way to read the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -39,9 +39,9 @@ pub(super) enum ReadAs {
 pub(super) struct Passphrase {
     path: PathBuf,
     text: Zeroizing<String>,
-    /// The file's content as saved, if it differs from `text` and the operator chose no
+    /// The file's verbatim content, if it differs from `text` and the operator chose no
     /// interpretation.
-    saved: Option<Zeroizing<String>>,
+    verbatim: Option<Zeroizing<String>>,
     /// `text` with a byte-order mark in front, which an earlier copy of the file may have had.
     /// `None` if the operator chose an interpretation.
     marked: Option<Zeroizing<String>>,
@@ -56,11 +56,11 @@ pub(super) struct EarlierKeys<'a> {
 impl Passphrase {
     pub(super) fn new(path: &Path, content: &SecretFile, chosen: Option<ReadAs>) -> Result<Self> {
         let file = path.display();
-        let saved = std::str::from_utf8(content.bytes())
+        let verbatim = std::str::from_utf8(content.bytes())
             .ok()
             .map(|text| text.trim_end_matches(['\r', '\n']));
 
-        let text = match (chosen, content.typed(), saved) {
+        let text = match (chosen, content.typed(), verbatim) {
             (Some(ReadAs::Saved), _, Some(text))
             | (Some(ReadAs::Typed | ReadAs::Marked) | None, Ok(text), _) => text,
             (Some(ReadAs::Saved), _, None) => {
@@ -76,17 +76,17 @@ impl Passphrase {
         };
 
         if text.is_empty() {
-            output::complain(&format!(
+            output::stderr_line(&format!(
                 "warning: {file} is empty: the keys are derived from the mnemonic without a \
                  passphrase"
             ));
         } else if text.trim() != text {
-            output::complain(&format!(
+            output::stderr_line(&format!(
                 "warning: {file}: the spaces at the start or end belong to the passphrase"
             ));
         }
 
-        let saved = saved.filter(|saved| chosen.is_none() && *saved != text);
+        let verbatim = verbatim.filter(|verbatim| chosen.is_none() && *verbatim != text);
         Ok(Self {
             path: path.to_owned(),
             text: if chosen == Some(ReadAs::Marked) {
@@ -94,7 +94,7 @@ impl Passphrase {
             } else {
                 Zeroizing::new(text.to_owned())
             },
-            saved: saved.map(|saved| Zeroizing::new(saved.to_owned())),
+            verbatim: verbatim.map(|verbatim| Zeroizing::new(verbatim.to_owned())),
             marked: chosen.is_none().then(|| with_byte_order_mark(text)),
         })
     }
@@ -107,11 +107,11 @@ impl Passphrase {
         start: u32,
         earlier: Option<EarlierKeys<'_>>,
     ) -> Result<Seed> {
-        let typed = words.seed(&self.text);
-        let Some(saved) = self.saved.as_ref().map(|saved| words.seed(saved)) else {
-            self.check_lost_byte_order_mark(words, &typed, start, earlier)
+        let normalized = words.seed(&self.text);
+        let Some(verbatim) = self.verbatim.as_ref().map(|verbatim| words.seed(verbatim)) else {
+            self.check_lost_byte_order_mark(words, &normalized, start, earlier)
                 .await?;
-            return Ok(typed);
+            return Ok(normalized);
         };
 
         let explanation = format!(
@@ -119,30 +119,30 @@ impl Passphrase {
              be read in two ways: key {start} is {} as typed, and {} as saved, which is how \
              earlier versions read the file",
             self.path.display(),
-            short_name(&typed, start)?,
-            short_name(&saved, start)?,
+            abbreviated_public_key(&normalized, start)?,
+            abbreviated_public_key(&verbatim, start)?,
         );
 
-        let known = match earlier {
+        let known_keys = match earlier {
             Some(earlier) => earlier
-                .keys()
+                .public_keys()
                 .await
-                .map_err(|error| Error::new(format!("{explanation}; {error}; {CHOOSE}")))?,
+                .map_err(|error| Error::new(format!("{explanation}; {error}; {CHOOSE_HINT}")))?,
             None => BTreeSet::new(),
         };
 
         let (seed, reading) = match (
-            derives_known_key(&typed, start, &known),
-            derives_known_key(&saved, start, &known),
+            derives_known_key(&normalized, start, &known_keys),
+            derives_known_key(&verbatim, start, &known_keys),
         ) {
-            (true, true) => bail!("{explanation}; keys exist for both readings: {CHOOSE}"),
-            (false, true) => (saved, "saved, like the keys that exist"),
-            (true, false) => (typed, "typed, like the keys that exist"),
-            (false, false) => (typed, "typed"),
+            (true, true) => bail!("{explanation}; keys exist for both readings: {CHOOSE_HINT}"),
+            (false, true) => (verbatim, "saved, like the keys that exist"),
+            (true, false) => (normalized, "typed, like the keys that exist"),
+            (false, false) => (normalized, "typed"),
         };
 
-        output::complain(&format!(
-            "warning: {explanation}. Here it is read as {reading}; {CHOOSE}"
+        output::stderr_line(&format!(
+            "warning: {explanation}. Here it is read as {reading}; {CHOOSE_HINT}"
         ));
         Ok(seed)
     }
@@ -152,7 +152,7 @@ impl Passphrase {
     async fn check_lost_byte_order_mark(
         &self,
         words: &Mnemonic,
-        typed: &Seed,
+        normalized: &Seed,
         start: u32,
         earlier: Option<EarlierKeys<'_>>,
     ) -> Result<()> {
@@ -162,12 +162,12 @@ impl Passphrase {
 
         // An unambiguous file must work even while the cluster is unreachable, so fall back to the
         // keys in `--out`.
-        let known = earlier
-            .keys()
+        let known_keys = earlier
+            .public_keys()
             .await
-            .unwrap_or_else(|_| earlier.keys_in_out());
-        if !derives_known_key(&words.seed(marked), start, &known)
-            || derives_known_key(typed, start, &known)
+            .unwrap_or_else(|_| earlier.keys_in_output_dir());
+        if !derives_known_key(&words.seed(marked), start, &known_keys)
+            || derives_known_key(normalized, start, &known_keys)
         {
             return Ok(());
         }
@@ -186,7 +186,7 @@ fn with_byte_order_mark(text: &str) -> Zeroizing<String> {
 }
 
 impl EarlierKeys<'_> {
-    fn keys_in_out(&self) -> BTreeSet<PublicKey> {
+    fn keys_in_output_dir(&self) -> BTreeSet<PublicKey> {
         let paths = std::fs::read_dir(self.out)
             .into_iter()
             .flatten()
@@ -201,11 +201,11 @@ impl EarlierKeys<'_> {
             .collect()
     }
 
-    async fn keys(&self) -> Result<BTreeSet<PublicKey>> {
-        let mut known = self.keys_in_out();
+    async fn public_keys(&self) -> Result<BTreeSet<PublicKey>> {
+        let mut known = self.keys_in_output_dir();
         if let Some(access) = self.cluster {
             let client = access
-                .admin()
+                .admin_client()
                 .map_err(|error| Error::new(error.to_string()))?;
             let entries = keys::list(&client)
                 .await
@@ -229,7 +229,7 @@ fn derives_known_key(seed: &Seed, start: u32, known: &BTreeSet<PublicKey>) -> bo
 }
 
 /// Shortened, so that scripts that pick public keys from the output find only the generated ones.
-fn short_name(seed: &Seed, index: u32) -> Result<String> {
+fn abbreviated_public_key(seed: &Seed, index: u32) -> Result<String> {
     let public_key = seed.validator(index)?.public_key().to_string();
     Ok(format!("{public_key:.18}.."))
 }

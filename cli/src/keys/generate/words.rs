@@ -23,7 +23,7 @@ pub(super) struct ObtainedMnemonic {
 }
 
 /// Reads the mnemonic, or generates one.
-pub(super) fn obtain(args: &GenerateArgs) -> Result<ObtainedMnemonic> {
+pub(super) fn read_or_generate(args: &GenerateArgs) -> Result<ObtainedMnemonic> {
     if let Some(file) = &args.mnemonic_file {
         let content = read_secret(file)?;
         let text = content.text().with_context(|| file.display().to_string())?;
@@ -49,10 +49,10 @@ pub(super) fn obtain(args: &GenerateArgs) -> Result<ObtainedMnemonic> {
         write_private(file, line.as_bytes())?;
         obtained.file = Some(file.clone());
     } else if args.show_mnemonic {
-        print(&text, args.access.json).context("the new mnemonic cannot be printed")?;
+        print_mnemonic(&text, args.access.json).context("the new mnemonic cannot be printed")?;
         obtained.shown = Some(text);
     } else {
-        show(&text).map_err(|error| {
+        show_on_terminal(&text).map_err(|error| {
             Error::new(format!(
                 "there is no terminal to show the new mnemonic on ({error}); use --mnemonic-out \
                  or --show-mnemonic"
@@ -64,7 +64,7 @@ pub(super) fn obtain(args: &GenerateArgs) -> Result<ObtainedMnemonic> {
 }
 
 /// Prints to stdout, or to stderr if stdout carries the JSON report.
-fn print(words: &str, is_json: bool) -> std::io::Result<()> {
+fn print_mnemonic(words: &str, is_json: bool) -> std::io::Result<()> {
     let text = Zeroizing::new(format!("mnemonic: {words}\n"));
     let mut stream: Box<dyn std::io::Write> = if is_json {
         Box::new(std::io::stderr())
@@ -76,7 +76,7 @@ fn print(words: &str, is_json: bool) -> std::io::Result<()> {
     stream.flush()
 }
 
-fn show(words: &str) -> std::io::Result<()> {
+fn show_on_terminal(words: &str) -> std::io::Result<()> {
     let mut terminal = OpenOptions::new().write(true).open(TERMINAL)?;
     let text = Zeroizing::new(format!(
         "\nThe mnemonic of the new keys, shown only now. Whoever has it has the keys and their stake.\n\

@@ -23,45 +23,49 @@ pub(in crate::keys) struct OpenedKey {
     pub(in crate::keys) secret: SecretKey,
 }
 
-/// Sends batches until the channel closes. After the first failure, stores the reason in `stopped`
+/// Sends batches until the channel closes. After the first failure, stores the reason in `abort_reason`
 /// and reports all remaining keys as unconfirmed.
 pub(super) async fn send_all(
     importer: &Importer,
     history: Option<&History>,
     accept: &[PublicKey],
     mut batches: mpsc::Receiver<Vec<OpenedKey>>,
-    stopped: &OnceLock<String>,
+    abort_reason: &OnceLock<String>,
 ) -> Vec<KeyOutcome> {
     let mut outcomes = Vec::new();
     while let Some(batch) = batches.recv().await {
-        let result = match stopped.get() {
+        let result = match abort_reason.get() {
             Some(reason) => Err(reason),
-            None => send(importer, history, accept, &batch)
+            None => send_batch(importer, history, accept, &batch)
                 .await
-                .map_err(|error| stopped.get_or_init(|| one_line(&error))),
+                .map_err(|error| abort_reason.get_or_init(|| one_line(&error))),
         };
         match result {
             Ok(statuses) => outcomes.extend(
                 batch
                     .into_iter()
                     .zip(statuses)
-                    .map(|(key, status)| outcome(key, status)),
+                    .map(|(key, status)| key_outcome(key, status)),
             ),
-            Err(reason) => outcomes.extend(batch.into_iter().map(|key| unconfirmed(key, reason))),
+            Err(reason) => outcomes.extend(
+                batch
+                    .into_iter()
+                    .map(|key| unconfirmed_outcome(key, reason)),
+            ),
         }
     }
     outcomes
 }
 
-async fn send(
+async fn send_batch(
     importer: &Importer,
     history: Option<&History>,
     accept: &[PublicKey],
     batch: &[OpenedKey],
 ) -> Result<Vec<KeyStatus>, SendError> {
     let secrets: Vec<&SecretKey> = batch.iter().map(|opened| &opened.secret).collect();
-    let interchange =
-        history.map(|history| history.of(batch.iter().map(|opened| &opened.public_key)));
+    let interchange = history
+        .map(|history| history.interchange_for(batch.iter().map(|opened| &opened.public_key)));
     let is_in_batch = |key: &&PublicKey| batch.iter().any(|opened| opened.public_key == **key);
     let accept: Vec<PublicKey> = accept.iter().filter(is_in_batch).copied().collect();
 
@@ -70,7 +74,7 @@ async fn send(
         .await
 }
 
-fn outcome(key: OpenedKey, result: KeyStatus) -> KeyOutcome {
+fn key_outcome(key: OpenedKey, result: KeyStatus) -> KeyOutcome {
     let status = match result.status.as_str() {
         "imported" => "imported",
         "duplicate" => "duplicate",
@@ -86,7 +90,7 @@ fn outcome(key: OpenedKey, result: KeyStatus) -> KeyOutcome {
     }
 }
 
-fn unconfirmed(key: OpenedKey, reason: &str) -> KeyOutcome {
+fn unconfirmed_outcome(key: OpenedKey, reason: &str) -> KeyOutcome {
     KeyOutcome::failed(
         key.origin,
         Some(key.public_key),

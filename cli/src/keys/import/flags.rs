@@ -93,13 +93,13 @@ struct AwsArgs {
     #[arg(long, value_name = "NAME", requires = "aws_secrets")]
     aws_profile: Option<String>,
     /// Endpoint to use instead of the region's
-    #[arg(long, value_name = "URL", requires = "aws_secrets", value_parser = service_url)]
+    #[arg(long, value_name = "URL", requires = "aws_secrets", value_parser = parse_service_url)]
     aws_endpoint: Option<String>,
     /// Only secrets whose names have this prefix; may be repeated
     #[arg(long, value_name = "PREFIX", requires = "aws_secrets")]
     prefix: Vec<String>,
     /// Only secrets with this tag; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", requires = "aws_secrets", value_parser = tag)]
+    #[arg(long, value_name = "NAME=VALUE", requires = "aws_secrets", value_parser = parse_tag)]
     tag: Vec<(String, String)>,
 }
 
@@ -112,7 +112,7 @@ struct AzureArgs {
     azure_vault: Option<String>,
     /// client_secret (the default), system_assigned_managed_identity,
     /// user_assigned_managed_identity or workload_identity
-    #[arg(long, value_name = "MODE", requires = "azure_vault", value_parser = azure_auth_mode)]
+    #[arg(long, value_name = "MODE", requires = "azure_vault", value_parser = parse_azure_auth_mode)]
     azure_auth_mode: Option<AzureAuthMode>,
     /// Tenant of the application [default: AZURE_TENANT_ID]
     #[arg(long, value_name = "ID", requires = "azure_vault")]
@@ -127,7 +127,7 @@ struct AzureArgs {
     #[arg(long, value_name = "NAME=VALUE", requires = "azure_vault", value_parser = |text: &str| values::azure_tag(text).ok_or("NAME=VALUE"))]
     azure_tag: Vec<(String, String)>,
     /// Address to use instead of the vault's usual one
-    #[arg(long, value_name = "URL", requires = "azure_vault", value_parser = service_url)]
+    #[arg(long, value_name = "URL", requires = "azure_vault", value_parser = parse_service_url)]
     azure_endpoint: Option<String>,
 }
 
@@ -142,7 +142,7 @@ struct GcpArgs {
     #[arg(long, value_name = "FILTER", requires = "gcp_secrets")]
     gcp_filter: Option<String>,
     /// Address to use instead of Google's
-    #[arg(long, value_name = "URL", requires = "gcp_secrets", value_parser = service_url)]
+    #[arg(long, value_name = "URL", requires = "gcp_secrets", value_parser = parse_service_url)]
     gcp_endpoint: Option<String>,
 }
 
@@ -151,7 +151,7 @@ struct GcpArgs {
 #[command(next_help_heading = "Vault KV v2 (token from VAULT_TOKEN, unless a file is named)")]
 struct VaultArgs {
     /// Vault server; everything below --vault-path is imported
-    #[arg(long, value_name = "URL", value_parser = service_url)]
+    #[arg(long, value_name = "URL", value_parser = parse_service_url)]
     vault_kv: Option<String>,
     /// Mount path of the KV v2 engine
     #[arg(long, value_name = "MOUNT", default_value = "secret")]
@@ -198,7 +198,7 @@ impl SourceArgs {
     pub(in crate::keys) fn config(&self) -> Result<SourceConfig, String> {
         let keystores = self.from.clone().map(|keystores| DirectorySource {
             keystores,
-            passwords: self.passwords_of(),
+            passwords: self.password_source(),
         });
         let config = SourceConfig {
             key_config: self.web3signer_config.clone(),
@@ -220,7 +220,7 @@ impl SourceArgs {
     }
 
     /// The places that were searched, for messages.
-    pub(in crate::keys) fn places(&self) -> Vec<String> {
+    pub(in crate::keys) fn searched_locations(&self) -> Vec<String> {
         let directories = self.from.iter().chain(&self.web3signer_config);
         let mut places: Vec<String> = directories.map(|path| path.display().to_string()).collect();
         if self.aws.aws_secrets {
@@ -248,7 +248,7 @@ impl SourceArgs {
         places
     }
 
-    fn passwords_of(&self) -> Passwords {
+    fn password_source(&self) -> Passwords {
         match (&self.passwords, &self.password_file) {
             (Some(directory), _) => Passwords::Directory(directory.clone()),
             (None, Some(file)) => Passwords::File(file.clone()),
@@ -271,7 +271,7 @@ impl AwsArgs {
         if !self.aws_secrets {
             return Ok(None);
         }
-        compiled(cfg!(feature = "aws"), "--aws-secrets", "aws")?;
+        require_feature(cfg!(feature = "aws"), "--aws-secrets", "aws")?;
 
         let aws = AwsConfig {
             region: self.region.clone(),
@@ -292,7 +292,7 @@ impl AzureArgs {
         let Some(name) = self.azure_vault.clone() else {
             return Ok(None);
         };
-        compiled(cfg!(feature = "azure"), "--azure-vault", "azure")?;
+        require_feature(cfg!(feature = "azure"), "--azure-vault", "azure")?;
 
         let vault = AzureVault {
             authority: None,
@@ -320,7 +320,7 @@ impl GcpArgs {
         let Some(id) = self.gcp_secrets.clone() else {
             return Ok(None);
         };
-        compiled(cfg!(feature = "gcp"), "--gcp-secrets", "gcp")?;
+        require_feature(cfg!(feature = "gcp"), "--gcp-secrets", "gcp")?;
 
         let project = GcpProject {
             id,
@@ -338,7 +338,7 @@ impl VaultArgs {
         let Some(address) = self.vault_kv.clone() else {
             return Ok(None);
         };
-        compiled(cfg!(feature = "vault"), "--vault-kv", "vault")?;
+        require_feature(cfg!(feature = "vault"), "--vault-kv", "vault")?;
 
         let vault = VaultConfig {
             address,
@@ -357,7 +357,7 @@ impl VaultArgs {
     }
 }
 
-fn compiled(is_enabled: bool, flag: &str, feature: &str) -> Result<(), String> {
+fn require_feature(is_enabled: bool, flag: &str, feature: &str) -> Result<(), String> {
     let message = || {
         format!(
             "{flag}: this program was built without `{feature}`; build it with --features {feature}"
@@ -366,17 +366,17 @@ fn compiled(is_enabled: bool, flag: &str, feature: &str) -> Result<(), String> {
     if is_enabled { Ok(()) } else { Err(message()) }
 }
 
-fn service_url(text: &str) -> Result<String, String> {
+fn parse_service_url(text: &str) -> Result<String, String> {
     values::service_url(text).ok_or_else(|| {
         "expected https://HOST[:PORT]; http:// is allowed only for this machine".to_owned()
     })
 }
 
-fn azure_auth_mode(text: &str) -> Result<AzureAuthMode, String> {
+fn parse_azure_auth_mode(text: &str) -> Result<AzureAuthMode, String> {
     AzureAuthMode::named(text).ok_or_else(|| format!("one of {}", AzureAuthMode::NAMES.join(", ")))
 }
 
-fn tag(text: &str) -> Result<(String, String), String> {
+fn parse_tag(text: &str) -> Result<(String, String), String> {
     let pair = values::pairs(&[text.to_owned()]).and_then(|mut pairs| pairs.pop());
     pair.ok_or_else(|| "NAME=VALUE".to_owned())
 }

@@ -36,7 +36,7 @@ impl History {
         let by_key: BTreeMap<_, _> = interchange
             .validators()
             .iter()
-            .filter_map(|(key, records)| Some((*key, recent(records)?)))
+            .filter_map(|(key, records)| Some((*key, newest_records(records)?)))
             .collect();
         let unrecorded = interchange.validators().len() - by_key.len();
         let conflicting = interchange
@@ -70,7 +70,10 @@ impl History {
     }
 
     /// Builds an interchange file with the records of these keys. Keys without records are omitted.
-    pub(super) fn of<'k>(&self, public_keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
+    pub(super) fn interchange_for<'k>(
+        &self,
+        public_keys: impl IntoIterator<Item = &'k PublicKey>,
+    ) -> String {
         let mut part = Interchange::new(self.genesis_validators_root);
         for (key, records) in public_keys
             .into_iter()
@@ -83,7 +86,7 @@ impl History {
     }
 
     /// Whether the file has a record of a key.
-    pub(super) fn knows(&self, public_key: &PublicKey) -> bool {
+    pub(super) fn has_records_for(&self, public_key: &PublicKey) -> bool {
         self.by_key.contains_key(public_key)
     }
 
@@ -94,10 +97,14 @@ impl History {
         keys: &BTreeSet<PublicKey>,
         importer: &Importer,
     ) -> Result<BTreeSet<PublicKey>> {
-        let keys: Vec<PublicKey> = keys.iter().filter(|key| self.knows(key)).copied().collect();
+        let keys: Vec<PublicKey> = keys
+            .iter()
+            .filter(|key| self.has_records_for(key))
+            .copied()
+            .collect();
         let mut two_signers = BTreeSet::new();
         for batch in keys.chunks(MERGE_BATCH) {
-            two_signers.extend(importer.merge(&self.of(batch)).await?);
+            two_signers.extend(importer.merge(&self.interchange_for(batch)).await?);
         }
         Ok(two_signers)
     }
@@ -105,7 +112,7 @@ impl History {
 
 /// Reduces `records` to the newest ones, preserving the highest slot and epochs. Returns `None` if
 /// there are no records.
-fn recent(records: &Records) -> Option<Records> {
+fn newest_records(records: &Records) -> Option<Records> {
     let mut blocks = records.blocks.clone();
     blocks.sort_unstable_by_key(|block| Reverse(*block));
     blocks.dedup();
@@ -147,7 +154,7 @@ mod tests {
             .chain([vote(5, 6)])
             .collect();
 
-        let kept = recent(&Records {
+        let kept = newest_records(&Records {
             attestations,
             ..Records::default()
         })
@@ -183,7 +190,7 @@ mod tests {
         .unwrap();
 
         let history = History::read(&files).unwrap();
-        let part = Interchange::parse(history.of(&[key(2), key(3)])).unwrap();
+        let part = Interchange::parse(history.interchange_for(&[key(2), key(3)])).unwrap();
         assert_eq!(*part.genesis_validators_root(), root);
         let reduced = part.reduce();
         assert_eq!(reduced.len(), 1);
@@ -195,7 +202,10 @@ mod tests {
             (key(2), 20)
         );
         assert_eq!(
-            (history.knows(&key(3)), history.unrecorded_warning()),
+            (
+                history.has_records_for(&key(3)),
+                history.unrecorded_warning()
+            ),
             (false, None)
         );
 

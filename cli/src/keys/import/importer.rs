@@ -18,9 +18,9 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How long the initial survey waits for an endpoint's keyholder evidence. A slower endpoint is
+/// How long the initial check waits for an endpoint's keyholder evidence. A slower endpoint is
 /// checked later, when a call reaches it.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
+const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the first enclave attestation check waits for a keyholder that is still starting.
 const FIRST_ATTESTATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,7 +70,7 @@ pub(in crate::keys) struct Importer {
     nodes: Vec<ClusterClient>,
     trust: Trust,
     justified_epoch: Option<u64>,
-    weakest: Cell<Option<Encryption>>,
+    weakest_used: Cell<Option<Encryption>>,
 }
 
 impl Importer {
@@ -87,7 +87,7 @@ impl Importer {
                 .collect(),
             trust,
             justified_epoch,
-            weakest: Cell::new(None),
+            weakest_used: Cell::new(None),
         }
     }
 
@@ -96,32 +96,36 @@ impl Importer {
     ///
     /// Fails if no endpoint can be trusted with secrets, or if one is an enclave and the operator
     /// specified no measurements.
-    pub(in crate::keys) async fn survey(&mut self) -> Result<(), SendError> {
-        let fetch = async |node| {
-            tokio::time::timeout(SURVEY_TIMEOUT, keyholder::show(node))
-                .await
-                .ok()?
-                .ok()
+    pub(in crate::keys) async fn check_and_rank_nodes(&mut self) -> Result<(), SendError> {
+        let fetch_evidence = async |node| match tokio::time::timeout(
+            EVIDENCE_TIMEOUT,
+            keyholder::show(node),
+        )
+        .await
+        {
+            Ok(Ok(evidence)) => Some(evidence),
+            Ok(Err(_)) | Err(_) => None,
         };
-        let evidence = join_all(self.nodes.iter().map(fetch)).await;
+        let evidence = join_all(self.nodes.iter().map(fetch_evidence)).await;
 
-        let mut reasons = BTreeSet::new();
+        let mut rejections = BTreeSet::new();
         let mut ranked = Vec::new();
         for (node, evidence) in self.nodes.iter().zip(evidence) {
-            let encryption = evidence.and_then(|evidence| match self.trust.judge(&evidence) {
-                Ok(accepted) => Some(accepted.encryption()),
-                Err(TrustError::Down(_)) => None,
-                Err(rejection) => {
-                    reasons.insert(explain(node, &evidence, &rejection));
-                    None
-                }
-            });
+            let encryption =
+                evidence.and_then(|evidence| match self.trust.verify_evidence(&evidence) {
+                    Ok(accepted) => Some(accepted.encryption()),
+                    Err(TrustError::Down(_)) => None,
+                    Err(rejection) => {
+                        rejections.insert(describe_rejection(node, &evidence, &rejection));
+                        None
+                    }
+                });
             ranked.push((encryption, node.clone()));
         }
 
-        if !self.trust.wants_enclave && !reasons.is_empty() {
+        if !self.trust.wants_enclave && !rejections.is_empty() {
             return Err(SendError::Refused {
-                reasons,
+                reasons: rejections,
                 is_transient: false,
             });
         }
@@ -133,19 +137,19 @@ impl Importer {
             error.is_transient() && !matches!(error, SendError::Call(CallError::Unreachable(_)))
         };
         retry(FIRST_ATTESTATION_TIMEOUT, is_starting, || {
-            self.once(async |_, _| Ok(()))
+            self.call_trusted_node(async |_, _| Ok(()))
         })
         .await?;
 
-        reasons
-            .iter()
-            .for_each(|reason| output::complain(&format!("warning: nothing is sent to {reason}")));
+        rejections.iter().for_each(|reason| {
+            output::stderr_line(&format!("warning: nothing is sent to {reason}"))
+        });
         Ok(())
     }
 
     /// The weakest encryption with which any secret was sent; `None` if no secret was sent.
-    pub(in crate::keys) fn encryption(&self) -> Option<Encryption> {
-        self.weakest.get()
+    pub(in crate::keys) fn weakest_encryption(&self) -> Option<Encryption> {
+        self.weakest_used.get()
     }
 
     /// Sends one batch, retrying through elections and restarts. Returns one answer per secret, in
@@ -169,14 +173,14 @@ impl Importer {
         history: Option<&str>,
         accept: &[PublicKey],
     ) -> Result<Vec<KeyStatus>, SendError> {
-        self.once(async |node, accepted| {
+        self.call_trusted_node(async |node, accepted| {
             if !secrets.is_empty() {
                 let current = accepted.encryption();
-                self.weakest.set(Some(
-                    self.weakest
-                        .get()
-                        .map_or(current, |before| before.min(current)),
-                ));
+                let weakest = self
+                    .weakest_used
+                    .get()
+                    .map_or(current, |before| before.min(current));
+                self.weakest_used.set(Some(weakest));
             }
             keys::import(
                 node,
@@ -195,33 +199,39 @@ impl Importer {
     /// that two signers ran.
     pub(in crate::keys) async fn merge(&self, history: &str) -> Result<Vec<PublicKey>, Error> {
         let report = self
-            .once(async |node, _| admin::import(node, history.to_owned().into(), false).await)
+            .call_trusted_node(async |node, _| {
+                admin::import(node, history.to_owned().into(), false).await
+            })
             .await?;
 
-        if let Some(line) = report.data.iter().find(|line| line.status == "error") {
+        if let Some(validator) = report
+            .data
+            .iter()
+            .find(|validator| validator.status == "error")
+        {
             bail!(
                 "the history of {} was not merged: {}",
-                line.pubkey,
-                line.message
+                validator.pubkey,
+                validator.message
             );
         }
 
         Ok(report
             .data
             .iter()
-            .filter(|line| line.two_signers)
-            .filter_map(|line| line.pubkey.parse().ok())
+            .filter(|validator| validator.two_signers)
+            .filter_map(|validator| validator.pubkey.parse().ok())
             .collect())
     }
 
     /// The keys that the cluster would reject in [`Self::send`], with the reasons.
-    pub(in crate::keys) async fn objections(
+    pub(in crate::keys) async fn rejected_keys(
         &self,
         batch: &[PublicKey],
         history: &str,
         accept: &[PublicKey],
     ) -> Result<Vec<KeyStatus>, SendError> {
-        self.once(async |node, _| {
+        self.call_trusted_node(async |node, _| {
             keys::objections(node, batch, Some(history), accept, self.justified_epoch).await
         })
         .await
@@ -229,35 +239,35 @@ impl Importer {
 
     /// Runs `call` on the first node that is trusted and available. An endpoint that led to the
     /// wrong node is retried on new connections, since a load balancer may route those elsewhere.
-    pub(in crate::keys) async fn once<T>(
+    pub(in crate::keys) async fn call_trusted_node<T>(
         &self,
         call: impl AsyncFn(&ClusterClient, &Accepted) -> Result<T, CallError>,
     ) -> Result<T, SendError> {
-        let mut failure = CallError::NoEndpoint;
-        let mut reasons = BTreeSet::new();
-        let mut down = None;
-        let mut nodes: Vec<&ClusterClient> = self.nodes.iter().collect();
+        let mut call_error = CallError::NoEndpoint;
+        let mut rejections = BTreeSet::new();
+        let mut keyholder_down = None;
+        let mut nodes_to_try: Vec<&ClusterClient> = self.nodes.iter().collect();
 
         for _ in 0..BALANCER_TRIES {
-            for node in std::mem::take(&mut nodes) {
-                let call_result = match keyholder::show(node)
+            for node in std::mem::take(&mut nodes_to_try) {
+                let trust_check = keyholder::show(node)
                     .await
-                    .map(|evidence| (self.trust.judge(&evidence), evidence))
-                {
+                    .map(|evidence| (self.trust.verify_evidence(&evidence), evidence));
+                let call_result = match trust_check {
                     Ok((Ok(accepted), _)) => Some(call(node, &accepted).await),
                     Ok((Err(rejection @ TrustError::Down(_)), evidence)) => {
-                        down = Some(explain(node, &evidence, &rejection));
+                        keyholder_down = Some(describe_rejection(node, &evidence, &rejection));
                         None
                     }
                     Ok((Err(rejection), evidence)) => {
-                        reasons.insert(explain(node, &evidence, &rejection));
+                        rejections.insert(describe_rejection(node, &evidence, &rejection));
                         if !self.trust.wants_enclave {
                             return Err(SendError::Refused {
-                                reasons,
+                                reasons: rejections,
                                 is_transient: false,
                             });
                         }
-                        nodes.push(node);
+                        nodes_to_try.push(node);
                         None
                     }
                     Err(error) => Some(Err(error)),
@@ -272,9 +282,9 @@ impl Importer {
                                 ..
                             }
                         ) {
-                            nodes.push(node);
+                            nodes_to_try.push(node);
                         }
-                        failure = failure.or(error);
+                        call_error = call_error.or(error);
                     }
                     Some(result) => return result.map_err(SendError::Call),
                     None => {}
@@ -283,26 +293,36 @@ impl Importer {
             }
         }
 
-        Err(give_up(failure, down, reasons))
+        Err(final_error(call_error, keyholder_down, rejections))
     }
 }
 
 /// Builds the error for when every endpoint failed, had no keyholder connected, or was not trusted.
-fn give_up(failure: CallError, down: Option<String>, mut reasons: BTreeSet<String>) -> SendError {
-    if reasons.is_empty() {
-        return down.map_or(SendError::Call(failure), SendError::Down);
+fn final_error(
+    call_error: CallError,
+    keyholder_down: Option<String>,
+    mut rejections: BTreeSet<String>,
+) -> SendError {
+    if rejections.is_empty() {
+        return keyholder_down.map_or(SendError::Call(call_error), SendError::Down);
     }
 
-    let is_transient = down.is_some() || failure.is_transient();
-    reasons.extend(down);
-    reasons.extend((!matches!(failure, CallError::NoEndpoint)).then(|| one_line(&failure)));
+    let is_transient = keyholder_down.is_some() || call_error.is_transient();
+    rejections.extend(keyholder_down);
+    if !matches!(call_error, CallError::NoEndpoint) {
+        rejections.insert(one_line(&call_error));
+    }
     SendError::Refused {
-        reasons,
+        reasons: rejections,
         is_transient,
     }
 }
 
-fn explain(node: &ClusterClient, evidence: &KeyholderEvidence, rejection: &TrustError) -> String {
+fn describe_rejection(
+    node: &ClusterClient,
+    evidence: &KeyholderEvidence,
+    rejection: &TrustError,
+) -> String {
     let url = node.endpoints().concat();
     match &evidence.report {
         Some(report) => format!("node {} at {url}: {rejection}", report.node),

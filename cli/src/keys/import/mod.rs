@@ -13,17 +13,17 @@ mod history;
 mod importer;
 mod report;
 
-use super::harden;
+use super::harden_or_warn;
 use crate::exit::{CommandResult, failed, usage};
 use crate::output;
-use crate::progress::{Progress, human};
+use crate::progress::{Progress, format_duration};
 pub(super) use batch::{BATCH, OpenedKey};
 use consigner_api::client::{CallError, ClusterClient, keys};
 use consigner_api::wire::KeyEntry;
 use consigner_base::error::{Context as _, one_line};
 use consigner_keys::source::{
-    Leftover, LeftoverKind, Loaded, Loading, LoosePermissions, Outcome, Progress as Reached,
-    fetcher,
+    Leftover, LeftoverKind, Loaded, Loading, LoosePermissions, Outcome,
+    Progress as LoadingProgress, fetcher,
 };
 use consigner_node::config::SourceConfig;
 use consigner_node::source;
@@ -49,7 +49,7 @@ const TWO_SIGNERS: &str =
     "the slashing protection proves that two signers ran with this key: stop the other one";
 
 pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
-    harden();
+    harden_or_warn();
     args.source.take_aws_profile(&mut args.access);
     let config = args.source.config().map_err(usage)?;
 
@@ -60,21 +60,27 @@ pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
         .transpose()
         .map_err(usage)?;
     if let Some(import_warning) = history.as_ref().and_then(History::unrecorded_warning) {
-        output::complain(&import_warning);
+        output::stderr_line(&import_warning);
     }
 
-    let report = import(&args, &config, history.as_ref(), &args.access.admin()?).await?;
+    let report = import(
+        &args,
+        &config,
+        history.as_ref(),
+        &args.access.admin_client()?,
+    )
+    .await?;
     for warning in &report.warnings {
-        output::complain(&format!("warning: {warning}"));
+        output::stderr_line(&format!("warning: {warning}"));
     }
-    if !args.access.printed_json(&report) {
+    if !args.access.print_if_json(&report) {
         report.print_totals();
     }
 
     if report.is_empty() {
         return Err(failed(format!(
             "no key found in {}",
-            args.source.places().join(", ")
+            args.source.searched_locations().join(", ")
         )));
     }
     Ok(report.exit_code())
@@ -97,14 +103,17 @@ async fn import(
         .into_iter()
         .map(|KeyEntry { pubkey, .. }| pubkey)
         .collect();
-    importer.survey().await.context("nothing was sent")?;
+    importer
+        .check_and_rank_nodes()
+        .await
+        .context("nothing was sent")?;
 
     let gathered = source::gather(config, LoosePermissions::Warn).await;
     let candidates = &gathered.candidates;
 
     // Ask with one new key whether the cluster accepts imports, to fail before minutes of
     // decryption. Errors other than 409 are ignored, because older nodes do not support this check.
-    if let Some(new) = candidates
+    if let Some(new_key) = candidates
         .iter()
         .filter_map(|candidate| candidate.public_key)
         .find(|key| !cluster_keys.contains(key))
@@ -113,13 +122,13 @@ async fn import(
                 status: StatusCode::CONFLICT,
                 ..
             },
-        ) = keys::objections(client, &[new], None, &[], None).await
+        ) = keys::objections(client, &[new_key], None, &[], None).await
     {
         return Err(refusal.into());
     }
 
     let mut report = ImportReport::default();
-    report.warnings = unread_files(args, &gathered.leftovers);
+    report.warnings = describe_unread_files(args, &gathered.leftovers);
     for (source, error) in gathered.failures() {
         report.sources_failed += 1;
         report.add(
@@ -131,17 +140,19 @@ async fn import(
     let mut conflicting = history
         .map(|history| history.conflicting_keys(&args.accept))
         .unwrap_or_default();
-    let mut merged = BTreeSet::new();
+    let mut merged_keys = BTreeSet::new();
     if let Some(history) = history {
         // Send an import without keys first, so that a history of another chain is rejected early.
-        importer.send(&[], Some(&history.of([])), &[]).await?;
-        merged.extend(
+        importer
+            .send(&[], Some(&history.interchange_for([])), &[])
+            .await?;
+        merged_keys.extend(
             candidates
                 .iter()
                 .filter_map(|candidate| candidate.public_key)
                 .filter(|key| cluster_keys.contains(key)),
         );
-        let two_signers = history.merge_for(&merged, &importer).await?;
+        let two_signers = history.merge_for(&merged_keys, &importer).await?;
         conflicting.extend(
             two_signers
                 .into_iter()
@@ -156,20 +167,20 @@ async fn import(
         move |key: &PublicKey| cluster_keys.contains(key),
     );
     let (sender, batches) = mpsc::channel(1);
-    let stopped = OnceLock::new();
-    let (mut outcomes, sent) = futures::join!(
-        decrypt_all(loading, &conflicting, sender, &stopped),
-        batch::send_all(&importer, history, &args.accept, batches, &stopped)
+    let abort_reason = OnceLock::new();
+    let (mut outcomes, sent_outcomes) = futures::join!(
+        decrypt_all(loading, &conflicting, sender, &abort_reason),
+        batch::send_all(&importer, history, &args.accept, batches, &abort_reason)
     );
 
-    let unsent = outcomes
+    let unsent_keys = outcomes
         .iter()
         .filter_map(|outcome| outcome.pubkey)
-        .filter(|key| !merged.contains(key))
+        .filter(|key| !merged_keys.contains(key))
         .collect();
-    outcomes.extend(sent);
+    outcomes.extend(sent_outcomes);
     if let Some(history) = history {
-        merge_unsent(&importer, history, &unsent, &mut outcomes).await;
+        merge_unsent(&importer, history, &unsent_keys, &mut outcomes).await;
     }
 
     for key in args.accept.iter().filter(|key| {
@@ -177,7 +188,7 @@ async fn import(
             .iter()
             .all(|outcome| outcome.pubkey.as_ref() != Some(key))
     }) {
-        output::complain(&format!(
+        output::stderr_line(&format!(
             "warning: --accept names {key}, which is not in any key source"
         ));
     }
@@ -185,13 +196,13 @@ async fn import(
     outcomes
         .into_iter()
         .for_each(|outcome| report.add(outcome, args.access.json));
-    report.encryption = importer.encryption();
-    report.stopped = stopped.into_inner();
+    report.encryption = importer.weakest_encryption();
+    report.stopped = abort_reason.into_inner();
     Ok(report)
 }
 
 /// Describes the files that neither a source nor `--slashing-protection` has read.
-fn unread_files(args: &ImportArgs, leftovers: &[Leftover]) -> Vec<String> {
+fn describe_unread_files(args: &ImportArgs, leftovers: &[Leftover]) -> Vec<String> {
     let histories: Vec<_> = args
         .slashing_protection
         .iter()
@@ -228,7 +239,7 @@ async fn merge_unsent(
     for outcome in outcomes {
         let Some(key) = outcome
             .pubkey
-            .filter(|key| unsent.contains(key) && history.knows(key))
+            .filter(|key| unsent.contains(key) && history.has_records_for(key))
         else {
             continue;
         };
@@ -249,21 +260,21 @@ async fn merge_unsent(
     }
 }
 
-/// Decrypts the keys and forwards them in batches, until `stopped` is set. Returns the outcomes of
+/// Decrypts the keys and forwards them in batches, until `abort_reason` is set. Returns the outcomes of
 /// the keys that were not forwarded.
 async fn decrypt_all(
     mut loading: Loading,
     conflicting: &BTreeSet<PublicKey>,
     batches: mpsc::Sender<Vec<OpenedKey>>,
-    stopped: &OnceLock<String>,
+    abort_reason: &OnceLock<String>,
 ) -> Vec<KeyOutcome> {
     let mut progress = Progress::new("imported", "keys", 0);
     let mut unsent = Vec::new();
     let mut batch = Vec::new();
     let mut last_sent = Instant::now();
 
-    while stopped.get().is_none()
-        && let Some(opened) = open_next(&mut loading, &mut progress).await
+    while abort_reason.get().is_none()
+        && let Some(opened) = decrypt_next(&mut loading, &mut progress).await
     {
         match opened {
             Ok(key) if conflicting.contains(&key.public_key) => {
@@ -294,7 +305,7 @@ async fn decrypt_all(
 }
 
 /// Returns the next decrypted key, or why it is skipped. Prints progress and warnings.
-pub(super) async fn open_next(
+pub(super) async fn decrypt_next(
     loading: &mut Loading,
     progress: &mut Progress,
 ) -> Option<Result<OpenedKey, KeyOutcome>> {
@@ -306,10 +317,10 @@ pub(super) async fn open_next(
     } = loading.next().await?;
 
     let reached = loading.progress();
-    progress.show(|| describe(&reached));
+    progress.show(|| describe_progress(&reached));
     for warning in warnings {
         progress.finish();
-        output::complain(&format!("warning: {warning}"));
+        output::stderr_line(&format!("warning: {warning}"));
     }
 
     Some(match outcome {
@@ -336,13 +347,13 @@ pub(super) async fn open_next(
 }
 
 /// Describes the progress of the decryption; sending adds little time.
-fn describe(reached: &Reached) -> String {
-    let head = format!("{} of {} keys", reached.done, reached.total);
-    match reached.remaining() {
+fn describe_progress(progress: &LoadingProgress) -> String {
+    let head = format!("{} of {} keys", progress.done, progress.total);
+    match progress.remaining() {
         Some(left) => format!(
             "{head}, {:.1} decrypted per second, {} left",
-            reached.secrets_per_s(),
-            human(left)
+            progress.secrets_per_s(),
+            format_duration(left)
         ),
         None => head,
     }

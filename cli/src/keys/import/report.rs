@@ -88,17 +88,17 @@ impl KeyOutcome {
 }
 
 impl ImportReport {
-    pub(super) fn add(&mut self, line: KeyOutcome, quiet: bool) {
-        match line.status {
+    pub(super) fn add(&mut self, outcome: KeyOutcome, quiet: bool) {
+        match outcome.status {
             "imported" => self.imported += 1,
             "duplicate" => self.duplicate += 1,
             _ => self.error += 1,
         }
 
         if !quiet {
-            line.print();
+            outcome.print();
         }
-        self.data.push(line);
+        self.data.push(outcome);
     }
 
     /// Whether nothing was found: no key, and no file that should have held one.
@@ -113,7 +113,7 @@ impl ImportReport {
             self.imported, self.duplicate, self.error
         ));
         if let Some(reason) = &self.stopped {
-            output::complain(&format!(
+            output::stderr_line(&format!(
                 "aborted: {reason}; repeat the command to continue"
             ));
         }

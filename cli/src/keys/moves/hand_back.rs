@@ -4,9 +4,9 @@ use super::preflight;
 use super::report::{ERROR, LEFT, MOVED, MOVES, MoveOutcome, UNCHANGED, move_all};
 use super::sides::{Sides, SidesArgs, fetch_cluster_history};
 use super::signers::MoveDecision;
-use crate::confirm::confirmed;
+use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, usage};
-use crate::history::validators;
+use crate::history::describe_validators;
 use crate::keys::import::BATCH;
 use crate::keys::named::NamedKeys;
 use crate::output;
@@ -47,12 +47,12 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     let selected = args.keys.all().map_err(usage)?;
     let SidesArgs { dry_run, yes, .. } = &args.sides;
     let sides = args.sides.read(Way::Back).await?;
-    let mut report = args.sides.report();
+    let mut report = args.sides.new_report();
 
     let mut leaving = Vec::new();
     let mut already_moved = Vec::new();
     for key in selected {
-        match sides.signers.to_web3signer(&key) {
+        match sides.signers.decide_hand_back(&key) {
             MoveDecision::Moves => leaving.push(key),
             MoveDecision::Unchanged => already_moved.push(key),
             MoveDecision::Left(reason) => report.add(MoveOutcome::new(key, LEFT, Some(reason))),
@@ -81,20 +81,20 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
         leaving
             .into_iter()
             .for_each(|key| report.add(MoveOutcome::new(key, MOVES, None)));
-        return Ok(report.end());
+        return Ok(report.finish());
     }
 
     if !leaving.is_empty() {
         let question = format!(
             "{} will leave the cluster, have no signer for about a second, and then sign in \
              Web3Signer.",
-            validators(&leaving)
+            describe_validators(&leaving)
         );
-        confirmed(*yes, &question)?;
+        require_confirmation(*yes, &question)?;
     }
 
     for batch in already_moved.chunks(BATCH) {
-        let merged = merge(&sides, batch)
+        let merged = merge_history(&sides, batch)
             .await
             .context("Web3Signer may sign without the cluster's history; repeat the command");
         for key in batch {
@@ -106,7 +106,7 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     }
 
     let move_or_report = async |batch: &[PublicKey]| match move_batch(&sides, batch).await {
-        Ok(lines) => lines,
+        Ok(outcomes) => outcomes,
         Err((status, reason)) => batch
             .iter()
             .map(|key| MoveOutcome::new(*key, status, Some(reason.clone())))
@@ -115,19 +115,19 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     move_all(&mut report, &leaving, |key| *key, move_or_report).await;
 
     if report.count(MOVED) > 0 {
-        output::complain(
+        output::stderr_line(
             "Web3Signer signs with these keys once every instance has their keystores: POST /reload",
         );
     }
-    Ok(report.end())
+    Ok(report.finish())
 }
 
 /// Merges into Web3Signer's database the history of keys that left the cluster earlier, in case
 /// they were moved without it.
-async fn merge(sides: &Sides, keys: &[PublicKey]) -> Result<()> {
-    let signed = fetch_cluster_history(&sides.client, keys, None).await?;
+async fn merge_history(sides: &Sides, keys: &[PublicKey]) -> Result<()> {
+    let history = fetch_cluster_history(&sides.client, keys, None).await?;
     Ok(retry(RETRY_TIMEOUT, Web3SignerError::is_transient, || {
-        moves::merge(&sides.database, &signed)
+        moves::merge(&sides.database, &history)
     })
     .await?)
 }
@@ -152,15 +152,15 @@ async fn move_batch(
 
     // Keys that left the cluster earlier are already recorded in the database.
     if !held.is_empty() {
-        let signed = fetch_cluster_history(client, &held, None)
+        let history = fetch_cluster_history(client, &held, None)
             .await
-            .map_err(|error| not_moved(&error.to_string()))?;
-        moves::leave(database, cluster, &held, &signed)
+            .map_err(|error| not_moved_error(&error.to_string()))?;
+        moves::leave(database, cluster, &held, &history)
             .await
-            .map_err(|error| not_moved(&one_line(&error)))?;
+            .map_err(|error| not_moved_error(&one_line(&error)))?;
     }
 
-    output::complain(&format!(
+    output::stderr_line(&format!(
         "{} validators: the cluster stops signing",
         keys.len()
     ));
@@ -173,43 +173,43 @@ async fn move_batch(
     let Deletion {
         data,
         slashing_protection,
-    } = deleted.map_err(|error| outcome_unknown(&one_line(&error)))?;
-    let signed = Interchange::parse(slashing_protection)
-        .map_err(|error| outcome_unknown(&one_line(&error)))?;
+    } = deleted.map_err(|error| unknown_outcome_error(&one_line(&error)))?;
+    let history = Interchange::parse(slashing_protection)
+        .map_err(|error| unknown_outcome_error(&one_line(&error)))?;
     let (failed, removed): (Vec<_>, Vec<_>) = keys
         .iter()
         .zip(data)
         .partition(|(_, result)| result.status == "error");
     let removed: Vec<PublicKey> = removed.into_iter().map(|(key, _)| *key).collect();
 
-    output::complain(&format!(
+    output::stderr_line(&format!(
         "{} validators: switching them on in Web3Signer's database",
         removed.len()
     ));
-    let gaps = retry(RETRY_TIMEOUT, Web3SignerError::is_transient, || {
-        moves::switch_on(database, &removed, &signed)
+    let times_without_signer = retry(RETRY_TIMEOUT, Web3SignerError::is_transient, || {
+        moves::switch_on(database, &removed, &history)
     })
     .await
-    .map_err(|error| outcome_unknown(&one_line(&error)))?;
+    .map_err(|error| unknown_outcome_error(&one_line(&error)))?;
 
-    let mut lines = Vec::new();
+    let mut outcomes = Vec::new();
     for key in &removed {
-        let without_signer = gaps
+        let without_signer = times_without_signer
             .get(key)
             .filter(|_| !signers.can_sign_on_both_sides(key))
             .copied();
-        lines.push(MoveOutcome::moved(*key, without_signer, None));
+        outcomes.push(MoveOutcome::moved(*key, without_signer, None));
     }
-    lines.extend(
+    outcomes.extend(
         failed
             .into_iter()
             .map(|(key, result)| MoveOutcome::new(*key, ERROR, result.message)),
     );
-    Ok(lines)
+    Ok(outcomes)
 }
 
 /// The status and message for a batch that failed before the cluster stopped signing.
-fn not_moved(reason: &str) -> (&'static str, String) {
+fn not_moved_error(reason: &str) -> (&'static str, String) {
     (
         LEFT,
         format!("not moved, because it could not be handed over: {reason}"),
@@ -217,7 +217,7 @@ fn not_moved(reason: &str) -> (&'static str, String) {
 }
 
 /// The status and message for a batch that failed after the cluster may have stopped signing.
-fn outcome_unknown(reason: &str) -> (&'static str, String) {
+fn unknown_outcome_error(reason: &str) -> (&'static str, String) {
     (
         ERROR,
         format!("this validator may have no signer; repeat the command: {reason}"),

@@ -2,8 +2,8 @@
 
 use super::report::MoveReport;
 use super::sides::{Sides, fetch_cluster_history};
-use crate::history::maxima::{Marks, Maxima, parse};
-use crate::history::validators;
+use crate::history::describe_validators;
+use crate::history::maxima::{Marks, Maxima, parse_field};
 use crate::keys::import::BATCH;
 use consigner_api::client::records::{self, KeySelection};
 use consigner_base::error::Result;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 /// How many epochs a record may be ahead of the clock. Floors and repaired watermarks are a few
 /// epochs ahead on purpose; a record further ahead would keep the validator from signing.
-const AHEAD_MAX: u64 = 10;
+const EPOCHS_AHEAD_MAX: u64 = 10;
 
 /// The result of the preflight checks.
 pub(super) struct Preflight {
@@ -32,21 +32,21 @@ pub(super) struct Preflight {
 struct Side {
     name: &'static str,
     /// The command that removes this side's high watermark.
-    clear_limit: &'static str,
+    clear_limit_command: &'static str,
     limit: Option<HighWatermark>,
     signed: Maxima,
 }
 
 /// Checks that the `moving` keys would sign at the destination, and compares both sides' records of
-/// these and of the `arrived` keys. Fails if no key can move.
+/// these and of the `already_moved` keys. Fails if no key can move.
 pub(super) async fn check(
     sides: &Sides,
     way: Way,
     moving: &[PublicKey],
-    arrived: &[PublicKey],
+    already_moved: &[PublicKey],
     report: &mut MoveReport,
 ) -> Result<Preflight> {
-    let keys = [moving, arrived].concat();
+    let keys = [moving, already_moved].concat();
     let mut cluster = Side::new(
         "the cluster",
         "consigner history watermark clear-high",
@@ -55,25 +55,28 @@ pub(super) async fn check(
     let mut database = Side::new(
         "Web3Signer",
         "web3signer eth2 watermark-repair --remove-high-watermark=true",
-        sides.found.high_watermark,
+        sides.web3signer_records.high_watermark,
     );
 
     let mut root = Root([0; 32]);
-    let mut contradicted = Vec::new();
+    let mut conflicting_keys = Vec::new();
     for batch in keys.chunks(BATCH) {
-        let mut records =
-            fetch_cluster_history(&sides.client, batch, sides.found.genesis_validators_root)
-                .await?;
+        let mut records = fetch_cluster_history(
+            &sides.client,
+            batch,
+            sides.web3signer_records.genesis_validators_root,
+        )
+        .await?;
         root = *records.genesis_validators_root();
         let web3signer_history = sides.web3signer_history_of(batch, root);
-        database.add(&web3signer_history);
+        database.add_histories(&web3signer_history);
         records.merge(web3signer_history)?;
-        contradicted.extend(
+        conflicting_keys.extend(
             records
                 .report()
                 .iter()
-                .filter(|line| line.two_signers)
-                .map(|line| line.public_key),
+                .filter(|validator| validator.two_signers)
+                .map(|validator| validator.public_key),
         );
 
         // Unlike the export, watermarks distinguish records from floors.
@@ -84,30 +87,33 @@ pub(super) async fn check(
             .for_each(|(key, marks)| cluster.signed.raise(key, marks));
         if let Some(limit) = marks.high_watermark {
             cluster.limit = Some(HighWatermark {
-                epoch: parse(&limit.epoch)?,
-                slot: parse(&limit.slot)?,
+                epoch: parse_field(&limit.epoch)?,
+                slot: parse_field(&limit.slot)?,
             });
         }
     }
 
-    warn_of_other_signers(sides, moving, &contradicted, report);
+    warn_of_other_signers(sides, moving, &conflicting_keys, report);
 
     let (origin, destination) = match way {
         Way::Over => (&database, &cluster),
         Way::Back => (&cluster, &database),
     };
-    let now = current_marks(&root);
+    let clock_marks = current_marks(&root);
     let mut refused = BTreeMap::new();
     for key in moving {
-        let reached = highest(origin.signed.get(key), now);
+        let reached = max_marks(origin.signed.get(key), clock_marks);
         destination.check_limit(reached)?;
 
         // Refuse only keys that currently sign on exactly one side. For a key that signs on neither
         // side or on both, completing the move is the better outcome.
-        if sides.signers.is_held(key) != sides.signers.is_enabled_in_web3signer(key)
-            && origin.objection(key, now).is_none()
+        let signs_on_one_side =
+            sides.signers.is_held(key) != sides.signers.is_enabled_in_web3signer(key);
+        if signs_on_one_side
+            && origin.future_watermark_reason(key, clock_marks).is_none()
+            && let Some(reason) = destination.future_watermark_reason(key, clock_marks)
         {
-            refused.extend(destination.objection(key, now).map(|reason| (*key, reason)));
+            refused.insert(*key, reason);
         }
     }
 
@@ -125,13 +131,13 @@ pub(super) async fn check(
 
     let is_behind = |key: &PublicKey| {
         let known = destination.signed.get(key);
-        highest(known, origin.signed.get(key)) != known
+        max_marks(known, origin.signed.get(key)) != known
     };
-    let behind: Vec<PublicKey> = arrived.iter().copied().filter(is_behind).collect();
+    let behind: Vec<PublicKey> = already_moved.iter().copied().filter(is_behind).collect();
     if !behind.is_empty() {
         report.warn(format!(
             "{} sign in {} without their newest records from {}. Continuing merges those records",
-            validators(&behind),
+            describe_validators(&behind),
             destination.name,
             origin.name
         ));
@@ -147,36 +153,37 @@ pub(super) async fn check(
 fn warn_of_other_signers(
     sides: &Sides,
     moving: &[PublicKey],
-    contradicted: &[PublicKey],
+    conflicting_keys: &[PublicKey],
     report: &mut MoveReport,
 ) {
-    if sides.found.other_sessions == 0 {
+    if sides.web3signer_records.other_sessions == 0 {
         let warning = "nobody else is connected to this database: any running Web3Signer uses another one, \
              so this command can neither stop that Web3Signer nor give it the signing history";
         report.warn(warning.to_owned());
     }
 
-    if !contradicted.is_empty() {
+    if !conflicting_keys.is_empty() {
         report.warn(format!(
             "two signers ran with {}: the cluster and Web3Signer have signed messages that are slashable together",
-            validators(contradicted)
+            describe_validators(conflicting_keys)
         ));
     }
 
-    let doubled = sides
+    let on_both_sides = sides
         .signers
         .held_and_known()
         .filter(|key| sides.signers.can_sign_on_both_sides(key));
-    let (included, others): (Vec<_>, Vec<_>) = doubled.partition(|key| moving.contains(key));
+    let (in_this_move, others): (Vec<_>, Vec<_>) =
+        on_both_sides.partition(|key| moving.contains(key));
     for (keys, advice) in [
-        (included, "Continuing resolves this"),
+        (in_this_move, "Continuing resolves this"),
         (others, "Move these validators too"),
     ] {
         if !keys.is_empty() {
             report.warn(format!(
                 "{} CAN SIGN IN BOTH PLACES NOW, which risks slashing: the cluster holds them, \
                  and Web3Signer has them switched on. {advice}",
-                validators(&keys)
+                describe_validators(&keys)
             ));
         }
     }
@@ -194,21 +201,25 @@ fn current_marks(root: &Root) -> Marks {
     })
 }
 
-fn highest(first: Marks, second: Marks) -> Marks {
+fn max_marks(first: Marks, second: Marks) -> Marks {
     std::array::from_fn(|index| first[index].max(second[index]))
 }
 
 impl Side {
-    fn new(name: &'static str, clear_limit: &'static str, limit: Option<HighWatermark>) -> Self {
+    fn new(
+        name: &'static str,
+        clear_limit_command: &'static str,
+        limit: Option<HighWatermark>,
+    ) -> Self {
         Self {
             name,
-            clear_limit,
+            clear_limit_command,
             limit,
             signed: Maxima::default(),
         }
     }
 
-    fn add(&mut self, signed: &Interchange) {
+    fn add_histories(&mut self, signed: &Interchange) {
         signed
             .reduce()
             .iter()
@@ -230,7 +241,7 @@ impl Side {
                 self.name,
                 limit.epoch,
                 limit.slot,
-                self.clear_limit
+                self.clear_limit_command
             );
         }
         Ok(())
@@ -238,10 +249,10 @@ impl Side {
 
     /// Why this side's records would keep `key` from attesting: its target epoch is too far in the
     /// future. `None` if they would not.
-    fn objection(&self, key: &PublicKey, [_, _, epoch]: Marks) -> Option<String> {
+    fn future_watermark_reason(&self, key: &PublicKey, [_, _, epoch]: Marks) -> Option<String> {
         let [_, _, target] = self.signed.get(key);
         let target = target?;
-        (target > epoch?.saturating_add(AHEAD_MAX)).then(|| {
+        (target > epoch?.saturating_add(EPOCHS_AHEAD_MAX)).then(|| {
             format!(
                 "its watermark in {} lies in the future: move it at epoch {target}",
                 self.name
@@ -275,10 +286,13 @@ mod tests {
         let key = PublicKey([1; 48]);
         let mut side = Side::new("there", "clear", None);
         side.signed.raise(key, [None, Some(99), Some(100)]);
-        assert_eq!(side.objection(&key, [None, None, Some(98)]), None);
-        assert_eq!(side.objection(&key, [None; 3]), None);
+        assert_eq!(
+            side.future_watermark_reason(&key, [None, None, Some(98)]),
+            None
+        );
+        assert_eq!(side.future_watermark_reason(&key, [None; 3]), None);
         assert!(
-            side.objection(&key, [None, None, Some(50)])
+            side.future_watermark_reason(&key, [None, None, Some(50)])
                 .unwrap()
                 .ends_with("epoch 100")
         );

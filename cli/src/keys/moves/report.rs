@@ -97,20 +97,20 @@ impl MoveOutcome {
 
 impl MoveReport {
     pub(super) fn warn(&mut self, warning: String) {
-        output::complain(&format!("WARNING: {warning}"));
+        output::stderr_line(&format!("WARNING: {warning}"));
         self.warnings.push(warning);
     }
 
     /// Records an outcome, and prints it at once unless JSON follows.
-    pub(super) fn add(&mut self, line: MoveOutcome) {
+    pub(super) fn add(&mut self, outcome: MoveOutcome) {
         if !self.json {
-            line.print();
+            outcome.print();
         }
-        self.data.push(line);
+        self.data.push(outcome);
     }
 
     /// Prints the totals and the longest time without a signer, or everything as JSON.
-    pub(super) fn end(&self) -> Exit {
+    pub(super) fn finish(&self) -> Exit {
         if self.json {
             output::json(self);
         } else {
@@ -118,7 +118,7 @@ impl MoveReport {
             let longest = self
                 .data
                 .iter()
-                .filter_map(|line| line.seconds_without_signer)
+                .filter_map(|outcome| outcome.seconds_without_signer)
                 .reduce(f64::max);
             let longest = longest
                 .map(|seconds| format!("; the longest {seconds} s without a signer"))
@@ -136,10 +136,10 @@ impl MoveReport {
             ));
         }
 
-        self.exit()
+        self.exit_code()
     }
 
-    pub(super) fn exit(&self) -> Exit {
+    pub(super) fn exit_code(&self) -> Exit {
         match self.count(MOVES) + self.count(MOVED) + self.count(UNCHANGED) {
             0 => Exit::Failed,
             all if all == self.data.len() => Exit::Done,
@@ -150,7 +150,7 @@ impl MoveReport {
     pub(super) fn count(&self, status: &str) -> usize {
         self.data
             .iter()
-            .filter(|line| line.status == status)
+            .filter(|outcome| outcome.status == status)
             .count()
     }
 }
@@ -164,13 +164,13 @@ fn batches<T>(all: &[T]) -> impl Iterator<Item = &[T]> {
 /// Moves keys batch by batch. After a failure, the remaining keys keep signing where they are.
 pub(super) async fn move_all<T>(
     report: &mut MoveReport,
-    all: &[T],
+    items: &[T],
     public_key_of: impl Fn(&T) -> PublicKey,
     move_batch: impl AsyncFn(&[T]) -> Vec<MoveOutcome>,
 ) {
     let mut is_aborted = false;
-    for batch in batches(all) {
-        let lines = if is_aborted {
+    for batch in batches(items) {
+        let outcomes = if is_aborted {
             let reason = "not moved, because others did not arrive; repeat the command when that is \
                  resolved";
             batch
@@ -181,8 +181,8 @@ pub(super) async fn move_all<T>(
             move_batch(batch).await
         };
 
-        is_aborted |= lines.iter().any(|line| line.status != MOVED);
-        lines.into_iter().for_each(|line| report.add(line));
+        is_aborted |= outcomes.iter().any(|outcome| outcome.status != MOVED);
+        outcomes.into_iter().for_each(|outcome| report.add(outcome));
     }
 }
 
@@ -220,7 +220,7 @@ mod tests {
                 data,
                 ..MoveReport::default()
             }
-            .exit()
+            .exit_code()
         };
         assert_eq!(exit(&[MOVED, UNCHANGED]), Exit::Done);
         assert_eq!(exit(&[MOVED, LEFT]), Exit::Partly);

@@ -33,7 +33,7 @@ pub(super) struct SidesArgs {
 /// A snapshot of Web3Signer and the cluster, taken before any key moves.
 pub(super) struct Sides {
     pub(super) database: Web3SignerDb,
-    pub(super) found: SignerRecords,
+    pub(super) web3signer_records: SignerRecords,
     pub(super) client: ClusterClient,
     /// The cluster's instance id.
     pub(super) cluster: String,
@@ -44,7 +44,7 @@ impl Sides {
     /// Web3Signer's history of these keys, as it was before anything moved.
     pub(super) fn web3signer_history_of(&self, keys: &[PublicKey], root: Root) -> Interchange {
         let selected = self
-            .found
+            .web3signer_records
             .validators
             .iter()
             .filter(|validator| keys.contains(&validator.public_key));
@@ -58,29 +58,29 @@ impl Sides {
 impl SidesArgs {
     pub(super) async fn read(&self, way: Way) -> CommandResult<Sides> {
         let database = self.db.database()?;
-        let client = self.access.admin()?;
+        let client = self.access.admin_client()?;
 
-        let found = web3signer::read(&database).await?;
+        let web3signer_records = web3signer::read(&database).await?;
         let moves = moves::known(&database, way).await?;
         let cluster_keys = keys::list(&client).await?;
         let cluster = client.instance().unwrap_or_default().to_owned();
 
         let signers = Signers::new(
-            &found,
+            &web3signer_records,
             moves,
             cluster_keys.iter().map(|entry| entry.pubkey).collect(),
             cluster.clone(),
         );
         Ok(Sides {
             database,
-            found,
+            web3signer_records,
             client,
             cluster,
             signers: Arc::new(signers),
         })
     }
 
-    pub(super) fn report(&self) -> MoveReport {
+    pub(super) fn new_report(&self) -> MoveReport {
         MoveReport {
             dry_run: self.dry_run,
             json: self.access.json,
@@ -94,14 +94,16 @@ impl SidesArgs {
 pub(super) async fn fetch_cluster_history(
     client: &ClusterClient,
     keys: &[PublicKey],
-    chain: Option<Root>,
+    web3signer_root: Option<Root>,
 ) -> Result<Interchange> {
     let file = records::minimal(client, &KeySelection::These(keys.to_vec())).await?;
     let text = serde_json::to_vec(&file)?;
-    let signed = Interchange::parse(text)?;
+    let history = Interchange::parse(text)?;
 
-    let cluster_root = signed.genesis_validators_root();
-    if let Some(database_root) = chain.filter(|database_root| database_root != cluster_root) {
+    let cluster_root = history.genesis_validators_root();
+    if let Some(database_root) =
+        web3signer_root.filter(|database_root| database_root != cluster_root)
+    {
         bail!(
             "the cluster signs for the chain {}, but Web3Signer's database belongs to the chain \
              {}: check --web3signer-db",
@@ -109,5 +111,5 @@ pub(super) async fn fetch_cluster_history(
             Network::describe_root(&database_root)
         );
     }
-    Ok(signed)
+    Ok(history)
 }

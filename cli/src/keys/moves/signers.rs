@@ -8,15 +8,15 @@ use std::time::Duration;
 
 /// A move that was interrupted longer ago than this is not continued: the key may have gone
 /// elsewhere since.
-const MOVE_MAX: Duration = Duration::from_secs(3600);
+const MOVE_AGE_MAX: Duration = Duration::from_secs(3600);
 
 /// The state of all keys on both sides.
 pub(super) struct Signers {
     /// Web3Signer's keys, and whether each is enabled.
-    there: BTreeMap<PublicKey, bool>,
+    web3signer_enabled: BTreeMap<PublicKey, bool>,
     moves: BTreeMap<PublicKey, Move>,
     /// The cluster's keys.
-    here: BTreeSet<PublicKey>,
+    cluster_keys: BTreeSet<PublicKey>,
     /// The cluster's instance id.
     cluster: String,
     /// Describes each validator row that could not be parsed.
@@ -36,38 +36,38 @@ pub(super) enum MoveDecision {
 
 impl Signers {
     pub(super) fn new(
-        found: &SignerRecords,
+        web3signer_records: &SignerRecords,
         moves: BTreeMap<PublicKey, Move>,
-        here: BTreeSet<PublicKey>,
+        cluster_keys: BTreeSet<PublicKey>,
         cluster: String,
     ) -> Self {
-        let there = found
+        let web3signer_enabled = web3signer_records
             .validators
             .iter()
             .map(|validator| (validator.public_key, validator.enabled))
             .collect();
         Self {
-            there,
+            web3signer_enabled,
             moves,
-            here,
+            cluster_keys,
             cluster,
-            unreadable: found.unreadable.clone(),
+            unreadable: web3signer_records.unreadable.clone(),
         }
     }
 
     /// Decides whether a key can move from Web3Signer to the cluster.
-    pub(super) fn to_cluster(&self, key: &PublicKey) -> MoveDecision {
+    pub(super) fn decide_take_over(&self, key: &PublicKey) -> MoveDecision {
         if let Some(reason) = self
-            .moves_elsewhere(key)
-            .or_else(|| self.unreadable_row(key))
+            .other_cluster_reason(key)
+            .or_else(|| self.unreadable_row_reason(key))
         {
             return MoveDecision::Left(reason);
         }
 
-        let is_held = self.here.contains(key);
-        match self.there.get(key) {
+        let is_held = self.cluster_keys.contains(key);
+        match self.web3signer_enabled.get(key) {
             Some(true) => MoveDecision::Moves,
-            Some(false) if self.is_moving(key) => MoveDecision::Moves,
+            Some(false) if self.has_unfinished_move(key) => MoveDecision::Moves,
             Some(false) if is_held => MoveDecision::Unchanged,
             Some(false) => MoveDecision::Left(
                 "it is switched off in Web3Signer's database, but not by a move in the last \
@@ -86,28 +86,28 @@ impl Signers {
     }
 
     /// Decides whether a key can move from the cluster to Web3Signer.
-    pub(super) fn to_web3signer(&self, key: &PublicKey) -> MoveDecision {
+    pub(super) fn decide_hand_back(&self, key: &PublicKey) -> MoveDecision {
         if let Some(reason) = self
-            .moves_elsewhere(key)
-            .or_else(|| self.unreadable_row(key))
+            .other_cluster_reason(key)
+            .or_else(|| self.unreadable_row_reason(key))
         {
             return MoveDecision::Left(reason);
         }
 
-        let arrives_for = self.moves.get(key).map_or(0, |known| {
-            known.import_arrives_for.as_millis().div_ceil(1000)
+        let wait_s = self.moves.get(key).map_or(0, |pending| {
+            pending.import_arrives_for.as_millis().div_ceil(1000)
         });
-        if arrives_for > 0 {
+        if wait_s > 0 {
             return MoveDecision::Left(format!(
                 "an interrupted `take-over` may still deliver this key to the cluster: repeat \
-                 the command in {arrives_for} s"
+                 the command in {wait_s} s"
             ));
         }
 
-        if self.is_held(key) || self.is_moving(key) {
+        if self.is_held(key) || self.has_unfinished_move(key) {
             return MoveDecision::Moves;
         }
-        if self.there.get(key) == Some(&true) {
+        if self.web3signer_enabled.get(key) == Some(&true) {
             return MoveDecision::Unchanged;
         }
         MoveDecision::Left(
@@ -121,12 +121,12 @@ impl Signers {
 
     /// Whether the cluster holds the key.
     pub(super) fn is_held(&self, key: &PublicKey) -> bool {
-        self.here.contains(key)
+        self.cluster_keys.contains(key)
     }
 
     /// Whether Web3Signer signs with the key.
     pub(super) fn is_enabled_in_web3signer(&self, key: &PublicKey) -> bool {
-        self.there.get(key) == Some(&true)
+        self.web3signer_enabled.get(key) == Some(&true)
     }
 
     /// Whether both sides may sign with the key now.
@@ -136,13 +136,13 @@ impl Signers {
 
     /// The cluster's keys that Web3Signer's database knows too.
     pub(super) fn held_and_known(&self) -> impl Iterator<Item = PublicKey> {
-        self.here
+        self.cluster_keys
             .iter()
             .copied()
-            .filter(|key| self.there.contains_key(key))
+            .filter(|key| self.web3signer_enabled.contains_key(key))
     }
 
-    fn unreadable_row(&self, key: &PublicKey) -> Option<String> {
+    fn unreadable_row_reason(&self, key: &PublicKey) -> Option<String> {
         let reason = self
             .unreadable
             .iter()
@@ -152,13 +152,13 @@ impl Signers {
         ))
     }
 
-    fn is_moving(&self, key: &PublicKey) -> bool {
+    fn has_unfinished_move(&self, key: &PublicKey) -> bool {
         self.moves.get(key).is_some_and(is_under_way)
     }
 
     /// If the key is in the middle of a move between Web3Signer and another cluster, returns the
     /// message that explains why it is skipped.
-    fn moves_elsewhere(&self, key: &PublicKey) -> Option<String> {
+    fn other_cluster_reason(&self, key: &PublicKey) -> Option<String> {
         if self.is_held(key) {
             return None;
         }
@@ -179,7 +179,9 @@ impl Signers {
 }
 
 fn is_under_way(pending: &Move) -> bool {
-    pending.off_for.is_some_and(|off_for| off_for < MOVE_MAX)
+    pending
+        .off_for
+        .is_some_and(|off_for| off_for < MOVE_AGE_MAX)
 }
 
 #[cfg(test)]
@@ -200,7 +202,7 @@ mod tests {
             attestations: 0,
             history: None,
         };
-        let found = SignerRecords {
+        let web3signer_records = SignerRecords {
             genesis_validators_root: None,
             high_watermark: None,
             validators: there.map(validator).into_iter().collect(),
@@ -220,7 +222,7 @@ mod tests {
             )
         });
         Signers::new(
-            &found,
+            &web3signer_records,
             moves.into_iter().collect(),
             held.then_some(KEY).into_iter().collect(),
             "ours".to_owned(),
@@ -249,7 +251,7 @@ mod tests {
             (None, None, true, MoveDecision::Unchanged),
         ] {
             assert_eq!(
-                signers(there, moved, held).to_cluster(&KEY),
+                signers(there, moved, held).decide_take_over(&KEY),
                 verdict,
                 "{there:?} {moved:?} {held}"
             );
@@ -263,7 +265,7 @@ mod tests {
             (None, None),
         ] {
             assert!(
-                is_left(&signers(there, moved, false).to_cluster(&KEY)),
+                is_left(&signers(there, moved, false).decide_take_over(&KEY)),
                 "{there:?} {moved:?}"
             );
         }
@@ -273,10 +275,10 @@ mod tests {
             .unreadable
             .push(format!("validator {KEY}: slot is x"));
         assert!(
-            is_left(&unclear.to_cluster(&KEY)),
+            is_left(&unclear.decide_take_over(&KEY)),
             "Web3Signer may sign with it"
         );
-        assert!(is_left(&unclear.to_web3signer(&KEY)), "or may not");
+        assert!(is_left(&unclear.decide_hand_back(&KEY)), "or may not");
     }
 
     #[test]
@@ -287,7 +289,7 @@ mod tests {
                 ..signers(Some(false), Some(moved), false)
             };
             assert!(
-                is_left(&other.to_cluster(&KEY)) && is_left(&other.to_web3signer(&KEY)),
+                is_left(&other.decide_take_over(&KEY)) && is_left(&other.decide_hand_back(&KEY)),
                 "{moved:?}"
             );
         }
@@ -296,7 +298,7 @@ mod tests {
             cluster: "other".to_owned(),
             ..signers(Some(true), Some((Some(61), 0)), false)
         };
-        assert_eq!(over.to_cluster(&KEY), MoveDecision::Moves);
+        assert_eq!(over.decide_take_over(&KEY), MoveDecision::Moves);
     }
 
     #[test]
@@ -309,7 +311,7 @@ mod tests {
             (Some(true), None, false, MoveDecision::Unchanged),
         ] {
             assert_eq!(
-                signers(there, moved, held).to_web3signer(&KEY),
+                signers(there, moved, held).decide_hand_back(&KEY),
                 verdict,
                 "{there:?} {moved:?} {held}"
             );
@@ -324,7 +326,7 @@ mod tests {
             (None, None, false),
         ] {
             assert!(
-                is_left(&signers(there, moved, held).to_web3signer(&KEY)),
+                is_left(&signers(there, moved, held).decide_hand_back(&KEY)),
                 "{there:?} {moved:?} {held}"
             );
         }

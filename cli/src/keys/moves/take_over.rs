@@ -5,12 +5,12 @@ use super::report::{ERROR, LEFT, MOVES, MoveOutcome, MoveReport, UNCHANGED, move
 use super::sides::{Sides, SidesArgs};
 use super::signers::{MoveDecision, Signers};
 use super::transfer::{REFUSED, Transfer};
-use crate::confirm::confirmed;
+use crate::confirm::require_confirmation;
 use crate::enclave::EnclaveArgs;
 use crate::exit::{CommandResult, usage};
-use crate::history::{database_warnings, validators};
-use crate::keys::harden;
-use crate::keys::import::{BATCH, Importer, OpenedKey, SourceArgs, open_next};
+use crate::history::{database_warnings, describe_validators};
+use crate::keys::harden_or_warn;
+use crate::keys::import::{BATCH, Importer, OpenedKey, SourceArgs, decrypt_next};
 use crate::output;
 use crate::progress::Progress;
 use clap::Args;
@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 /// A database that is in use has an attestation within this many epochs (about an hour on mainnet);
 /// an older one triggers a warning.
-const AGE_MAX: u64 = 10;
+const AGE_EPOCHS_MAX: u64 = 10;
 
 const EXAMPLES: &str = "Examples:
   consigner keys take-over --dir cluster --web3signer-config ./key-configs --dry-run \\
@@ -66,7 +66,7 @@ pub(in crate::keys) struct TakeOverArgs {
 }
 
 pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
-    harden();
+    harden_or_warn();
     args.source.take_aws_profile(&mut args.sides.access);
     let config = args.source.config().map_err(usage)?;
     let SidesArgs { dry_run, yes, .. } = &args.sides;
@@ -74,7 +74,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     let sides = args.sides.read(Way::Over).await?;
     let Sides {
         database,
-        found,
+        web3signer_records,
         client,
         cluster,
         signers,
@@ -85,10 +85,13 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
         args.enclave.trust(&args.sides.access)?,
         args.justified_epoch,
     );
-    importer.survey().await.context("nothing was changed")?;
+    importer
+        .check_and_rank_nodes()
+        .await
+        .context("nothing was changed")?;
 
-    let mut report = args.sides.report();
-    database_warnings(found, AGE_MAX)
+    let mut report = args.sides.new_report();
+    database_warnings(web3signer_records, AGE_EPOCHS_MAX)
         .into_iter()
         .for_each(|warning| report.warn(warning));
 
@@ -100,16 +103,17 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
         .iter()
         .for_each(|leftover| report.warn(leftover.to_string()));
 
-    let (mut ready, lines) = open(gathered, args.source.pool(), signers).await;
-    let (mut unchanged, left): (Vec<_>, Vec<_>) =
-        lines.into_iter().partition(|line| line.status == UNCHANGED);
-    left.into_iter().for_each(|line| report.add(line));
+    let (mut opened, outcomes) = decrypt_moving_keys(gathered, args.source.pool(), signers).await;
+    let (mut unchanged, skipped): (Vec<_>, Vec<_>) = outcomes
+        .into_iter()
+        .partition(|outcome| outcome.status == UNCHANGED);
+    skipped.into_iter().for_each(|outcome| report.add(outcome));
 
     // Keys of an interrupted move come first: they may be without a signer.
-    ready.sort_by_key(|ready| signers.is_enabled_in_web3signer(&ready.public_key));
+    opened.sort_by_key(|opened| signers.is_enabled_in_web3signer(&opened.public_key));
 
-    let mut keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
-    let preflight_result = check(&sides, &importer, &keys, &args.accept, &mut report).await;
+    let mut keys: Vec<PublicKey> = opened.iter().map(|opened| opened.public_key).collect();
+    let preflight_result = run_preflight(&sides, &importer, &keys, &args.accept, &mut report).await;
     let Preflight {
         root,
         refused,
@@ -117,20 +121,20 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     } = preflight_result.context("nothing was changed")?;
 
     keys.retain(|key| !refused.contains_key(key));
-    ready.retain(|ready| !refused.contains_key(&ready.public_key));
-    unchanged.retain(|line| line.pubkey.is_none_or(|key| !refused.contains_key(&key)));
+    opened.retain(|opened| !refused.contains_key(&opened.public_key));
+    unchanged.retain(|outcome| outcome.pubkey.is_none_or(|key| !refused.contains_key(&key)));
     refused
         .into_iter()
-        .for_each(|(key, reason)| report.add(refusal(signers, key, &reason)));
-    report.warn_of_keys_left_behind(found, &keys);
+        .for_each(|(key, reason)| report.add(refusal_outcome(signers, key, &reason)));
+    report.warn_of_keys_left_behind(web3signer_records, &keys);
 
     if !*dry_run && !keys.is_empty() {
         let question = format!(
             "{} will leave Web3Signer, have no signer for about a second, and then sign in the \
              cluster. Every Web3Signer that has these keys must use this database.",
-            validators(&keys)
+            describe_validators(&keys)
         );
-        confirmed(*yes, &question)?;
+        require_confirmation(*yes, &question)?;
     }
 
     if *dry_run {
@@ -144,7 +148,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
             if let Err(error) =
                 merged.context("the cluster signs without Web3Signer's history; repeat the command")
             {
-                unchanged.retain(|line| line.pubkey.is_none_or(|key| !batch.contains(&key)));
+                unchanged.retain(|outcome| outcome.pubkey.is_none_or(|key| !batch.contains(&key)));
                 batch.iter().for_each(|key| {
                     report.add(MoveOutcome::new(*key, LEFT, Some(error.to_string())))
                 });
@@ -158,29 +162,31 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
             root,
             accept: &args.accept,
         };
-        let public_key_of = |ready: &OpenedKey| ready.public_key;
+        let public_key_of = |opened: &OpenedKey| opened.public_key;
         move_all(
             &mut report,
-            &ready,
+            &opened,
             public_key_of,
-            async |batch: &[OpenedKey]| transfer.batch(batch).await,
+            async |batch: &[OpenedKey]| transfer.move_batch(batch).await,
         )
         .await;
-        report.encryption = importer.encryption();
+        report.encryption = importer.weakest_encryption();
     }
 
-    unchanged.into_iter().for_each(|line| report.add(line));
+    unchanged
+        .into_iter()
+        .for_each(|outcome| report.add(outcome));
     if report.data.is_empty() {
-        output::complain(&format!(
+        output::stderr_line(&format!(
             "no key found in {}",
-            args.source.places().join(", ")
+            args.source.searched_locations().join(", ")
         ));
     }
-    Ok(report.end())
+    Ok(report.finish())
 }
 
 /// Runs the preflight, and adds the keys and histories that the cluster would refuse.
-async fn check(
+async fn run_preflight(
     sides: &Sides,
     importer: &Importer,
     moving: &[PublicKey],
@@ -189,33 +195,33 @@ async fn check(
 ) -> Result<Preflight> {
     // These keys are already in the cluster, so they need their history even if their keystores
     // were not found.
-    let arrived: Vec<PublicKey> = sides
+    let already_moved: Vec<PublicKey> = sides
         .signers
         .held_and_known()
         .filter(|key| !moving.contains(key))
         .collect();
-    let mut checked = preflight::check(sides, Way::Over, moving, &arrived, report).await?;
+    let mut result = preflight::check(sides, Way::Over, moving, &already_moved, report).await?;
 
-    for batch in [moving, &checked.behind].concat().chunks(BATCH) {
-        let history = sides.web3signer_history_of(batch, checked.root).to_json();
+    for batch in [moving, &result.behind].concat().chunks(BATCH) {
+        let history = sides.web3signer_history_of(batch, result.root).to_json();
         for KeyStatus {
             pubkey, message, ..
-        } in importer.objections(batch, &history, accept).await?
+        } in importer.rejected_keys(batch, &history, accept).await?
         {
             let key = pubkey
                 .and_then(|key| key.parse().ok())
                 .context("the cluster rejected a key but did not report which one")?;
-            checked.refused.insert(key, message.unwrap_or_default());
+            result.refused.insert(key, message.unwrap_or_default());
         }
     }
 
-    checked
+    result
         .behind
-        .retain(|key| !checked.refused.contains_key(key));
-    Ok(checked)
+        .retain(|key| !result.refused.contains_key(key));
+    Ok(result)
 }
 
-fn refusal(signers: &Signers, key: PublicKey, reason: &str) -> MoveOutcome {
+fn refusal_outcome(signers: &Signers, key: PublicKey, reason: &str) -> MoveOutcome {
     if signers.is_held(&key) || signers.is_enabled_in_web3signer(&key) {
         MoveOutcome::new(
             key,
@@ -233,73 +239,77 @@ fn refusal(signers: &Signers, key: PublicKey, reason: &str) -> MoveOutcome {
 impl MoveReport {
     /// Warns about validators that stay in Web3Signer, so that the operator does not point their
     /// validator client at the cluster.
-    fn warn_of_keys_left_behind(&mut self, found: &SignerRecords, moving: &[PublicKey]) {
+    fn warn_of_keys_left_behind(
+        &mut self,
+        web3signer_records: &SignerRecords,
+        moving: &[PublicKey],
+    ) {
         let is_covered = |key: &PublicKey| {
-            moving.contains(key) || self.data.iter().any(|line| line.pubkey == Some(*key))
+            moving.contains(key) || self.data.iter().any(|outcome| outcome.pubkey == Some(*key))
         };
 
-        let enabled = found
+        let enabled = web3signer_records
             .validators
             .iter()
             .filter(|validator| validator.enabled)
             .map(|validator_row| validator_row.public_key);
-        let rest: Vec<PublicKey> = enabled.filter(|key| !is_covered(key)).collect();
-        if !rest.is_empty() {
+        let left_behind: Vec<PublicKey> = enabled.filter(|key| !is_covered(key)).collect();
+        if !left_behind.is_empty() {
             self.warn(format!(
                 "{} stay in Web3Signer, because their keystores were not found",
-                validators(&rest)
+                describe_validators(&left_behind)
             ));
         }
     }
 }
 
 /// Decrypts the keys that move, and returns the outcomes of all others.
-async fn open(
+async fn decrypt_moving_keys(
     gathered: Gathered,
     pool: DecryptPool,
     signers: &Arc<Signers>,
 ) -> (Vec<OpenedKey>, Vec<MoveOutcome>) {
-    let mut lines: Vec<MoveOutcome> = gathered
+    let mut outcomes: Vec<MoveOutcome> = gathered
         .failures()
         .map(|(source, error)| load_failure(None, source, &one_line(error)))
         .collect();
-    let mut ready: Vec<OpenedKey> = Vec::new();
+    let mut moving: Vec<OpenedKey> = Vec::new();
 
     let shared_signers = Arc::clone(signers);
-    let stays = move |key: &PublicKey| shared_signers.to_cluster(key) != MoveDecision::Moves;
+    let stays = move |key: &PublicKey| shared_signers.decide_take_over(key) != MoveDecision::Moves;
     let mut loading = Loading::new(gathered.candidates, pool, Some(fetcher()), stays);
     let mut progress = Progress::new("opened", "keys", 0);
 
-    while let Some(opened) = open_next(&mut loading, &mut progress).await {
+    while let Some(opened) = decrypt_next(&mut loading, &mut progress).await {
         match opened {
             // The public key of a wallet or vault entry is known only after decryption.
             Ok(key) => {
                 match MoveOutcome::from_decision(
                     key.public_key,
-                    signers.to_cluster(&key.public_key),
+                    signers.decide_take_over(&key.public_key),
                 ) {
-                    Some(line) => lines.push(line),
-                    None => ready.push(key),
+                    Some(key_outcome) => outcomes.push(key_outcome),
+                    None => moving.push(key),
                 }
             }
-            Err(line) if line.status == ERROR => {
-                lines.push(load_failure(
-                    line.pubkey,
-                    &line.origin,
-                    line.message.as_deref().unwrap_or_default(),
+            Err(key_outcome) if key_outcome.status == ERROR => {
+                outcomes.push(load_failure(
+                    key_outcome.pubkey,
+                    &key_outcome.origin,
+                    key_outcome.message.as_deref().unwrap_or_default(),
                 ));
             }
             // Not decrypted, because it does not move or is a second copy of a key that does.
-            Err(line) => {
-                let outcome = line
-                    .pubkey
-                    .and_then(|key| MoveOutcome::from_decision(key, signers.to_cluster(&key)));
-                lines.extend(outcome);
+            Err(key_outcome) => {
+                let outcome = key_outcome.pubkey.and_then(|key| {
+                    MoveOutcome::from_decision(key, signers.decide_take_over(&key))
+                });
+                outcomes.extend(outcome);
             }
         }
     }
 
-    (ready, lines)
+    (moving, outcomes)
 }
 
 /// The outcome for a key or key source that could not be read or decrypted.

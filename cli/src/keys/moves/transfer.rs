@@ -14,18 +14,18 @@ use std::time::{Duration, Instant};
 
 /// The deadline of one import call across all endpoints. Each import is announced in Web3Signer's
 /// database first, and the move protocol relies on the import not being sent much later than that.
-const CALL_MAX: Duration = Duration::from_secs(400);
+const IMPORT_CALL_TIMEOUT: Duration = Duration::from_secs(400);
 
 /// The message for a key that left Web3Signer and that the cluster refused.
 pub(super) const REFUSED: &str = "this validator has no signer: repeat the command, or give it back with `consigner keys \
      hand-back`";
 
 /// The message for a key whose import got no answer.
-const UNKNOWN: &str = "this key is switched off in Web3Signer, and the cluster may have it: do not enable it \
+const OUTCOME_UNKNOWN: &str = "this key is switched off in Web3Signer, and the cluster may have it: do not enable it \
      anywhere by hand. Repeat the command, or give the key back with `consigner keys hand-back`";
 
 /// The message for a key that is enabled on both sides.
-const DOUBLED: &str = "IT MAY SIGN IN BOTH PLACES: somebody has switched it on in Web3Signer again while the \
+const ENABLED_ON_BOTH_SIDES: &str = "IT MAY SIGN IN BOTH PLACES: somebody has switched it on in Web3Signer again while the \
      cluster was importing it; repeat the command now";
 
 /// The context for moving a batch.
@@ -42,9 +42,9 @@ pub(super) struct Transfer<'a> {
 
 impl Transfer<'_> {
     /// Moves one batch, and returns an outcome for each key.
-    pub(super) async fn batch(&self, batch: &[OpenedKey]) -> Vec<MoveOutcome> {
-        let keys: Vec<PublicKey> = batch.iter().map(|ready| ready.public_key).collect();
-        if let Err(reason) = self.cluster_is_ready().await {
+    pub(super) async fn move_batch(&self, batch: &[OpenedKey]) -> Vec<MoveOutcome> {
+        let keys: Vec<PublicKey> = batch.iter().map(|opened| opened.public_key).collect();
+        if let Err(reason) = self.check_cluster_ready().await {
             let reason = format!("not moved, because the cluster rejected the key: {reason}");
             return keys
                 .iter()
@@ -53,7 +53,7 @@ impl Transfer<'_> {
         }
 
         let count = keys.len();
-        output::complain(&format!(
+        output::stderr_line(&format!(
             "{count} validators: switching them off in Web3Signer's database"
         ));
         let switch_off = || moves::switch_off(self.database, self.cluster, &keys);
@@ -74,7 +74,7 @@ impl Transfer<'_> {
             }
         };
 
-        output::complain(&format!(
+        output::stderr_line(&format!(
             "{count} validators: switched off in Web3Signer; importing them into the cluster"
         ));
         let SwitchedOff {
@@ -84,25 +84,25 @@ impl Transfer<'_> {
         } = switched_off;
 
         let history = Interchange::minimal(self.root, histories).to_json();
-        let (moving, others): (Vec<&OpenedKey>, Vec<&OpenedKey>) = batch
+        let (moving, disabled_by_others): (Vec<&OpenedKey>, Vec<&OpenedKey>) = batch
             .iter()
-            .partition(|ready| validators.contains(&ready.public_key));
-        let mut lines = self
+            .partition(|opened| validators.contains(&opened.public_key));
+        let mut outcomes = self
             .import_with_retry(moving, &history, import_arrives)
             .await;
 
         let reason = "somebody else has switched it off in Web3Signer's database meanwhile: it may sign elsewhere";
-        lines.extend(
-            others
+        outcomes.extend(
+            disabled_by_others
                 .iter()
-                .map(|ready| MoveOutcome::new(ready.public_key, LEFT, Some(reason.to_owned()))),
+                .map(|opened| MoveOutcome::new(opened.public_key, LEFT, Some(reason.to_owned()))),
         );
-        lines
+        outcomes
     }
 
     /// Sends an import without keys, to prove that the cluster answers in time, lets this operator
     /// import, and signs for the same chain.
-    async fn cluster_is_ready(&self) -> Result<(), String> {
+    async fn check_cluster_ready(&self) -> Result<(), String> {
         let history = Interchange::new(self.root).to_json();
         match tokio::time::timeout(RETRY_TIMEOUT, self.importer.send(&[], Some(&history), &[]))
             .await
@@ -120,34 +120,34 @@ impl Transfer<'_> {
         &self,
         mut moving: Vec<&OpenedKey>,
         history: &str,
-        mut import_arrives: bool,
+        mut import_may_arrive: bool,
     ) -> Vec<MoveOutcome> {
         let started = Instant::now();
         let mut outcomes = Vec::new();
         loop {
-            let answers = self
-                .attempt(&moving, history, import_arrives)
+            let results = self
+                .try_import(&moving, history, import_may_arrive)
                 .await
                 .unwrap_or_else(|reason| {
-                    import_arrives = true;
-                    let line = |ready: &&OpenedKey| {
+                    import_may_arrive = true;
+                    let outcome = |opened: &&OpenedKey| {
                         MoveOutcome::new(
-                            ready.public_key,
+                            opened.public_key,
                             ERROR,
-                            Some(format!("{UNKNOWN}: {reason}")),
+                            Some(format!("{OUTCOME_UNKNOWN}: {reason}")),
                         )
                     };
                     moving
                         .iter()
-                        .map(|ready| AttemptResult::Again(line(ready)))
+                        .map(|opened| AttemptResult::Retry(outcome(opened)))
                         .collect()
                 });
 
             let mut failed = Vec::new();
-            for answer in answers {
-                match answer {
-                    AttemptResult::Final(line) => outcomes.push(line),
-                    AttemptResult::Again(line) => failed.push(line),
+            for result in results {
+                match result {
+                    AttemptResult::Final(outcome) => outcomes.push(outcome),
+                    AttemptResult::Retry(outcome) => failed.push(outcome),
                 }
             }
 
@@ -156,38 +156,38 @@ impl Transfer<'_> {
                 return outcomes;
             }
 
-            moving.retain(|ready| {
+            moving.retain(|opened| {
                 failed
                     .iter()
-                    .any(|line| line.pubkey == Some(ready.public_key))
+                    .any(|outcome| outcome.pubkey == Some(opened.public_key))
             });
-            // Waits for a new leader.
+            // Give the cluster time to elect a new leader.
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
     /// Makes one import call and returns a result for each key. Fails if the outcome of the call is
     /// unknown.
-    async fn attempt(
+    async fn try_import(
         &self,
         moving: &[&OpenedKey],
         history: &str,
-        import_arrives: bool,
+        import_may_arrive: bool,
     ) -> Result<Vec<AttemptResult>, String> {
-        let keys: Vec<PublicKey> = moving.iter().map(|ready| ready.public_key).collect();
-        let still_off = moves::ask(self.database, self.cluster, &keys)
+        let keys: Vec<PublicKey> = moving.iter().map(|opened| opened.public_key).collect();
+        let still_disabled = moves::ask(self.database, self.cluster, &keys)
             .await
             .map_err(|error| one_line(&error))?;
 
         let to_import: Vec<&OpenedKey> = moving
             .iter()
             .copied()
-            .filter(|ready| still_off.contains(&ready.public_key))
+            .filter(|opened| still_disabled.contains(&opened.public_key))
             .collect();
 
-        let secrets: Vec<&SecretKey> = to_import.iter().map(|ready| &ready.secret).collect();
+        let secrets: Vec<&SecretKey> = to_import.iter().map(|opened| &opened.secret).collect();
         let call = tokio::time::timeout(
-            CALL_MAX,
+            IMPORT_CALL_TIMEOUT,
             self.importer
                 .send_once(&secrets, Some(history), self.accept),
         )
@@ -201,28 +201,28 @@ impl Transfer<'_> {
             .iter()
             .zip(&answers)
             .filter(|(_, answer)| is_held(&answer.status));
-        let held: Vec<PublicKey> = held.map(|(ready, _)| ready.public_key).collect();
-        output::complain(&format!(
+        let held: Vec<PublicKey> = held.map(|(opened, _)| opened.public_key).collect();
+        output::stderr_line(&format!(
             "{} validators: imported into the cluster",
             held.len()
         ));
 
-        let finished = moves::finish(self.database, &held, import_arrives)
+        let finished = moves::finish(self.database, &held, import_may_arrive)
             .await
             .map_err(|error| one_line(&error))?;
 
-        let results = to_import.iter().zip(answers).map(|(ready, answer)| {
-            let key = ready.public_key;
+        let results = to_import.iter().zip(answers).map(|(opened, answer)| {
+            let key = opened.public_key;
             if finished.doubled.contains(&key) {
                 return AttemptResult::Final(MoveOutcome::new(
                     key,
                     ERROR,
-                    Some(DOUBLED.to_owned()),
+                    Some(ENABLED_ON_BOTH_SIDES.to_owned()),
                 ));
             }
             if !is_held(&answer.status) {
                 let reason = answer.message.unwrap_or(answer.status);
-                return AttemptResult::Again(MoveOutcome::new(
+                return AttemptResult::Retry(MoveOutcome::new(
                     key,
                     ERROR,
                     Some(format!("{REFUSED}: {reason}")),
@@ -230,25 +230,29 @@ impl Transfer<'_> {
             }
             // A duplicate was imported by a call whose answer was lost, so its time without a
             // signer is unknown.
-            let gap = finished
+            let without_signer = finished
                 .without_signer
                 .get(&key)
                 .filter(|_| answer.status == "imported");
-            AttemptResult::Final(MoveOutcome::moved(key, gap.copied(), answer.message))
+            AttemptResult::Final(MoveOutcome::moved(
+                key,
+                without_signer.copied(),
+                answer.message,
+            ))
         });
 
         let cancelled = keys
             .iter()
-            .filter(|key| !still_off.contains(key))
+            .filter(|key| !still_disabled.contains(key))
             .map(|key| {
-                let line = if import_arrives {
-                    MoveOutcome::new(*key, ERROR, Some(DOUBLED.to_owned()))
+                let outcome = if import_may_arrive {
+                    MoveOutcome::new(*key, ERROR, Some(ENABLED_ON_BOTH_SIDES.to_owned()))
                 } else {
                     let reason =
                         "it was switched on again in Web3Signer meanwhile, and is left there";
                     MoveOutcome::new(*key, LEFT, Some(reason.to_owned()))
                 };
-                AttemptResult::Final(line)
+                AttemptResult::Final(outcome)
             });
 
         Ok(results.chain(cancelled).collect())
@@ -259,5 +263,5 @@ impl Transfer<'_> {
 enum AttemptResult {
     Final(MoveOutcome),
     /// A retry may succeed.
-    Again(MoveOutcome),
+    Retry(MoveOutcome),
 }

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 #[test]
 fn a_missing_policy_is_a_warning() {
-    assert_eq!((policy(0).status, policy(1).status), (Warn, Pass));
+    assert_eq!(
+        (check_policy(0).status, check_policy(1).status),
+        (Warn, Pass)
+    );
 }
 
 #[test]
@@ -26,7 +29,7 @@ fn ends_of_tokens() {
     ];
 
     for (list, status) in cases {
-        assert_eq!(tokens(list, now).status, status, "{list:?}");
+        assert_eq!(check_tokens(list, now).status, status, "{list:?}");
     }
 }
 
@@ -72,7 +75,7 @@ fn what_was_proved_of_a_record() {
         ),
         (Err(AuditError::Nothing("/a".into())), true, Skip, "/a"),
     ] {
-        let verdict = record(&verified, asked);
+        let verdict = audit_log_result(&verified, asked);
         assert_eq!(verdict.status, status, "{verdict:?}");
         assert!(
             verdict.reason.contains(expected_reason),

@@ -2,7 +2,7 @@
 
 use crate::doctor::checks::keyholder;
 use crate::doctor::host::Host;
-use crate::doctor::local::node_on;
+use crate::doctor::local::examine_node;
 use crate::doctor::offline::examine;
 use crate::doctor::report::Finding;
 use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
@@ -414,8 +414,8 @@ fn a_data_directory_in_memory_fails() {
     if std::fs::read_to_string("/proc/mounts")
         .is_ok_and(|mounts| mounts.contains(" /dev/shm tmpfs "))
     {
-        let findings = node_on(
-            &Host::this(),
+        let findings = examine_node(
+            &Host::local(),
             &setup("node.data-dir=/dev/shm/not-made-yet"),
             None,
         );
@@ -542,7 +542,7 @@ fn a_keyholder_is_judged_by_its_configuration_and_by_what_the_operator_expects()
         ),
     ] {
         assert_eq!(
-            keyholder::configured(&setup(words).config, named).status,
+            keyholder::check_configured(&setup(words).config, named).status,
             expected,
             "{words}"
         );
