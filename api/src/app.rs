@@ -151,7 +151,7 @@ pub(crate) struct ListenerState {
     pub(crate) keymanager: Option<KeyManagerAuth>,
     /// Lock order: this cache's lock may be taken while holding the state's lock, and no other lock
     /// is taken while holding it.
-    pub(crate) bounds: SourceRulesCache,
+    pub(crate) source_rules: SourceRulesCache,
     pub(crate) limiter: Limiter,
     pub(crate) sign_requests: ConcurrencyLimit,
     /// Limits the total size of the sign request bodies in memory.
@@ -172,7 +172,7 @@ impl ListenerState {
             listener,
             node_ready: Arc::new(|| Ok(())),
             keymanager: None,
-            bounds: SourceRulesCache::new(app.cluster.clone()),
+            source_rules: SourceRulesCache::new(app.cluster.clone()),
             limiter: Limiter::new(&app.limits, listener),
             sign_requests: ConcurrencyLimit::new(app.limits.sign_requests_max),
             body_bytes: Budget::new(app.limits.body_bytes_in_flight_max),

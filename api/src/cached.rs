@@ -13,9 +13,9 @@ pub(crate) struct Cached<T>(Mutex<Option<(Instant, T)>>);
 
 impl<T: Clone> Cached<T> {
     pub(crate) fn get(&self, now: Instant, compute: impl FnOnce() -> T) -> T {
-        let mut last = self.0.lock();
-        last.take_if(|(computed, _)| now.duration_since(*computed) >= MAX_AGE);
-        last.get_or_insert_with(|| (now, compute())).1.clone()
+        let mut cached = self.0.lock();
+        cached.take_if(|(computed_at, _)| now.duration_since(*computed_at) >= MAX_AGE);
+        cached.get_or_insert_with(|| (now, compute())).1.clone()
     }
 }
 

@@ -20,18 +20,18 @@ const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
 /// The answer to calls that need a cluster before there is one.
 pub(crate) const NOT_INITIALISED: &str = "the cluster is not initialised yet";
 
-/// The genesis validators root of the cluster's chain. `fail` builds the error if the cluster is
-/// not initialised yet.
+/// The genesis validators root of the cluster's chain. `make_error` builds the error if the cluster
+/// is not initialised yet.
 pub(crate) fn genesis_root(
     cluster: &Cluster,
-    fail: fn(String) -> ApiError,
+    make_error: fn(String) -> ApiError,
 ) -> Result<Root, ApiError> {
     let root = cluster.read(|state| {
         state
             .identity()
             .map(|identity| identity.genesis_validators_root)
     });
-    root.ok_or_else(|| fail(NOT_INITIALISED.to_owned()))
+    root.ok_or_else(|| make_error(NOT_INITIALISED.to_owned()))
 }
 
 /// Those of `keys` that the cluster holds.
@@ -46,7 +46,7 @@ pub(crate) fn held_keys(cluster: &Cluster, keys: &[PublicKey]) -> BTreeSet<Publi
 
 /// The error for a failed proposal. It begins with `advice` only if the proposal may have been
 /// committed despite the failure.
-pub(crate) fn commit_failed(advice: &str, error: ProposeError) -> ApiError {
+pub(crate) fn commit_error(advice: &str, error: ProposeError) -> ApiError {
     if matches!(error, ProposeError::Unavailable(_)) {
         ApiError::Unavailable(format!(
             "{advice}: {}",
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn only_an_unknown_outcome_gets_the_advice_for_one() {
         let answer = |error| {
-            let error = commit_failed("may or may not", error);
+            let error = commit_error("may or may not", error);
             (
                 error.status().as_u16(),
                 error.to_string().contains("may or may not"),

@@ -42,20 +42,20 @@ type Handler = MethodRouter<Arc<ListenerState>>;
 /// One method on one path.
 pub(crate) struct Endpoint {
     pub(crate) path: &'static str,
-    pub(crate) needs: Requirement,
+    pub(crate) requirement: Requirement,
     pub(crate) deadline: Deadline,
     pub(crate) handler: Handler,
 }
 
 const fn endpoint(
     path: &'static str,
-    needs: Requirement,
+    requirement: Requirement,
     deadline: Deadline,
     handler: Handler,
 ) -> Endpoint {
     Endpoint {
         path,
-        needs,
+        requirement,
         deadline,
         handler,
     }
@@ -144,7 +144,7 @@ pub(crate) fn validator_clients() -> Vec<Endpoint> {
 }
 
 pub(crate) fn key_manager() -> Vec<Endpoint> {
-    let manage = |path, verb, handler| {
+    let manager_endpoint = |path, verb, handler| {
         endpoint(
             path,
             Requirement::Operation(Operation::KeyManager(verb)),
@@ -154,16 +154,16 @@ pub(crate) fn key_manager() -> Vec<Endpoint> {
     };
 
     vec![
-        manage(KEYSTORES, KeyManagerVerb::List, get(keystores::list)),
-        manage(KEYSTORES, KeyManagerVerb::Import, post(keystores::import)),
-        manage(KEYSTORES, KeyManagerVerb::Delete, delete(keystores::delete)),
-        manage(REMOTE_KEYS, KeyManagerVerb::List, get(remotekeys::list)),
-        manage(
+        manager_endpoint(KEYSTORES, KeyManagerVerb::List, get(keystores::list)),
+        manager_endpoint(KEYSTORES, KeyManagerVerb::Import, post(keystores::import)),
+        manager_endpoint(KEYSTORES, KeyManagerVerb::Delete, delete(keystores::delete)),
+        manager_endpoint(REMOTE_KEYS, KeyManagerVerb::List, get(remotekeys::list)),
+        manager_endpoint(
             REMOTE_KEYS,
             KeyManagerVerb::Import,
             post(remotekeys::import),
         ),
-        manage(
+        manager_endpoint(
             REMOTE_KEYS,
             KeyManagerVerb::Delete,
             delete(remotekeys::delete),
@@ -199,12 +199,12 @@ const fn admin(
 /// Reloads, the status, members and backups.
 fn cluster_administration() -> Vec<Endpoint> {
     use AdminVerb::{Cluster, Reload, Status};
-    let membership = |path, read: members::BodyParser| {
+    let membership = |path, parse_body: members::BodyParser| {
         admin(
             path,
             Cluster,
             LONG,
-            post(move |admin, request| members::change(admin, request, read)),
+            post(move |admin, request| members::change(admin, request, parse_body)),
         )
     };
 
@@ -231,12 +231,12 @@ fn cluster_administration() -> Vec<Endpoint> {
             get(page::get),
         ),
         admin(path::CLUSTER_INIT, Cluster, LONG, post(init::post)),
-        membership(path::MEMBERS_ADD, members::read_add),
-        membership(path::MEMBERS_PROMOTE, members::read_promote),
-        membership(path::MEMBERS_REMOVE, members::read_remove),
-        membership(path::MEMBERS_REPLACE, members::read_replace),
-        membership(path::MEMBERS_MOVE, members::read_move),
-        membership(path::TRANSFER_LEADER, members::read_transfer),
+        membership(path::MEMBERS_ADD, members::parse_add),
+        membership(path::MEMBERS_PROMOTE, members::parse_promote),
+        membership(path::MEMBERS_REMOVE, members::parse_remove),
+        membership(path::MEMBERS_REPLACE, members::parse_replace),
+        membership(path::MEMBERS_MOVE, members::parse_move),
+        membership(path::TRANSFER_LEADER, members::parse_transfer),
         // Safe without a barrier, because it changes nothing on a node that has a quorum.
         endpoint(
             path::ACCEPT_RESTART,
@@ -263,10 +263,10 @@ fn keyholder_administration() -> Vec<Endpoint> {
     use Operation::Admin;
     // Key imports, unlocks and `doctor` all verify the keyholder first, so any of their permissions
     // suffices.
-    let verifies = Requirement::AnyOf(&[Admin(Status), Admin(KeysImport), Admin(Cluster)]);
+    let any_verifier = Requirement::AnyOf(&[Admin(Status), Admin(KeysImport), Admin(Cluster)]);
 
     vec![
-        endpoint(path::KEYHOLDER, verifies, SHORT, get(keyholder::get)),
+        endpoint(path::KEYHOLDER, any_verifier, SHORT, get(keyholder::get)),
         endpoint(
             path::KEYHOLDER_UNLOCK,
             Requirement::WithoutQuorum(Admin(Cluster)),
@@ -387,7 +387,7 @@ mod tests {
     fn only_health_is_for_everybody() {
         let free = all()
             .into_iter()
-            .filter(|endpoint| endpoint.needs == Requirement::Nothing);
+            .filter(|endpoint| endpoint.requirement == Requirement::Nothing);
         let free: BTreeSet<&str> = free.map(|endpoint| endpoint.path).collect();
 
         assert_eq!(
@@ -412,9 +412,9 @@ mod tests {
             }
         }
 
-        let permissions = |needs: Requirement| {
-            let Requirement::AnyOf(operations) = needs else {
-                return vec![needs.operation().unwrap().name()];
+        let permissions = |requirement: Requirement| {
+            let Requirement::AnyOf(operations) = requirement else {
+                return vec![requirement.operation().unwrap().name()];
             };
             operations
                 .iter()
@@ -423,7 +423,7 @@ mod tests {
         };
         let served: BTreeSet<_> = administration()
             .iter()
-            .map(|endpoint| (endpoint.path, permissions(endpoint.needs)))
+            .map(|endpoint| (endpoint.path, permissions(endpoint.requirement)))
             .collect();
 
         assert_eq!(
@@ -436,7 +436,7 @@ mod tests {
     fn every_verb_is_asked_for_by_some_endpoint() {
         let required: BTreeSet<Operation> = all()
             .iter()
-            .filter_map(|endpoint| endpoint.needs.operation())
+            .filter_map(|endpoint| endpoint.requirement.operation())
             .collect();
         let verbs = Operation::all().filter(|operation| !matches!(operation, Operation::Sign(_)));
         assert_eq!(

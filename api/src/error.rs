@@ -110,7 +110,7 @@ pub(crate) enum Exhausted {
 
 impl ApiError {
     /// Adds the client's original path and query to a redirect. Other errors are unchanged.
-    pub(crate) fn for_request(mut self, original: Option<OriginalTarget>) -> Self {
+    pub(crate) fn with_redirect_target(mut self, original: Option<OriginalTarget>) -> Self {
         if let Self::NotLeader { target, .. } = &mut self {
             *target = original;
         }
@@ -138,7 +138,7 @@ impl ApiError {
     }
 
     /// Whether the node is at fault, rather than the request.
-    pub(crate) fn is_our_failure(&self) -> bool {
+    pub(crate) fn is_server_error(&self) -> bool {
         self.status().is_server_error()
     }
 
@@ -171,9 +171,9 @@ impl ApiError {
 
     /// Records this answer in the request's span. The reason of a bad request is left out, because
     /// it may quote the body.
-    pub(crate) fn describe(&self, record: &mut Record) {
+    pub(crate) fn annotate_span(&self, record: &mut Record) {
         record.text("consigner.outcome", self.outcome());
-        if self.is_our_failure() {
+        if self.is_server_error() {
             record.text("error.type", self.status().as_str().to_owned());
             record.fail(self);
         } else if !matches!(self, Self::BadRequest(_)) {
@@ -216,7 +216,7 @@ impl IntoResponse for ApiError {
             return Self::Internal.into_response();
         }
 
-        trace::annotate(|record| self.describe(record));
+        trace::annotate(|record| self.annotate_span(record));
         let retry_after = if let Self::TooMany { seconds, .. } = &self {
             Some(HeaderValue::from(*seconds))
         } else {

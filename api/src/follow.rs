@@ -1,7 +1,7 @@
 //! Whether a follower redirects a client's request or forwards it.
 //!
 //! A client that does not follow a redirect loses the duty, while forwarding only costs a hop. So
-//! every client that is not in [`FOLLOWING`] is forwarded.
+//! every client that is not in [`REDIRECT_FOLLOWERS`] is forwarded.
 
 use crate::app::FollowerRequests;
 use consigner_raft::Routing;
@@ -23,7 +23,7 @@ use http::header::USER_AGENT;
 /// Deliberately left out: Teku (`Java-http-client`), which follows no redirect; Nimbus, which omits
 /// the port from `Host` after a redirect and gives up after 3 s in total; and curl, which follows
 /// redirects only with `-L`.
-const FOLLOWING: &[&str] = &[
+const REDIRECT_FOLLOWERS: &[&str] = &[
     "go-http-client",
     "node",
     "undici",
@@ -76,7 +76,7 @@ fn is_known_to_follow(agent: &str) -> bool {
         .split_whitespace()
         .filter_map(|product| product.split('/').next())
         .any(|name| {
-            FOLLOWING
+            REDIRECT_FOLLOWERS
                 .iter()
                 .any(|known| known.eq_ignore_ascii_case(name))
         })

@@ -22,7 +22,7 @@ pub fn authorization(bytes: &[u8]) -> bool {
         .filter_map(|line| HeaderValue::from_bytes(line).ok());
     let headers: HeaderMap = values.map(|value| (AUTHORIZATION, value)).collect();
 
-    match credentials::read(&headers) {
+    match credentials::parse_authorization(&headers) {
         Ok(Credential::Nothing) => {
             assert!(headers.is_empty(), "a header was overlooked");
             true
@@ -33,7 +33,7 @@ pub fn authorization(bytes: &[u8]) -> bool {
                 text.len() <= HEADER_BYTES_MAX && text.chars().all(|c| c.is_ascii_graphic()),
                 "a strange text"
             );
-            if let Some(claim) = credentials::token_claim(&text) {
+            if let Some(claim) = credentials::parse_token_claim(&text) {
                 assert!(
                     text.starts_with(&format!("cst_{}_", hex::encode(claim.id))),
                     "a token of two texts"
@@ -62,10 +62,10 @@ pub fn keystores_import(body: &[u8]) -> bool {
 #[must_use]
 pub fn admin_bodies(body: &[u8]) -> bool {
     let results = [
-        apply::read(body).is_ok(),
-        check::read(body).is_ok(),
-        tokens::read_create(body).is_ok(),
-        tokens::read_revoke(body).is_ok(),
+        apply::parse_request(body).is_ok(),
+        check::parse_request(body).is_ok(),
+        tokens::parse_create(body).is_ok(),
+        tokens::parse_revoke(body).is_ok(),
         cluster::init::parse_members(body, 1).is_ok(),
         keys::parse_import(body, &ROOT).is_ok(),
     ];

@@ -77,11 +77,12 @@ pub(crate) async fn healthcheck(
     RawQuery(query): RawQuery,
 ) -> Result<Json<Value>, ApiError> {
     let app = &shared.app;
-    let protection = app
+    let slashing_protection = app
         .cluster
         .ready_to_sign()
         .map_err(|unavailable| unavailable.reason);
-    let node = check_cluster_query(app, query.as_deref()).and_then(|()| (shared.node_ready)());
+    let node_status =
+        check_cluster_query(app, query.as_deref()).and_then(|()| (shared.node_ready)());
     let ready = readiness(&shared, query.as_deref());
 
     let reload = app
@@ -89,14 +90,14 @@ pub(crate) async fn healthcheck(
         .as_ref()
         .map(|reloader| reloader.status())
         .unwrap_or_default();
-    let missing = app.key_loader.status().closed_keys() + reload.failures;
+    let missing_keys = app.key_loader.status().closed_keys() + reload.failures;
 
-    let mut body = report(
-        &node,
-        &protection,
+    let mut body = healthcheck_body(
+        &node_status,
+        &slashing_protection,
         ready.is_ok(),
         app.keyring.len(),
-        missing,
+        missing_keys,
         &reload.bulk_loads,
     );
 
@@ -158,20 +159,25 @@ pub fn check_ready(app: &App, node_ready: &NodeReadiness) -> Result<(), String> 
 }
 
 /// Slashing protection is the cluster itself: its "database" is healthy when this node can serve.
-fn report(
-    node: &Result<(), String>,
+fn healthcheck_body(
+    node_status: &Result<(), String>,
     protection: &Result<(), String>,
     is_up: bool,
     loaded: usize,
     missing: usize,
-    bulk: &[BulkLoad],
+    bulk_loads: &[BulkLoad],
 ) -> Value {
     // Keys that are missing while others serve are reported as errors, but do not take the node out
     // of service.
-    let keys = up_or_down(loaded > 0 || missing == 0);
-    let mut loads = vec![loading("config-files-loading", keys, loaded, missing)];
-    loads.extend(bulk.iter().map(|load| {
-        loading(
+    let keys_status = up_or_down(loaded > 0 || missing == 0);
+    let mut loads = vec![key_loading_entry(
+        "config-files-loading",
+        keys_status,
+        loaded,
+        missing,
+    )];
+    loads.extend(bulk_loads.iter().map(|load| {
+        key_loading_entry(
             load.id,
             up_or_down(load.errors == 0),
             load.loaded,
@@ -182,19 +188,19 @@ fn report(
     json!({
         "status": up_or_down(is_up),
         "checks": [
-            check("default-check", node),
-            check("slashing-protection-db-health-check", protection),
-            {"id": "keys-check", "status": keys, "checks": loads},
+            check_entry("default-check", node_status),
+            check_entry("slashing-protection-db-health-check", protection),
+            {"id": "keys-check", "status": keys_status, "checks": loads},
         ],
         "outcome": up_or_down(is_up),
     })
 }
 
-fn loading(id: &str, status: &str, loaded: usize, errors: usize) -> Value {
+fn key_loading_entry(id: &str, status: &str, loaded: usize, errors: usize) -> Value {
     json!({"id": id, "status": status, "data": {"keys-loaded": loaded, "error-count": errors}})
 }
 
-fn check(id: &str, result: &Result<(), String>) -> Value {
+fn check_entry(id: &str, result: &Result<(), String>) -> Value {
     match result {
         Ok(()) => json!({"id": id, "status": up_or_down(true)}),
         Err(reason) => json!({"id": id, "status": up_or_down(false), "data": {"reason": reason}}),
@@ -211,7 +217,7 @@ mod tests {
 
     #[test]
     fn has_the_shape_that_monitors_read() {
-        let body = report(&Ok(()), &Ok(()), true, 4, 0, &[]);
+        let body = healthcheck_body(&Ok(()), &Ok(()), true, 4, 0, &[]);
 
         assert_eq!(
             (&body["status"], &body["outcome"]),
@@ -232,7 +238,7 @@ mod tests {
 
     #[test]
     fn says_what_is_down() {
-        let body = report(
+        let body = healthcheck_body(
             &Err("stopping".to_owned()),
             &Err("no quorum".to_owned()),
             false,

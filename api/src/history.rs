@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const BATCH: usize = 200;
 
 /// Refuses histories that end far ahead of the clock and would raise a watermark.
-pub(crate) fn check_future<'h>(
+pub(crate) fn check_not_far_ahead<'h>(
     app: &App,
     histories: impl IntoIterator<Item = &'h HistoryImport>,
 ) -> Result<(), FarAhead> {
@@ -33,7 +33,7 @@ pub(crate) fn check_future<'h>(
     app.cluster.read(|state| {
         let rising = histories
             .into_iter()
-            .filter(|history| rises(state, history));
+            .filter(|history| raises_watermark(state, history));
         check_ahead(&app.network, genesis_s, now_ms(), rising)
     })
 }
@@ -41,11 +41,15 @@ pub(crate) fn check_future<'h>(
 /// The warning about a history that is merged although it ends in the future.
 pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<String> {
     let clock = app.key_floor.clock.as_deref()?;
-    let current = clock.epoch_at_time(now_ms())?;
+    let current_epoch = clock.epoch_at_time(now_ms())?;
     // An operator who moves a validator raises its history a little ahead on purpose.
-    let ahead = ahead(clock, history, current.saturating_add(RESUME_MARGIN + 1))?;
+    let ahead = ahead(
+        clock,
+        history,
+        current_epoch.saturating_add(RESUME_MARGIN + 1),
+    )?;
     Some(format!(
-        "warning: epoch {} lies in the future, at {} (now is epoch {current}): the validator \
+        "warning: epoch {} lies in the future, at {} (now is epoch {current_epoch}): the validator \
          will sign nothing before that epoch",
         ahead.epoch, ahead.date
     ))
@@ -54,19 +58,20 @@ pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<Strin
 /// Answers 409 if this node may lack records. A signer that trusted an incomplete export could sign
 /// a slashable message.
 pub(crate) fn check_records_complete(cluster: &Cluster) -> Result<(), ApiError> {
-    cluster
-        .lacks_records()
-        .map_or(Ok(()), |reason| Err(ApiError::Conflict(reason.to_owned())))
+    match cluster.lacks_records() {
+        Some(reason) => Err(ApiError::Conflict(reason.to_owned())),
+        None => Ok(()),
+    }
 }
 
 /// The minimal interchange, in the form that other signers accept.
-pub(crate) fn interchange(root: Root, histories: Vec<HistoryImport>) -> String {
+pub(crate) fn minimal_interchange_json(root: Root, histories: Vec<HistoryImport>) -> String {
     Interchange::minimal(root, histories.into_iter().map(for_other_signers)).to_json()
 }
 
 /// The validators for which a file contradicts what this cluster signed last. Call it before the
 /// file is merged.
-pub(crate) fn contradicted(cluster: &Cluster, file: &Interchange) -> BTreeSet<PublicKey> {
+pub(crate) fn find_conflicting_keys(cluster: &Cluster, file: &Interchange) -> BTreeSet<PublicKey> {
     let mut keys = BTreeSet::new();
     for (key, records) in file.validators() {
         let local_history =
@@ -86,19 +91,19 @@ pub(crate) fn contradicted(cluster: &Cluster, file: &Interchange) -> BTreeSet<Pu
 }
 
 /// Whether a history ends later than what is known of its validator.
-pub(crate) fn rises(state: &State, history: &HistoryImport) -> bool {
+pub(crate) fn raises_watermark(state: &State, history: &HistoryImport) -> bool {
     let Some(validator) = state.validator(&history.public_key) else {
         return true;
     };
 
-    let known = &validator.history;
+    let local_history = &validator.history;
     let block = history.block.map(|block| block.slot);
     let source = history.attestation.map(|votes| votes.max_source_epoch);
     let target = history.attestation.map(|votes| votes.max_target_epoch);
 
-    block > known.block.map(|mark| mark.max_slot)
-        || source > known.attestation.map(|mark| mark.max_source)
-        || target > known.attestation.map(|mark| mark.max_target)
+    block > local_history.block.map(|mark| mark.max_slot)
+        || source > local_history.attestation.map(|mark| mark.max_source)
+        || target > local_history.attestation.map(|mark| mark.max_target)
 }
 
 /// Whether a watermark rose, or why the merge could not be confirmed.
@@ -128,12 +133,12 @@ pub(crate) async fn merge(
                 .cloned()
                 .map(proposal::import_history)
                 .collect();
-            match admin
+            let committed = admin
                 .app
                 .cluster
                 .commit_all(proposals, COMMIT_DEADLINE)
-                .await
-            {
+                .await;
+            match committed {
                 Ok(answers) => {
                     let merged = answers
                         .into_iter()
@@ -158,10 +163,10 @@ pub(crate) async fn merge(
     Ok(results)
 }
 
-/// The audit outcome and summary of a merge. `changed` is the status that means success; the other
-/// statuses are "unchanged" and "error".
-pub(crate) fn tally<'a>(
-    changed: &str,
+/// The audit outcome and summary of a merge. `success_status` is the status that means success; the
+/// other statuses are "unchanged" and "error".
+pub(crate) fn summarise_merge<'a>(
+    success_status: &str,
     statuses: impl Iterator<Item = &'a str> + Clone,
 ) -> (Outcome, String) {
     let count = |wanted: &str| statuses.clone().filter(|status| *status == wanted).count();
@@ -175,8 +180,8 @@ pub(crate) fn tally<'a>(
     (
         outcome,
         format!(
-            "{changed} {}, unchanged {}, failed {failed}",
-            count(changed),
+            "{success_status} {}, unchanged {}, failed {failed}",
+            count(success_status),
             count("unchanged")
         ),
     )

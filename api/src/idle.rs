@@ -35,13 +35,15 @@ struct IdleWindow {
 
 impl IdleWindow {
     fn new(state: &State, clock: Option<&Network>, epochs: u64) -> Self {
-        let signed_here =
-            || marks(state).filter_map(|(_, mark)| mark.filter(|mark| mark.newest.is_some()));
+        let signed_here = || {
+            attestation_marks(state)
+                .filter_map(|(_, mark)| mark.filter(|mark| mark.newest.is_some()))
+        };
         let by_clock = clock.and_then(|clock| clock.epoch_at_time(now_ms()));
         let present = by_clock.or_else(|| signed_here().map(|mark| mark.max_target).max());
         // If nothing was signed here either, no imported record counts as being in the future.
         let present = present.or_else(|| {
-            marks(state)
+            attestation_marks(state)
                 .filter_map(|(_, mark)| Some(mark?.max_target))
                 .max()
         });
@@ -72,7 +74,7 @@ impl IdleWindow {
 
 /// The attestation record of every key that the cluster holds. Deleted keys are not expected to
 /// sign.
-fn marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMark>)> {
+fn attestation_marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMark>)> {
     let held = state
         .validators()
         .filter(|(_, validator)| validator.key.is_some());
@@ -101,7 +103,7 @@ fn start_date(clock: &Network, epoch: Epoch) -> Option<String> {
         .map(format_ms)
 }
 
-fn entry(
+fn idle_entry(
     clock: Option<&Network>,
     pubkey: PublicKey,
     mark: Option<AttestationMark>,
@@ -119,20 +121,20 @@ fn entry(
     }
 }
 
-/// Counts all validators, and names the first idle ones that the filter `visible` keeps.
+/// Counts all validators, and names the first idle ones that `filter_visible` keeps.
 pub(crate) fn summary(
     app: &App,
-    visible: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>,
+    filter_visible: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>,
 ) -> Validators {
     let clock = app.key_floor.clock.as_deref();
     let (window, marks) = app.cluster.read(|state| {
         (
             IdleWindow::new(state, clock, IDLE_EPOCHS),
-            marks(state).collect::<Vec<_>>(),
+            attestation_marks(state).collect::<Vec<_>>(),
         )
     });
 
-    let mut counted = Validators {
+    let mut counts = Validators {
         total: marks.len() as u64,
         idle_epochs: IDLE_EPOCHS,
         ..Validators::default()
@@ -142,14 +144,12 @@ pub(crate) fn summary(
     let mut others = Vec::new();
     for (pubkey, mark) in &marks {
         let (count, list) = match window.idle_reason(*mark) {
-            None if mark.is_some_and(|mark| mark.newest.is_some()) => {
-                (&mut counted.attesting, None)
-            }
-            None => (&mut counted.unused, None),
-            Some(IdleReason::Stopped) => (&mut counted.stopped, Some(&mut stopped)),
-            Some(IdleReason::Ahead) => (&mut counted.ahead, Some(&mut stopped)),
+            None if mark.is_some_and(|mark| mark.newest.is_some()) => (&mut counts.attesting, None),
+            None => (&mut counts.unused, None),
+            Some(IdleReason::Stopped) => (&mut counts.stopped, Some(&mut stopped)),
+            Some(IdleReason::Ahead) => (&mut counts.ahead, Some(&mut stopped)),
             Some(IdleReason::Never | IdleReason::Imported) => {
-                (&mut counted.unused, Some(&mut others))
+                (&mut counts.unused, Some(&mut others))
             }
         };
         *count += 1;
@@ -158,19 +158,20 @@ pub(crate) fn summary(
         }
     }
 
-    let named = visible([stopped, others].concat())
+    let listed = filter_visible([stopped, others].concat())
         .into_iter()
         .take(SUMMARY_MAX)
         .filter_map(|pubkey| {
-            let (_, mark) = marks[marks
+            let position = marks
                 .binary_search_by_key(&pubkey, |(pubkey, _)| *pubkey)
-                .ok()?];
-            Some(entry(clock, pubkey, mark, window.idle_reason(mark)?))
+                .ok()?;
+            let (_, mark) = marks[position];
+            Some(idle_entry(clock, pubkey, mark, window.idle_reason(mark)?))
         });
 
     Validators {
-        idle: named.collect(),
-        ..counted
+        idle: listed.collect(),
+        ..counts
     }
 }
 
@@ -184,7 +185,7 @@ pub(crate) fn report(
     let (window, marks) = app.cluster.read(|state| {
         (
             IdleWindow::new(state, clock, epochs),
-            marks(state).collect::<Vec<_>>(),
+            attestation_marks(state).collect::<Vec<_>>(),
         )
     });
     let visible = visible(marks.iter().map(|(pubkey, _)| *pubkey).collect());
@@ -192,15 +193,15 @@ pub(crate) fn report(
     let mut data = Vec::new();
     let mut waiting = Vec::new();
     for pubkey in &visible {
-        let Ok(found) = marks.binary_search_by_key(pubkey, |(pubkey, _)| *pubkey) else {
+        let Ok(position) = marks.binary_search_by_key(pubkey, |(pubkey, _)| *pubkey) else {
             continue;
         };
-        let mark = marks[found].1;
-        let entry = |reason| entry(clock, *pubkey, mark, reason);
+        let mark = marks[position].1;
+        let entry_with = |reason| idle_entry(clock, *pubkey, mark, reason);
         match window.idle_reason(mark) {
-            Some(reason) => data.push(entry(reason)),
+            Some(reason) => data.push(entry_with(reason)),
             None if mark.is_some_and(|mark| mark.newest.is_none()) => {
-                waiting.push(entry(IdleReason::Imported))
+                waiting.push(entry_with(IdleReason::Imported))
             }
             None => {}
         }
@@ -229,9 +230,12 @@ impl IdleGauges {
 
     fn measure(app: &App) -> String {
         let clock = app.key_floor.clock.as_deref();
-        let (count, named) = app
-            .cluster
-            .read(|state| count_idle(IdleWindow::new(state, clock, IDLE_EPOCHS), marks(state)));
+        let (count, listed_keys) = app.cluster.read(|state| {
+            count_idle(
+                IdleWindow::new(state, clock, IDLE_EPOCHS),
+                attestation_marks(state),
+            )
+        });
 
         describe_gauge!(
             IDLE_COUNT,
@@ -239,17 +243,17 @@ impl IdleGauges {
         );
         gauge!(IDLE_COUNT).set(count);
 
-        let head = format!(
+        let header = format!(
             "# HELP {IDLE_NAMED} 1 for each of up to {NAMED_MAX} idle validators\n# TYPE {IDLE_NAMED} gauge\n"
         );
-        let series: String = named
+        let series: String = listed_keys
             .iter()
             .map(|pubkey| format!("{IDLE_NAMED}{{pubkey=\"{pubkey}\"}} 1\n"))
             .collect();
-        if named.is_empty() {
+        if listed_keys.is_empty() {
             series
         } else {
-            head + &series
+            header + &series
         }
     }
 }

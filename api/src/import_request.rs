@@ -8,7 +8,7 @@ use crate::admission::{Admin, Audited};
 use crate::audit::{Event, Operation, Outcome};
 use crate::cluster::wait_until_applied;
 use crate::error::ApiError;
-use crate::history::{check_future, contradicted, merge, rises};
+use crate::history::{check_not_far_ahead, find_conflicting_keys, merge, raises_watermark};
 use crate::key_floor::{ImportCandidate, ImportSecret, KeyFloor};
 use crate::key_import::{Deletions, ImportOrigin, ImportResult, ImportStatus, import_keys};
 use consigner_base::error::one_line;
@@ -116,11 +116,11 @@ impl Protection {
             });
         };
 
-        let refuse = |error: InterchangeError| {
+        let bad_request = |error: InterchangeError| {
             ApiError::BadRequest(format!("slashing_protection: {}", one_line(&error)))
         };
-        let file = Interchange::parse(text.as_bytes()).map_err(refuse)?;
-        file.check_genesis(root).map_err(refuse)?;
+        let file = Interchange::parse(text.as_bytes()).map_err(bad_request)?;
+        file.check_genesis(root).map_err(bad_request)?;
 
         let two_signers = file
             .report()
@@ -150,11 +150,11 @@ impl Protection {
     }
 
     /// Adds to `two_signers` the keys whose imported history contradicts the cluster's own record.
-    pub(crate) fn compared_with(mut self, cluster: &Cluster) -> Self {
+    pub(crate) fn flag_conflicts_with(mut self, cluster: &Cluster) -> Self {
         self.two_signers.extend(
             self.file
                 .iter()
-                .flat_map(|file| contradicted(cluster, file)),
+                .flat_map(|file| find_conflicting_keys(cluster, file)),
         );
         self
     }
@@ -170,14 +170,15 @@ impl Protection {
         floor.check_justified(self.justified)?;
 
         let access = admin.key_access()?;
-        let allowed: BTreeSet<PublicKey> = access.among(keys.to_vec()).into_iter().collect();
+        let allowed: BTreeSet<PublicKey> =
+            access.filter_allowed(keys.to_vec()).into_iter().collect();
 
         Ok(admin.app.cluster.read(|state| {
             let highest_vote = floor.highest_vote(state);
             let mut objections = Objections::new();
             for key in keys {
                 if !allowed.contains(key) {
-                    objections.insert(*key, access.denial(state, key));
+                    objections.insert(*key, access.denial_reason(state, key));
                 } else if let Some(objection) = self.objection(floor, state, key) {
                     objections.insert(*key, objection);
                 } else if self.lacks_justified
@@ -197,7 +198,7 @@ impl Protection {
     /// Permission to import a key includes permission to import its history. But a history could
     /// stop a key that the cluster already has from signing, so that case requires
     /// `admin.history-import`.
-    pub(crate) fn mergeable(
+    pub(crate) fn check_mergeable(
         &self,
         admin: &Admin,
         keys: &[PublicKey],
@@ -207,10 +208,10 @@ impl Protection {
         let mut with_newer_history = BTreeSet::new();
 
         for history in keys.iter().filter_map(|key| self.histories.get(key)) {
-            if !cluster.read(|state| rises(state, history)) {
+            if !cluster.read(|state| raises_watermark(state, history)) {
                 continue;
             }
-            if let Err(reason) = check_future(&admin.app, [history]) {
+            if let Err(reason) = check_not_far_ahead(&admin.app, [history]) {
                 let advice = "if this is intended, import the history first: consigner history import \
                      --allow-future";
                 not_merged.insert(history.public_key, format!("{reason}; {advice}"));
@@ -219,22 +220,22 @@ impl Protection {
             }
         }
 
-        let (existing, new): (Vec<_>, Vec<_>) = cluster.read(|state| {
+        let (existing_keys, new_keys): (Vec<_>, Vec<_>) = cluster.read(|state| {
             with_newer_history
                 .into_iter()
                 .partition(|key| state.holds(key))
         });
-        let mut permitted = admin.key_access()?.among(new);
+        let mut permitted = admin.key_access()?.filter_allowed(new_keys);
         let history_import = KeyAccess::new(
             admin.authorizer(),
             policy::Operation::Admin(AdminVerb::HistoryImport),
         );
-        permitted.extend(history_import.among(existing.clone()));
+        permitted.extend(history_import.filter_allowed(existing_keys.clone()));
 
         let reason = "the cluster already has this key, which keeps signing without the supplied history: \
              merging that history requires admin.history-import";
         not_merged.extend(
-            existing
+            existing_keys
                 .into_iter()
                 .filter(|key| !permitted.contains(key))
                 .map(|key| (key, reason.to_owned())),
@@ -251,17 +252,17 @@ impl Protection {
         let is_up_to_date = |validator: &Validator| match self.histories.get(key) {
             Some(history) => {
                 validator.history.is_covered_by(history)
-                    && floor.outdated_age(history, now_ms()).is_none()
+                    && floor.age_if_outdated(history, now_ms()).is_none()
             }
             // A key that never signed does not appear in the file that was exported when it was
             // deleted.
             None => self.file.is_some() && state.covered(validator) == History::default(),
         };
 
-        if state
+        let may_have_signed_elsewhere = state
             .validator(key)
-            .is_some_and(|validator| validator.deletions > 0 && !is_up_to_date(validator))
-        {
+            .is_some_and(|validator| validator.deletions > 0 && !is_up_to_date(validator));
+        if may_have_signed_elsewhere {
             return Some(
                 "the key was deleted here and may have signed elsewhere since: import it with \
                  its up-to-date signing history (slashing_protection). If no other signer has the \
@@ -270,11 +271,11 @@ impl Protection {
             );
         }
 
-        self.second_signer(key)
+        self.second_signer_warning(key)
             .map(|warning| format!("{warning}, then list the key in \"accept\" (--accept)"))
     }
 
-    fn second_signer(&self, key: &PublicKey) -> Option<String> {
+    fn second_signer_warning(&self, key: &PublicKey) -> Option<String> {
         let is_proved = self.two_signers.contains(key) && !self.accepted.contains(key);
         is_proved.then(|| {
             "the key's slashing protection data proves that two signers ran with this key: stop \
@@ -304,7 +305,7 @@ impl ImportRequest {
         admin.recheck_authorization().await?;
 
         let deletions = Deletions::seen(&admin.app.cluster);
-        let protection = protection.compared_with(&admin.app.cluster);
+        let protection = protection.flag_conflicts_with(&admin.app.cluster);
         Ok(Self {
             admin,
             protection,
@@ -352,7 +353,7 @@ impl ImportRequest {
                 (_, Some(reason)) => Some(KeyResult::error(key, reason.clone())),
                 (Item::Held(public_key), None) => {
                     let status = ImportStatus::Duplicate;
-                    Some(self.result(ImportResult {
+                    Some(self.to_key_result(ImportResult {
                         public_key,
                         status,
                         log_index: None,
@@ -383,18 +384,18 @@ impl ImportRequest {
         let mut imported = imported
             .await?
             .into_iter()
-            .map(|result| self.result(result));
+            .map(|result| self.to_key_result(result));
 
         let missing = || KeyResult::error(None, "no outcome".to_owned());
         let results = early_results
             .into_iter()
             .map(|result| result.or_else(|| imported.next()).unwrap_or_else(missing));
 
-        self.record(results.collect()).await
+        self.audit_results(results.collect()).await
     }
 
     /// Reports and records every item as failed, importing none.
-    pub(crate) async fn refuse(
+    pub(crate) async fn fail_all(
         &self,
         items: Vec<Item>,
         error: &ApiError,
@@ -405,7 +406,8 @@ impl ImportRequest {
                 KeyResult::error(Some(key), error.to_string())
             }
         };
-        self.record(items.into_iter().map(result).collect()).await
+        self.audit_results(items.into_iter().map(result).collect())
+            .await
     }
 
     /// Merges the histories of `keys`, including keys whose keystore did not decrypt. Otherwise a
@@ -415,7 +417,7 @@ impl ImportRequest {
         let Self {
             admin, protection, ..
         } = self;
-        let (permitted, mut not_merged) = protection.mergeable(admin, keys)?;
+        let (permitted, mut not_merged) = protection.check_mergeable(admin, keys)?;
         if permitted.is_empty() {
             return Ok(not_merged);
         }
@@ -430,16 +432,15 @@ impl ImportRequest {
             Ok(Audited::done(merge(&admin, histories).await?))
         });
 
-        not_merged.extend(
-            merged
-                .await?
-                .into_iter()
-                .filter_map(|(key, merged)| Some((key, merged.err()?))),
-        );
+        for (key, result) in merged.await? {
+            if let Err(reason) = result {
+                not_merged.insert(key, reason);
+            }
+        }
         Ok(not_merged)
     }
 
-    fn result(&self, result: ImportResult) -> KeyResult {
+    fn to_key_result(&self, result: ImportResult) -> KeyResult {
         let ImportResult {
             public_key,
             status,
@@ -447,16 +448,16 @@ impl ImportRequest {
             note,
         } = result;
 
-        let is_missing =
+        let is_missing_from_file =
             self.protection.file.is_some() && !self.protection.histories.contains_key(&public_key);
-        let no_record =
-            is_missing.then(|| "the slashing protection data has no record of this key".to_owned());
+        let no_record_note = is_missing_from_file
+            .then(|| "the slashing protection data has no record of this key".to_owned());
 
         let (status, message) = match status {
-            ImportStatus::Imported => (Status::Imported, note.or(no_record)),
+            ImportStatus::Imported => (Status::Imported, note.or(no_record_note)),
             ImportStatus::Duplicate => (
                 Status::Duplicate,
-                self.protection.second_signer(&public_key),
+                self.protection.second_signer_warning(&public_key),
             ),
             ImportStatus::Failed(reason) => (Status::Error, Some(reason)),
         };
@@ -470,7 +471,7 @@ impl ImportRequest {
     }
 
     /// Records the outcome of each key in the audit.
-    async fn record(&self, results: Vec<KeyResult>) -> Result<Vec<KeyResult>, ApiError> {
+    async fn audit_results(&self, results: Vec<KeyResult>) -> Result<Vec<KeyResult>, ApiError> {
         let events = results.iter().map(|result| {
             let (outcome, reason) = match result.status {
                 Status::Imported => (Outcome::Done, "imported"),
@@ -495,13 +496,16 @@ impl ImportRequest {
     /// Waits until every member in contact holds the keys, so that the next request may go to any
     /// of them. A member whose sealer is down does not hold up the others; the results say which
     /// keys this node could not unseal.
-    pub(crate) async fn acknowledge(&self, results: &mut [KeyResult]) -> Result<(), ApiError> {
+    pub(crate) async fn wait_until_members_hold(
+        &self,
+        results: &mut [KeyResult],
+    ) -> Result<(), ApiError> {
         let app = &self.admin.app;
-        let count = results
+        let stored_count = results
             .iter()
             .filter(|result| result.status != Status::Error)
             .count();
-        if count == 0 {
+        if stored_count == 0 {
             return Ok(());
         }
 
@@ -509,12 +513,12 @@ impl ImportRequest {
             .await
             .map_err(|reason| {
                 ApiError::Unavailable(format!(
-                    "{count} keys are stored in the cluster, but not every reachable member has \
+                    "{stored_count} keys are stored in the cluster, but not every reachable member has \
                  unsealed them yet; repeat the call: {reason}"
                 ))
             })?;
 
-        let Some(trouble) = app.key_loader.status().trouble() else {
+        let Some(unseal_error) = app.key_loader.status().trouble() else {
             return Ok(());
         };
 
@@ -525,7 +529,7 @@ impl ImportRequest {
             if result.pubkey.is_some_and(|key| !app.keyring.contains(&key)) {
                 result.message = Some(format!(
                     "the key is stored in the cluster, but this node has not unsealed it: \
-                     {trouble}"
+                     {unseal_error}"
                 ));
             }
         }

@@ -8,10 +8,10 @@ use crate::admission::{Admin, BodyLimits, read_body};
 use crate::audit::{Event, Operation, Outcome};
 use crate::cluster::{COMMIT_DEADLINE, genesis_root, held_keys, wait_until_enforced};
 use crate::error::ApiError;
-use crate::history::interchange;
+use crate::history::minimal_interchange_json;
 use crate::json::Json;
 use crate::key_import::Deletions;
-use crate::offload::{compute, run_to_completion};
+use crate::offload::{run_blocking, run_to_completion};
 use crate::pubkeys;
 use axum::extract::Request;
 use consigner_base::error::one_line;
@@ -52,7 +52,7 @@ pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<De
     let keys = pubkeys::read(&read_body(request, BodyLimits::PUBLIC_KEYS, None).await?)?;
 
     admin.recheck_authorization().await?;
-    admin.key_access()?.all_of(&keys)?;
+    admin.key_access()?.require_keys(&keys)?;
 
     run_to_completion(async move { delete_all(&admin, keys).await.map(Json) }).await
 }
@@ -66,7 +66,7 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
     admin.app.barrier().await?;
     let root = genesis_root(cluster, ApiError::Unavailable)?;
 
-    let unique: Vec<PublicKey> = keys
+    let unique_keys: Vec<PublicKey> = keys
         .iter()
         .copied()
         .collect::<BTreeSet<_>>()
@@ -79,10 +79,10 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
         "to be disabled on all nodes",
     );
     audit
-        .record_intents(unique.iter().map(|key| intent.about(Some(key))))
+        .record_intents(unique_keys.iter().map(|key| intent.about(Some(key))))
         .await?;
 
-    let (disabled, histories) = match disable_and_export(cluster, &unique).await {
+    let (disabled, histories) = match disable_and_export(cluster, &unique_keys).await {
         Ok(result) => result,
         Err(error) => {
             let failed = Event {
@@ -91,7 +91,7 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
                 ..intent
             };
             audit
-                .record_outcomes(unique.iter().map(|key| failed.about(Some(key))))
+                .record_outcomes(unique_keys.iter().map(|key| failed.about(Some(key))))
                 .await?;
             return Err(error);
         }
@@ -117,8 +117,9 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
         .map(|history| history.public_key)
         .collect();
 
-    let data = statuses(&keys, &disabled, &keys_with_history);
-    let slashing_protection = compute(move || interchange(root, histories)).await?;
+    let data = statuses_in_request_order(&keys, &disabled, &keys_with_history);
+    let slashing_protection =
+        run_blocking(move || minimal_interchange_json(root, histories)).await?;
     Ok(Deletion {
         data,
         slashing_protection,
@@ -183,13 +184,8 @@ async fn disable(cluster: &Cluster, keys: &[PublicKey]) -> Result<Disabled, ApiE
                 ))
             })?;
         for (key, logged) in batch.iter().zip(responses) {
-            disabled.insert(
-                *key,
-                (
-                    Status::of(logged.answer, existing.contains(key)),
-                    logged.index,
-                ),
-            );
+            let status = Status::of(logged.answer, existing.contains(key));
+            disabled.insert(*key, (status, logged.index));
         }
     }
 
@@ -198,21 +194,30 @@ async fn disable(cluster: &Cluster, keys: &[PublicKey]) -> Result<Disabled, ApiE
 
 /// One status per key, in request order. A key that is listed twice is already gone the second
 /// time.
-fn statuses(
+fn statuses_in_request_order(
     keys: &[PublicKey],
     disabled: &Disabled,
     keys_with_history: &BTreeSet<PublicKey>,
 ) -> Vec<Status> {
     let mut seen = BTreeSet::new();
-    let status = |key: &PublicKey| match disabled.get(key) {
-        Some((status, _)) if seen.insert(*key) || *status != Status::Deleted => status.clone(),
-        Some(_) if keys_with_history.contains(key) => Status::NotActive,
-        Some(_) => Status::NotFound,
-        None => Status::Error {
-            message: "no outcome".to_owned(),
-        },
+    let status_of = |key: &PublicKey| {
+        let Some((status, _)) = disabled.get(key) else {
+            return Status::Error {
+                message: "no outcome".to_owned(),
+            };
+        };
+
+        let is_first_mention = seen.insert(*key);
+        if is_first_mention || *status != Status::Deleted {
+            status.clone()
+        } else if keys_with_history.contains(key) {
+            Status::NotActive
+        } else {
+            Status::NotFound
+        }
     };
-    keys.iter().map(status).collect()
+
+    keys.iter().map(status_of).collect()
 }
 
 impl Status {
@@ -277,7 +282,7 @@ mod tests {
         let disabled =
             Disabled::from([(KEY, (Status::Deleted, 1)), (other, (Status::NotActive, 1))]);
         let answer = |signed: &[PublicKey]| {
-            statuses(
+            statuses_in_request_order(
                 &[KEY, other, KEY, other],
                 &disabled,
                 &signed.iter().copied().collect(),

@@ -114,12 +114,13 @@ impl KeyFloor {
                     "no newer history was supplied with the key".to_owned()
                 }
                 None => "without a history".to_owned(),
-                // Our own exports raise the history of a deleted key to the cluster's floor, even
-                // if the key has long been signing elsewhere. Such a history only looks recent.
+                // This cluster's own exports raise the history of a deleted key to the cluster's
+                // floor. Such a history looks recent even if the key has long been signing
+                // elsewhere.
                 Some(history) if cluster_floor.is_some_and(|floor| ends_at(history, floor)) => {
                     "its history is only this cluster's floor".to_owned()
                 }
-                Some(history) => match self.outdated_age(history, now_ms) {
+                Some(history) => match self.age_if_outdated(history, now_ms) {
                     Some(age) => format!("its history ended {age} epochs ago"),
                     None => continue,
                 },
@@ -139,7 +140,7 @@ impl KeyFloor {
             matches!(clock_floor, Ok(Some(_))) && cluster.supports_rules(RULES_WITH_TIMELINE).await;
         let highest_vote = cluster.read(|state| self.highest_vote(state));
 
-        let mut starts = BTreeMap::new();
+        let mut key_starts = BTreeMap::new();
         for ImportCandidate {
             public_key,
             history,
@@ -175,14 +176,15 @@ impl KeyFloor {
             };
             let hint = if needs_justified { NOT_JUSTIFYING } else { "" };
 
-            // Older rules have no floor for a single key, so there it becomes part of the history.
+            // Older rules versions cannot store a floor for a single key. Under those rules, merge
+            // the floor into the history.
             *history = if stores_floors_separately {
                 recorded
             } else {
                 with_floor
             };
             let note = format!("{reason}: {first_duty}{hint}");
-            starts.insert(
+            key_starts.insert(
                 *public_key,
                 KeyStart {
                     floor: floor.filter(|_| stores_floors_separately),
@@ -191,20 +193,23 @@ impl KeyFloor {
             );
         }
 
-        if let Some(first) = starts.values().next() {
+        if let Some(first) = key_starts.values().next() {
             tracing::warn!(
-                keys = starts.len(),
+                keys = key_starts.len(),
                 first = first.note,
                 "keys were imported without a signing history"
             );
         }
 
-        starts
+        key_starts
     }
 
     /// The source and target epochs of the highest recorded attestation that is not in the future.
     pub(crate) fn highest_vote(&self, state: &State) -> Option<(Epoch, Epoch)> {
-        state.highest_vote(self.clock_floor(now_ms()).ok()??.target)
+        let Ok(Some(floor)) = self.clock_floor(now_ms()) else {
+            return None;
+        };
+        state.highest_vote(floor.target)
     }
 
     /// Whether the operator should supply the justified epoch: a new key with this history would
@@ -227,22 +232,23 @@ impl KeyFloor {
             .chain(highest_vote)
             .filter(|(source, _)| floor.target.saturating_sub(*source) < STALL_EPOCHS_MAX);
 
-        history.is_none_or(|history| self.outdated_age(history, now_ms).is_some())
-            && stalled_at(recent_votes).is_some()
+        let gets_floor =
+            history.is_none_or(|history| self.age_if_outdated(history, now_ms).is_some());
+        gets_floor && stalled_at(recent_votes).is_some()
     }
 
     /// Refuses a justified epoch that has not begun.
     pub(crate) fn check_justified(&self, justified: Option<Epoch>) -> Result<(), ApiError> {
-        let current = self
+        let current_epoch = self
             .clock
             .as_deref()
             .and_then(|clock| clock.epoch_at_time(now_ms()));
 
-        if let (Some(justified), Some(current)) = (justified, current)
-            && justified > current
+        if let (Some(justified), Some(current_epoch)) = (justified, current_epoch)
+            && justified > current_epoch
         {
             return Err(ApiError::BadRequest(format!(
-                "epoch {justified} cannot be justified yet: the clock shows epoch {current}. A \
+                "epoch {justified} cannot be justified yet: the clock shows epoch {current_epoch}. A \
                  beacon node reports the justified epoch as current_justified in \
                  /eth/v1/beacon/states/head/finality_checkpoints"
             )));
@@ -252,11 +258,12 @@ impl KeyFloor {
     }
 
     /// How many epochs ago a history ended, if that is so long ago that records may be missing.
-    pub(crate) fn outdated_age(&self, history: &HistoryImport, now_ms: u64) -> Option<u64> {
+    pub(crate) fn age_if_outdated(&self, history: &HistoryImport, now_ms: u64) -> Option<u64> {
         let clock = self.clock.as_deref().filter(|_| !self.is_development)?;
-        let age = clock
-            .epoch_at_time(now_ms)?
-            .saturating_sub(newest_epoch(clock, history)?);
+        let current_epoch = clock.epoch_at_time(now_ms)?;
+        let last_signed_epoch = newest_epoch(clock, history)?;
+
+        let age = current_epoch.saturating_sub(last_signed_epoch);
         (age > HISTORY_AGE_EPOCHS_MAX).then_some(age)
     }
 
@@ -267,13 +274,15 @@ impl KeyFloor {
             return Ok(None);
         }
 
-        let clock = self.clock.as_deref().ok_or(NoGenesisTime)?;
-        let genesis_s = clock.genesis_time().ok_or(NoGenesisTime)?;
-        let covering = Floor::covering(clock.clock().ok_or(NoGenesisTime)?, now_ms);
-        // The previous signer may have had no ceiling, so block proposals also wait for the next
-        // epoch.
+        let network = self.clock.as_deref().ok_or(NoGenesisTime)?;
+        let genesis_s = network.genesis_time().ok_or(NoGenesisTime)?;
+        let clock = network.clock().ok_or(NoGenesisTime)?;
+
+        let covering = Floor::covering(clock, now_ms);
+        // Block proposals also wait for the next epoch, because the previous signer may have had no
+        // ceiling.
         let floor = Floor {
-            slot: floor_before(clock, covering.target.saturating_add(1)).slot,
+            slot: floor_before(network, covering.target.saturating_add(1)).slot,
             ..covering
         };
 
@@ -358,11 +367,11 @@ async fn newest_committed_ms(cluster: &Cluster) -> u64 {
     }
 
     let cluster = cluster.clone();
-    let read = tokio::task::spawn_blocking(move || {
+    let read_task = tokio::task::spawn_blocking(move || {
         let after = cluster.applied_index().saturating_sub(LAST_ENTRIES);
         cluster.recorded_after(after, usize::MAX)
     });
-    let Ok(Ok(entries)) = read.await else {
+    let Ok(Ok(entries)) = read_task.await else {
         return 0;
     };
 

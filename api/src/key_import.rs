@@ -2,7 +2,7 @@
 
 use crate::audit::{self, Actor, AuditError, Auditor, DurableWrite};
 use crate::cluster::{BARRIER_DEADLINE, COMMIT_DEADLINE, held_keys};
-use crate::data_key::{current_data_key, renewed_data_key};
+use crate::data_key::{current_data_key, data_key_after_barrier};
 use crate::key_floor::{ImportCandidate, ImportSecret, KeyFloor, KeyStart};
 use consigner_base::error::one_line;
 use consigner_keys::{KeyLoader, KeyLoaderError};
@@ -117,7 +117,7 @@ pub async fn import_keys(
     let all_failed = |reason: String| {
         Ok(keys
             .iter()
-            .map(|key| failed(*key, reason.clone()))
+            .map(|key| failed_result(*key, reason.clone()))
             .collect())
     };
 
@@ -145,7 +145,7 @@ pub async fn import_keys(
             results.extend(
                 batch
                     .iter()
-                    .map(|candidate| failed(candidate.public_key, reason.clone())),
+                    .map(|candidate| failed_result(candidate.public_key, reason.clone())),
             );
             continue;
         }
@@ -156,16 +156,31 @@ pub async fn import_keys(
                 .await?;
         }
 
-        let starts = floor.prepare_import(cluster, &existing, &mut batch).await;
+        let key_starts = floor.prepare_import(cluster, &existing, &mut batch).await;
         let batch = Arc::new(batch);
-        let mut attempts = attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
-        if is_removed(&attempts) {
+        let mut attempts = seal_and_propose(
+            cluster,
+            key_loader,
+            data_key,
+            deletions,
+            &batch,
+            &key_starts,
+        )
+        .await;
+        if was_data_key_removed(&attempts) {
             // A rewrap has removed the data key meanwhile. That is rare, so one retry will do.
-            match renewed_data_key(cluster, key_loader).await {
+            match data_key_after_barrier(cluster, key_loader).await {
                 Ok(current) => {
                     data_key = current;
-                    attempts =
-                        attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
+                    attempts = seal_and_propose(
+                        cluster,
+                        key_loader,
+                        data_key,
+                        deletions,
+                        &batch,
+                        &key_starts,
+                    )
+                    .await;
                 }
                 Err(reason) => tracing::warn!(
                     error = reason,
@@ -190,13 +205,13 @@ pub async fn import_keys(
                 None
             };
 
-            let status = key_attempt.status(existing.contains(&public_key));
+            let status = key_attempt.into_status(existing.contains(&public_key));
             if !matches!(status, ImportStatus::Failed(_)) {
                 // If the request contains the same key again, report that copy as a duplicate.
                 existing.insert(public_key);
             }
 
-            let note = starts
+            let note = key_starts
                 .get(&public_key)
                 .filter(|_| status == ImportStatus::Imported)
                 .map(|start| start.note.clone());
@@ -228,7 +243,7 @@ enum KeyAttempt {
 impl KeyAttempt {
     /// A batch is proposed again if its response is lost, and the retry finds all of its keys
     /// present. So a key counts as a duplicate only if the cluster had it before the call.
-    fn status(self, was_held: bool) -> ImportStatus {
+    fn into_status(self, was_held: bool) -> ImportStatus {
         match self {
             Self::Committed(Logged { answer: Ok(()), .. }) if was_held => ImportStatus::Duplicate,
             Self::Committed(Logged { answer: Ok(()), .. }) => ImportStatus::Imported,
@@ -243,8 +258,8 @@ impl KeyAttempt {
 
 /// Whether the batch's data key was removed from the state, either before or after a key was sealed
 /// under it.
-fn is_removed(answers: &[KeyAttempt]) -> bool {
-    answers.iter().any(|answer| match answer {
+fn was_data_key_removed(attempts: &[KeyAttempt]) -> bool {
+    attempts.iter().any(|key_attempt| match key_attempt {
         KeyAttempt::Committed(logged) => logged.answer == Err(Rejection::UnknownDataKey),
         KeyAttempt::NotSealed { is_closed, .. } => *is_closed,
         KeyAttempt::Unknown(_) => false,
@@ -252,18 +267,20 @@ fn is_removed(answers: &[KeyAttempt]) -> bool {
 }
 
 /// Seals and proposes one batch. Returns one result per key, in order.
-async fn attempt(
+async fn seal_and_propose(
     cluster: &Cluster,
     key_loader: &Arc<KeyLoader>,
     data_key: [u8; 16],
     deletions: &Deletions,
     batch: &Arc<Vec<ImportCandidate>>,
-    starts: &BTreeMap<PublicKey, KeyStart>,
+    key_starts: &BTreeMap<PublicKey, KeyStart>,
 ) -> Vec<KeyAttempt> {
     let sealed = seal_all(key_loader, data_key, batch).await;
 
-    let import = |(candidate, sealed): (&ImportCandidate, &SealedKey)| {
-        let floor = starts.get(&sealed.public_key).and_then(|start| start.floor);
+    let to_proposal = |(candidate, sealed): (&ImportCandidate, &SealedKey)| {
+        let floor = key_starts
+            .get(&sealed.public_key)
+            .and_then(|start| start.floor);
         proposal::import_key(
             sealed.clone(),
             candidate.history.clone(),
@@ -277,7 +294,7 @@ async fn attempt(
         .filter_map(|(candidate, sealed)| Some((candidate, sealed.as_ref().ok()?)));
 
     let committed = cluster
-        .commit_all(sealed_ok.map(import).collect(), COMMIT_DEADLINE)
+        .commit_all(sealed_ok.map(to_proposal).collect(), COMMIT_DEADLINE)
         .await;
 
     let error = committed
@@ -285,7 +302,7 @@ async fn attempt(
         .err()
         .map(|error| one_line(error))
         .unwrap_or_default();
-    let unknown = || {
+    let unconfirmed = || {
         KeyAttempt::Unknown(format!(
             "could not confirm the import; import it again: {error}"
         ))
@@ -298,11 +315,9 @@ async fn attempt(
     // Only sealed keys were proposed, so each of them takes the next commit result.
     sealed
         .into_iter()
-        .map(|sealed| {
-            sealed
-                .err()
-                .or_else(|| answers.next())
-                .unwrap_or_else(unknown)
+        .map(|sealed| match sealed {
+            Ok(_) => answers.next().unwrap_or_else(unconfirmed),
+            Err(not_sealed) => not_sealed,
         })
         .collect()
 }
@@ -315,7 +330,7 @@ async fn seal_all(
     let key_loader = Arc::clone(key_loader);
     let secrets = Arc::clone(batch);
     let sealing = tokio::task::spawn_blocking(move || {
-        let refused = |error: KeyLoaderError| {
+        let not_sealed = |error: KeyLoaderError| {
             let is_closed = matches!(error, KeyLoaderError::NotOpen { .. });
             KeyAttempt::NotSealed {
                 why: one_line(&error),
@@ -331,7 +346,7 @@ async fn seal_all(
         };
         secrets
             .iter()
-            .map(|candidate| seal(candidate).map_err(refused))
+            .map(|candidate| seal(candidate).map_err(not_sealed))
             .collect()
     });
 
@@ -350,7 +365,7 @@ async fn seal_all(
     })
 }
 
-const fn failed(public_key: PublicKey, reason: String) -> ImportResult {
+const fn failed_result(public_key: PublicKey, reason: String) -> ImportResult {
     ImportResult {
         public_key,
         status: ImportStatus::Failed(reason),
@@ -378,14 +393,15 @@ mod tests {
             (logged(Err(Rejection::NotInitialised)), false),
             (KeyAttempt::Unknown(String::new()), false),
         ] {
-            assert_eq!(is_removed(&[logged(Ok(())), answer]), is_gone);
+            assert_eq!(was_data_key_removed(&[logged(Ok(())), answer]), is_gone);
         }
     }
 
     #[test]
     fn what_counts_is_whether_the_key_was_held_before_the_call() {
-        let status =
-            |answer, was_held| KeyAttempt::Committed(Logged { index: 7, answer }).status(was_held);
+        let status = |answer, was_held| {
+            KeyAttempt::Committed(Logged { index: 7, answer }).into_status(was_held)
+        };
         assert_eq!(status(Ok(()), false), ImportStatus::Imported);
         assert_eq!(status(Ok(()), true), ImportStatus::Duplicate);
         assert!(matches!(

@@ -146,28 +146,28 @@ fn start_at_zero() {
     // Registering a summary is enough for it to be exported.
     let _summaries = [
         histogram!(SIGNING_DURATION),
-        block_agreements(),
-        attestation_agreements(),
+        block_verdict_histogram(),
+        attestation_verdict_histogram(),
     ];
 }
 
 /// This node has handed out a backup.
-pub(crate) fn backed_up(taken_at_ms: u64) {
+pub(crate) fn record_backup(taken_at_ms: u64) {
     gauge!("consigner_last_backup_seconds").set((taken_at_ms / 1000) as f64);
 }
 
 /// An event was audited.
-pub(crate) fn audited(operation: &'static str, outcome: &'static str) {
+pub(crate) fn count_audit_event(operation: &'static str, outcome: &'static str) {
     counter!(AUDITED, "operation" => operation, "outcome" => outcome).increment(1);
 }
 
 /// A line about a change is not known to be on disk.
-pub(crate) fn audit_not_kept() {
+pub(crate) fn count_audit_write_failure() {
     counter!(AUDIT_NOT_KEPT).increment(1);
 }
 
 /// A caller exceeded a rate limit.
-pub(crate) fn limited(exhausted: Exhausted) {
+pub(crate) fn count_rate_limited(exhausted: Exhausted) {
     let name = match exhausted {
         Exhausted::Identity => "identity",
         Exhausted::Listener => "door",
@@ -178,49 +178,49 @@ pub(crate) fn limited(exhausted: Exhausted) {
 }
 
 /// The body of a sign request did not parse.
-pub(crate) fn not_parsed(error: &ParseError) {
+pub(crate) fn count_parse_error(error: &ParseError) {
     if matches!(error, ParseError::UnknownFork { .. }) {
         counter!(UNKNOWN_FORK).increment(1);
     }
 }
 
 /// A limit was reached.
-pub(crate) fn shed(limit: &'static str) {
+pub(crate) fn count_shed(limit: &'static str) {
     counter!(SHED, "limit" => limit).increment(1);
 }
 
-fn block_agreements() -> Histogram {
+fn block_verdict_histogram() -> Histogram {
     histogram!(AGREEMENT_DURATION, "signingOperation" => "block")
 }
 
-fn attestation_agreements() -> Histogram {
+fn attestation_verdict_histogram() -> Histogram {
     histogram!(AGREEMENT_DURATION, "signingOperation" => "attestation")
 }
 
 /// Records how long the cluster's verdict took. As in Web3Signer, only blocks and attestations are
 /// timed.
-pub(crate) fn agreement(signing_type: SigningType, elapsed: Duration) {
+pub(crate) fn record_verdict_latency(signing_type: SigningType, elapsed: Duration) {
     if matches!(signing_type, SigningType::Block | SigningType::BlockV2) {
-        block_agreements().record(elapsed);
+        block_verdict_histogram().record(elapsed);
     } else if signing_type == SigningType::Attestation {
-        attestation_agreements().record(elapsed);
+        attestation_verdict_histogram().record(elapsed);
     }
 }
 
 /// A sign request was given up before its answer: the client went away, or the deadline passed.
-pub(crate) fn sign_abandoned(signing_type: Option<SigningType>, elapsed: Duration) {
+pub(crate) fn record_sign_abandoned(signing_type: Option<SigningType>, elapsed: Duration) {
     histogram!(SIGNING_DURATION).record(elapsed);
     let name = signing_type.map_or("unknown", SigningType::name);
     counter!(SIGN_REQUESTS, "type" => name, "outcome" => "abandoned").increment(1);
 }
 
 /// Counts a sign request that was rejected because of its caller or host, before its body was read.
-pub(crate) fn sign_not_admitted(error: &ApiError) {
+pub(crate) fn count_sign_not_admitted(error: &ApiError) {
     counter!(SIGN_REQUESTS, "type" => "unknown", "outcome" => error.outcome()).increment(1);
 }
 
 /// A sign request was answered. `signing_type` is known once its body was parsed.
-pub(crate) fn sign_answered(
+pub(crate) fn record_sign_answer(
     signing_type: Option<SigningType>,
     error: Option<&ApiError>,
     elapsed: Duration,
@@ -239,7 +239,7 @@ pub(crate) fn sign_answered(
         None => counter!(PERMITTED).increment(1),
         Some(ApiError::Refused { violation, .. }) => {
             counter!(PREVENTED).increment(1);
-            counter!(REFUSALS, "reason" => reason(violation)).increment(1);
+            counter!(REFUSALS, "reason" => violation_label(violation)).increment(1);
         }
         Some(ApiError::OtherChain { .. }) => {
             // Web3Signer counts a foreign genesis validators root as prevented too.
@@ -253,7 +253,7 @@ pub(crate) fn sign_answered(
 }
 
 /// One of [`REASONS`].
-const fn reason(violation: &Violation) -> &'static str {
+const fn violation_label(violation: &Violation) -> &'static str {
     match violation {
         Violation::BlockBelow { .. } => "block_below",
         Violation::DoubleBlock { .. } => "double_block",

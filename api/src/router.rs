@@ -45,7 +45,7 @@ pub fn router_with_readiness(app: Arc<App>, node_ready: NodeReadiness) -> Router
         ..ListenerState::new(app, ListenerKind::Api)
     };
 
-    assemble(shared, hosts, endpoints::all())
+    build_router(shared, hosts, endpoints::all())
 }
 
 /// The key manager API alone, for a dedicated listener with its own limits. Independent of
@@ -60,7 +60,7 @@ pub fn keymanager_router(app: Arc<App>, options: KeyManagerListener) -> Router {
         ..ListenerState::new(app, listener)
     };
 
-    assemble(shared, hosts, endpoints::key_manager())
+    build_router(shared, hosts, endpoints::key_manager())
 }
 
 /// Serves only `/admin/v1` and `/reload`, on a dedicated listener; [`App::admin_on_api`] should
@@ -70,7 +70,7 @@ pub fn admin_router(app: Arc<App>, hosts: HostAllowlist, client_auth: ClientAuth
     let listener = ListenerKind::Admin {
         certificate: client_auth == ClientAuth::Required,
     };
-    assemble(
+    build_router(
         ListenerState::new(app, listener),
         hosts,
         endpoints::administration(),
@@ -85,12 +85,13 @@ pub fn token_router(app: Arc<App>, hosts: HostAllowlist, node_ready: NodeReadine
         node_ready,
         ..ListenerState::new(app, ListenerKind::Token)
     };
-    assemble(shared, hosts, endpoints::validator_clients()).layer(map_response(offering_basic))
+    build_router(shared, hosts, endpoints::validator_clients())
+        .layer(map_response(add_basic_challenge))
 }
 
 /// Adds a Basic challenge, because some clients send the password in their URL only when
 /// challenged.
-async fn offering_basic(mut response: Response) -> Response {
+async fn add_basic_challenge(mut response: Response) -> Response {
     if response.status() == StatusCode::UNAUTHORIZED {
         response.headers_mut().append(
             WWW_AUTHENTICATE,
@@ -100,26 +101,29 @@ async fn offering_basic(mut response: Response) -> Response {
     response
 }
 
-fn assemble(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endpoint>) -> Router {
+fn build_router(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endpoint>) -> Router {
     let shared = Arc::new(shared);
     let mut routes = Router::new();
 
     for Endpoint {
         path,
-        needs,
+        requirement,
         deadline,
         mut handler,
     } in endpoints
     {
-        if needs == Requirement::Nothing {
+        if requirement == Requirement::Nothing {
             handler = handler.route_layer(from_fn_with_state(
                 Arc::clone(&shared),
-                middleware::health_check,
+                middleware::admit_health_check,
             ));
         }
         routes = routes.route(
             path,
-            handler.route_layer(from_fn_with_state((needs, deadline), middleware::enter)),
+            handler.route_layer(from_fn_with_state(
+                (requirement, deadline),
+                middleware::run_with_deadline,
+            )),
         );
     }
 
@@ -129,7 +133,7 @@ fn assemble(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endpoint
         ListenerKind::KeyManager { .. } | ListenerKind::Token => false,
     };
     for path in TO_STATUS_PAGE.into_iter().filter(|_| has_page) {
-        routes = routes.route(path, any(page::lead_there));
+        routes = routes.route(path, any(page::redirect_to_status_page));
     }
 
     let admission = Admission::new(

@@ -9,7 +9,9 @@ use serde_json::error::Category;
 /// may hold passwords.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, ApiError> {
     let decoded = decode(body)?;
-    serde_json::from_slice(decoded.as_ref().map_or(body, |text| text.as_bytes())).map_err(|error| {
+    let json = decoded.as_ref().map_or(body, |text| text.as_bytes());
+
+    serde_json::from_slice(json).map_err(|error| {
         let line = error.line();
         let column = error.column();
         let text = error.to_string();
@@ -17,7 +19,7 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, 
         // These two messages quote only the program's own field names.
         let is_safe_to_quote = ["missing field", "duplicate field"]
             .into_iter()
-            .any(|known| text.starts_with(known));
+            .any(|prefix| text.starts_with(prefix));
 
         let reason = match error.classify() {
             Category::Data if is_safe_to_quote => text,

@@ -33,13 +33,13 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(100);
 /// The most host names that are cached: far more than a node has peers and services.
 const NAMES_MAX: usize = 1024;
 
-static NAMES: Mutex<BTreeMap<String, Arc<Name>>> = Mutex::new(BTreeMap::new());
+static NAMES: Mutex<BTreeMap<String, Arc<HostEntry>>> = Mutex::new(BTreeMap::new());
 
 /// The addresses of `HOST:PORT`, starting with the one that last worked.
 pub async fn resolve(host_port: &str) -> io::Result<Vec<SocketAddr>> {
     match host_port.parse() {
         Ok(address) => Ok(vec![address]),
-        Err(_) => Name::of(host_port).resolve().await,
+        Err(_) => HostEntry::of(host_port).resolve().await,
     }
 }
 
@@ -48,7 +48,9 @@ pub async fn resolve(host_port: &str) -> io::Result<Vec<SocketAddr>> {
 ///
 /// The error is of the kind `NotFound` only if the name is known not to exist.
 pub async fn prepare(host_port: &str) -> io::Result<()> {
-    if host_port.parse::<SocketAddr>().is_err() && Name::of(host_port).lock().addresses.is_empty() {
+    if host_port.parse::<SocketAddr>().is_err()
+        && HostEntry::of(host_port).lock().addresses.is_empty()
+    {
         resolve(host_port).await?;
     }
     Ok(())
@@ -68,13 +70,13 @@ where
 {
     match host_port.parse() {
         Ok(address) => connect(address).await,
-        Err(_) => Name::of(host_port).connect(connect).await,
+        Err(_) => HostEntry::of(host_port).connect(connect).await,
     }
 }
 
 /// Makes [`resolve`] return this address first; for callers that open their own connections.
 pub fn prefer(host_port: &str, address: SocketAddr) {
-    Name::of(host_port).lock().last_worked = Some(address);
+    HostEntry::of(host_port).lock().last_worked = Some(address);
 }
 
 /// [`tcp`] within a time limit, which does not include the first lookup of the name.
@@ -85,7 +87,7 @@ pub async fn tcp_within(host_port: &str, limit: Duration) -> io::Result<TcpStrea
     timeout(limit, tcp(host_port)).await.map_err(timed_out)?
 }
 
-struct Name {
+struct HostEntry {
     /// The blocking lookup.
     query: Box<dyn Fn() -> io::Result<Vec<SocketAddr>> + Send + Sync>,
     state: Mutex<State>,
@@ -105,7 +107,7 @@ struct Lookup {
     done: Shared<BoxFuture<'static, Result<(), String>>>,
 }
 
-impl Name {
+impl HostEntry {
     fn of(host_port: &str) -> Arc<Self> {
         let mut names = NAMES.lock();
         if let Some(name) = names.get(host_port) {
@@ -132,20 +134,21 @@ impl Name {
     where
         F: Future<Output = io::Result<S>>,
     {
-        let known = self.resolve().await?;
+        let known_addresses = self.resolve().await?;
 
         // A lookup that is still running may return new addresses, so try those too when it
         // finishes.
-        let running = self.lock().running.clone();
-        let at_new_addresses = async {
-            running?.done.await.ok()?;
+        let running_lookup = self.lock().running.clone();
+        let connect_to_new_addresses = async {
+            let lookup = running_lookup?;
+            lookup.done.await.ok()?;
             let mut addresses = self.addresses();
-            addresses.retain(|address| !known.contains(address));
-            race(&addresses, &connect).await.ok()
+            addresses.retain(|address| !known_addresses.contains(address));
+            race_addresses(&addresses, &connect).await.ok()
         };
         let (address, stream) = tokio::select! {
-            connected = race(&known, &connect) => connected?,
-            Some(connected) = at_new_addresses => connected,
+            connected = race_addresses(&known_addresses, &connect) => connected?,
+            Some(connected) = connect_to_new_addresses => connected,
         };
 
         self.lock().last_worked = Some(address);
@@ -156,7 +159,8 @@ impl Name {
         let Lookup { started, done } = self.start_lookup()?;
 
         if self.lock().addresses.is_empty() {
-            let answer = deadline::uncounted(LOOKUP_TIMEOUT, timeout(LOOKUP_TIMEOUT, done)).await;
+            let answer =
+                deadline::exclude_from_timeout(LOOKUP_TIMEOUT, timeout(LOOKUP_TIMEOUT, done)).await;
             let result = answer.unwrap_or_else(|_| Err("no DNS server responded".into()));
             result.map_err(|reason| lookup_error(&reason))?;
         } else {
@@ -166,7 +170,7 @@ impl Name {
         Ok(self.addresses())
     }
 
-    /// Joins the running lookup, if there is one.
+    /// Starts a lookup on its own thread, or returns the one that is already running.
     fn start_lookup(self: &Arc<Self>) -> io::Result<Lookup> {
         let mut state = self.lock();
         if let Some(running) = &state.running {
@@ -192,13 +196,12 @@ impl Name {
             .map(|result| result.unwrap_or_else(|error| Err(error.to_string())))
             .boxed()
             .shared();
-        Ok(state
-            .running
-            .insert(Lookup {
-                started: Instant::now(),
-                done,
-            })
-            .clone())
+        let lookup = Lookup {
+            started: Instant::now(),
+            done,
+        };
+        state.running = Some(lookup.clone());
+        Ok(lookup)
     }
 
     fn addresses(&self) -> Vec<SocketAddr> {
@@ -234,7 +237,7 @@ fn lookup_error(reason: &str) -> io::Error {
 }
 
 /// Starts the next attempt whenever one fails or is slow, and returns the first that succeeds.
-async fn race<S, F>(
+async fn race_addresses<S, F>(
     addresses: &[SocketAddr],
     connect: &impl Fn(SocketAddr) -> F,
 ) -> io::Result<(SocketAddr, S)>

@@ -26,17 +26,17 @@ pub const SECRET: Mode = Mode::Exact(0o600);
 /// Writes a file that must not exist yet. A failed call leaves no file behind, but a crash may
 /// leave a partial one.
 pub fn create(path: &Path, content: &[u8], mode: Mode) -> io::Result<()> {
-    let mut new = NewFile::create(path, mode)?;
-    new.file.write_all(content)?;
-    new.file.sync_all()?;
+    let mut new_file = NewFile::create(path, mode)?;
+    new_file.file.write_all(content)?;
+    new_file.file.sync_all()?;
     sync_parent(path)?;
 
-    new.keep();
+    new_file.keep();
     Ok(())
 }
 
-/// Like [`create`], but even a crash leaves no partial file at `path`, provided that the file system
-/// has hard links.
+/// Like [`create`], but even a crash leaves no partial file at `path`, provided that the file
+/// system has hard links.
 pub fn create_atomically(path: &Path, content: &[u8], mode: Mode) -> io::Result<()> {
     // Unlike a rename, a hard link fails if the name is taken.
     create_by_linking(path, content, mode, |from, to| fs::hard_link(from, to))
@@ -136,16 +136,18 @@ impl NewFile {
             .create_new(true)
             .mode(bits)
             .open(path)?;
-        let new = Self {
+        let new_file = Self {
             file,
             path: path.to_owned(),
             remove_on_drop: true,
         };
 
         if matches!(mode, Mode::Exact(_)) {
-            new.file.set_permissions(Permissions::from_mode(bits))?;
+            new_file
+                .file
+                .set_permissions(Permissions::from_mode(bits))?;
         }
-        Ok(new)
+        Ok(new_file)
     }
 
     fn create_temporary(path: &Path, mode: Mode) -> io::Result<Self> {

@@ -23,13 +23,13 @@ pub fn read_open(file: &File, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> 
     match file.metadata()?.len() {
         0 => read_stream(file, bytes_max),
         length if length > bytes_max => Err(too_large(bytes_max)),
-        length => fill(file, length, bytes_max),
+        length => read_to_end_wiped(file, length, bytes_max),
     }
 }
 
 /// Like [`read`], for any reader, such as standard input.
 pub fn read_stream(reader: impl Read, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
-    fill(reader, STREAM_BYTES, bytes_max)
+    read_to_end_wiped(reader, STREAM_BYTES, bytes_max)
 }
 
 /// Reads the start of a regular file: enough to tell what kind of file it is.
@@ -39,7 +39,11 @@ pub fn head(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
 
 /// Reads `reader` to its end. The buffer is grown manually, because `Vec` reallocation leaves
 /// unwiped copies behind.
-fn fill(mut reader: impl Read, expected: u64, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
+fn read_to_end_wiped(
+    mut reader: impl Read,
+    expected: u64,
+    bytes_max: u64,
+) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
     let mut length = expected.min(bytes_max);
 

@@ -36,7 +36,9 @@ pub fn of(address: &str) -> &str {
 #[must_use]
 pub fn with_default_port(authority: &str, port: u16) -> String {
     match authority.rsplit_once(':') {
-        Some((_, given)) if given.bytes().all(|byte| byte.is_ascii_digit()) => authority.to_owned(),
+        Some((_, suffix)) if suffix.bytes().all(|byte| byte.is_ascii_digit()) => {
+            authority.to_owned()
+        }
         _ => format!("{authority}:{port}"),
     }
 }

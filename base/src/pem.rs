@@ -36,7 +36,7 @@ pub enum PemError {
         holds: Option<String>,
     },
     /// The file, or a part of it, is binary.
-    #[error("{} is DER, not PEM: convert it ({how}){}", path.display(), from_line(*line))]
+    #[error("{} is DER, not PEM: convert it ({how}){}", path.display(), binary_line_suffix(*line))]
     Der {
         path: PathBuf,
         /// The line where the binary part starts, from 1.
@@ -58,7 +58,7 @@ pub enum PemError {
     },
 }
 
-fn from_line(line: usize) -> String {
+fn binary_line_suffix(line: usize) -> String {
     if line > 1 {
         format!("; the binary part begins in line {line}")
     } else {
@@ -77,7 +77,7 @@ pub fn certificates_in(
     path: &Path,
     bytes: &[u8],
 ) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    all(path, bytes, CERTIFICATES, "certificate")
+    decode_sections(path, bytes, CERTIFICATES, "certificate")
 }
 
 /// The certificates of a file in the strict form of RFC 7468. OpenSSL rejects some files that this
@@ -109,7 +109,7 @@ pub fn revocation_lists_in(
     path: &Path,
     bytes: &[u8],
 ) -> Result<Vec<CertificateRevocationListDer<'static>>, PemError> {
-    all(path, bytes, LISTS, "revocation list")
+    decode_sections(path, bytes, LISTS, "revocation list")
 }
 
 /// Reads the first private key of a file: unencrypted PKCS#8, PKCS#1 or SEC1. The returned key is
@@ -134,8 +134,8 @@ pub fn private_key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static
             .any(|section| section.label == "ENCRYPTED PRIVATE KEY");
         return Err(match sections.fault {
             _ if is_encrypted => PemError::Encrypted { path: path.into() },
-            Some(fault) => malformed(path, fault),
-            None => missing(path, bytes, &sections, "private key"),
+            Some(fault) => malformed_error(path, fault),
+            None => missing_error(path, bytes, &sections, "private key"),
         });
     };
 
@@ -144,7 +144,7 @@ pub fn private_key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static
         return Err(PemError::Encrypted { path: path.into() });
     }
 
-    let der = content(section).map_err(|fault| malformed(path, fault))?;
+    let der = decode_der(section).map_err(|fault| malformed_error(path, fault))?;
     Ok(match section.label.as_str() {
         "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(der.into()),
         "EC PRIVATE KEY" => PrivateKeyDer::Sec1(der.into()),
@@ -159,44 +159,44 @@ fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, PemError> {
     })
 }
 
-fn all<T: From<Vec<u8>>>(
+fn decode_sections<T: From<Vec<u8>>>(
     path: &Path,
     bytes: &[u8],
     labels: &[&str],
     what: &'static str,
 ) -> Result<Vec<T>, PemError> {
     if let Some(offset) = der::find_signed(bytes) {
-        return Err(binary(path, bytes, offset));
+        return Err(der_error(path, bytes, offset));
     }
 
     let mut sections = Sections::scan(bytes, labels);
     if let Some(fault) = sections.fault.take().or_else(|| sections.stray.take()) {
-        return Err(malformed(path, fault));
+        return Err(malformed_error(path, fault));
     }
 
     let mut items = Vec::new();
     for section in &sections.found {
         if PKCS7.contains(&section.label.as_str()) {
-            return Err(malformed(path, ScanError::new(section.line, IS_PKCS7)));
+            return Err(malformed_error(
+                path,
+                ScanError::new(section.line, IS_PKCS7),
+            ));
         }
         if labels.contains(&section.label.as_str()) {
-            items.push(
-                content(section)
-                    .map_err(|fault| malformed(path, fault))?
-                    .into(),
-            );
+            let der = decode_der(section).map_err(|fault| malformed_error(path, fault))?;
+            items.push(der.into());
         }
     }
 
     if items.is_empty() {
-        Err(missing(path, bytes, &sections, what))
+        Err(missing_error(path, bytes, &sections, what))
     } else {
         Ok(items)
     }
 }
 
 /// Decodes the single DER item of a section.
-fn content(section: &Section) -> Result<Vec<u8>, ScanError> {
+fn decode_der(section: &Section) -> Result<Vec<u8>, ScanError> {
     let damaged = || {
         let reason = format!(
             "the section of {} is damaged: copy it again from its source",
@@ -228,7 +228,7 @@ fn content(section: &Section) -> Result<Vec<u8>, ScanError> {
     Ok(bytes[..bytes.len() - rest.len()].to_vec())
 }
 
-fn malformed(path: &Path, ScanError { line, reason }: ScanError) -> PemError {
+fn malformed_error(path: &Path, ScanError { line, reason }: ScanError) -> PemError {
     PemError::Malformed {
         path: path.into(),
         line,
@@ -236,11 +236,11 @@ fn malformed(path: &Path, ScanError { line, reason }: ScanError) -> PemError {
     }
 }
 
-fn missing(path: &Path, bytes: &[u8], sections: &Sections, what: &'static str) -> PemError {
+fn missing_error(path: &Path, bytes: &[u8], sections: &Sections, what: &'static str) -> PemError {
     // Detect DER: a SEQUENCE (0x30) with a long-form length, or whose first element is a version
     // number. No text file starts like that.
     if matches!(bytes, [0x30, 0x80..=0x84, ..] | [0x30, _, 0x02, 0x01, ..]) {
-        return binary(path, bytes, 0);
+        return der_error(path, bytes, 0);
     }
 
     let holds = sections.found.first().map(|section| section.label.clone());
@@ -251,7 +251,7 @@ fn missing(path: &Path, bytes: &[u8], sections: &Sections, what: &'static str) -
     }
 }
 
-fn binary(path: &Path, bytes: &[u8], offset: usize) -> PemError {
+fn der_error(path: &Path, bytes: &[u8], offset: usize) -> PemError {
     let (offset, command) = match der::sequence(bytes) {
         Some((item, _)) if der::is_pkcs7(item) => (0, "openssl pkcs7 -inform DER -print_certs"),
         Some(([0x02, 0x01, 0x03, ..], _)) => (0, "it is PKCS#12: openssl pkcs12 -nodes"),

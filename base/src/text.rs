@@ -103,25 +103,25 @@ fn from_utf8(bytes: &[u8]) -> Result<Text, NotText> {
     Ok(Zeroizing::new(text.to_owned()))
 }
 
-fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Text, NotText> {
-    let (pairs, odd) = bytes.as_chunks::<2>();
+fn from_utf16(bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16) -> Result<Text, NotText> {
+    let (pairs, trailing_byte) = bytes.as_chunks::<2>();
     // Allocate the maximum size, because reallocation leaves unwiped copies behind.
     let mut text = Zeroizing::new(String::with_capacity(pairs.len() * 3));
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
+    for character in char::decode_utf16(pairs.iter().copied().map(to_code_unit)) {
         let character = character.map_err(|_| not_text(text.as_bytes()))?;
         text.push(character);
     }
 
-    if odd.is_empty() {
+    if trailing_byte.is_empty() {
         Ok(text)
     } else {
         Err(not_text(text.as_bytes()))
     }
 }
 
-fn not_text(before: &[u8]) -> NotText {
+fn not_text(valid_prefix: &[u8]) -> NotText {
     NotText {
-        line: before.split(|byte| *byte == b'\n').count(),
+        line: valid_prefix.split(|byte| *byte == b'\n').count(),
         format: None,
     }
 }

@@ -62,20 +62,38 @@ pub(crate) async fn backfill(
     } else {
         "a gap is recorded only if all members respond"
     };
-    let report = admin.audited(Operation::ArchiveBackfill, intent.to_owned(), move |_| async move {
-        let report = archive.backfill(accept_gap).await?;
-        let gaps: Vec<String> = report.gaps.iter().map(|(after, upto)| format!("({after}, {upto}]")).collect();
-        let gaps = if gaps.is_empty() { "none".to_owned() } else { gaps.join(", ") };
-        let recovered: u64 = report.given.iter().map(|part| part.rows).sum();
-        let reason = format!(
-            "{} rows written again, {recovered} of them recovered from nodes that still had rows \
-             below the cursor; gaps of the log: {gaps}",
-            report.rows
-        );
-        Ok(Audited::done(report).reason(reason))
-    });
+    let report = admin.audited(
+        Operation::ArchiveBackfill,
+        intent.to_owned(),
+        move |_| async move {
+            let report = archive.backfill(accept_gap).await?;
+            let reason = describe_backfill(&report);
+            Ok(Audited::done(report).with_reason(reason))
+        },
+    );
 
     report.await.map(Json)
+}
+
+/// The result of a backfill, for the audit log.
+fn describe_backfill(report: &BackfillReport) -> String {
+    let gaps: Vec<String> = report
+        .gaps
+        .iter()
+        .map(|(after, upto)| format!("({after}, {upto}]"))
+        .collect();
+    let gaps = if gaps.is_empty() {
+        "none".to_owned()
+    } else {
+        gaps.join(", ")
+    };
+    let recovered: u64 = report.given.iter().map(|range| range.rows).sum();
+
+    format!(
+        "{} rows written again, {recovered} of them recovered from nodes that still had rows \
+         below the cursor; gaps of the log: {gaps}",
+        report.rows
+    )
 }
 
 impl From<ArchiveAccessError> for ApiError {

@@ -18,7 +18,7 @@ const OCTET_STREAM: HeaderValue = HeaderValue::from_static("application/octet-st
 
 pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
     admin.take_history_permit()?;
-    admin.key_access()?.every_key()?;
+    admin.key_access()?.require_all_keys()?;
 
     let (summary, content) = admin
         .app
@@ -39,7 +39,7 @@ pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
         .record_outcome(&admin.event(Operation::ClusterBackup, Outcome::Done, reason))
         .await?;
 
-    metrics::backed_up(summary.taken_at_ms);
+    metrics::record_backup(summary.taken_at_ms);
     Ok(([(CONTENT_TYPE, OCTET_STREAM)], content).into_response())
 }
 

@@ -41,14 +41,14 @@ const ERASE_DEADLINE: Duration = Duration::from_secs(60);
 /// Asks the remote sealers for their current master key, because an alias may have been moved or a
 /// key rotated. Returns the errors by sealer kind; a sealer that fails keeps its previous master
 /// key.
-async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
-    let remote = app
+async fn refresh_master_keys(app: &App) -> BTreeMap<&'static str, String> {
+    let remote_sealers = app
         .key_loader
         .sealers()
         .iter()
         .filter(|sealer| sealer.kind() != LOCAL_SEALER);
 
-    let refreshes = remote.map(|sealer| async move {
+    let refreshes = remote_sealers.map(|sealer| async move {
         let error =
             match tokio::time::timeout(REFRESH_DEADLINE, app.key_loader.refresh(sealer)).await {
                 Ok(Ok(())) => return None,
@@ -72,8 +72,10 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
             .iter()
             .map(|sealer| app.key_loader.probe_sealer(sealer)),
     );
-    let (refresh_errors, _elapsed) =
-        futures::join!(refresh(app), tokio::time::timeout(REFRESH_DEADLINE, probes));
+    let (refresh_errors, _elapsed) = futures::join!(
+        refresh_master_keys(app),
+        tokio::time::timeout(REFRESH_DEADLINE, probes)
+    );
 
     app.barrier().await?;
     let key_counts = app.cluster.read(consigner_rules::State::keys_by_data_key);
@@ -138,7 +140,7 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
         )));
     }
 
-    for (kind, why) in refresh(app).await {
+    for (kind, why) in refresh_master_keys(app).await {
         tracing::warn!(
             sealer = kind,
             why,
@@ -160,12 +162,11 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
             params.sealer.as_deref(),
         )
         .await;
-        let id =
-            hex::encode(added.map_err(|why| {
-                ApiError::Unavailable(format!("could not create a data key: {why}"))
-            })?);
+        let id = added
+            .map_err(|why| ApiError::Unavailable(format!("could not create a data key: {why}")))?;
+        let id = hex::encode(id);
         let reason = format!("data key {id}");
-        Ok(Audited::done(id).reason(reason))
+        Ok(Audited::done(id).with_reason(reason))
     });
 
     Ok(Json(NewDataKey { id: id.await? }).into_response())
@@ -215,15 +216,15 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
     let proposals = ids.iter().copied().map(proposal::remove_data_key).collect();
     let responses = match cluster.commit_all(proposals, COMMIT_DEADLINE).await {
         Ok(responses) => responses,
-        Err(why) => {
-            let why = format!(
+        Err(error) => {
+            let error = format!(
                 "could not confirm that all data keys were removed; repeat the call: {}",
-                one_line(&why)
+                one_line(&error)
             );
             audit
-                .record_outcome(&admin.event(Operation::DataKeyRemove, Outcome::Failed, &why))
+                .record_outcome(&admin.event(Operation::DataKeyRemove, Outcome::Failed, &error))
                 .await?;
-            return Err(ApiError::Unavailable(why));
+            return Err(ApiError::Unavailable(error));
         }
     };
 

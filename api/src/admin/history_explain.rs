@@ -1,7 +1,7 @@
 //! `GET /admin/v1/history/explain?pubkey=KEY[&slot=N|&epoch=N]`: explains what happened to a
 //! validator's duties, as JSON or as an HTML page.
 
-use super::history_query::{decimal, pairs};
+use super::history_query::{pairs, parse_decimal};
 use crate::admission::Admin;
 use crate::admission::key_access::KeyAccess;
 use crate::duty::{self, When};
@@ -17,16 +17,16 @@ pub(crate) async fn get(
     admin: Admin,
     RawQuery(query): RawQuery,
 ) -> Result<Json<DutyReport>, ApiError> {
-    Ok(Json(report(admin, query).await?))
+    Ok(Json(build_report(admin, query).await?))
 }
 
 pub(crate) async fn page(admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
-    Ok(crate::page::of_duty(&report(admin, query).await?))
+    Ok(crate::page::duty_page(&build_report(admin, query).await?))
 }
 
-async fn report(admin: Admin, query: Option<String>) -> Result<DutyReport, ApiError> {
+async fn build_report(admin: Admin, query: Option<String>) -> Result<DutyReport, ApiError> {
     let (pubkey, when) =
-        parse(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
+        parse_query(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
     check_permissions(&admin, pubkey)?;
 
     let report = duty::explain(&admin.app, pubkey, when).await?;
@@ -40,11 +40,12 @@ async fn report(admin: Admin, query: Option<String>) -> Result<DutyReport, ApiEr
 /// The report quotes the key's records and names clients, so the caller needs both access to the
 /// key and the right to read the policy.
 fn check_permissions(admin: &Admin, pubkey: PublicKey) -> Result<(), ApiError> {
-    admin.key_access()?.all_of(&[pubkey])?;
-    KeyAccess::new(admin.authorizer(), Operation::Admin(AdminVerb::PolicyRead)).all_of(&[pubkey])
+    admin.key_access()?.require_keys(&[pubkey])?;
+    KeyAccess::new(admin.authorizer(), Operation::Admin(AdminVerb::PolicyRead))
+        .require_keys(&[pubkey])
 }
 
-fn parse(query: &str) -> Result<(PublicKey, When), String> {
+fn parse_query(query: &str) -> Result<(PublicKey, When), String> {
     let mut pubkey = None;
     let mut when = None;
 
@@ -55,8 +56,8 @@ fn parse(query: &str) -> Result<(PublicKey, When), String> {
                     format!("pubkey: {value:?} is not a BLS public key: {error}")
                 })?);
             }
-            "slot" if when.is_none() => when = Some(When::Slot(decimal(name, value)?)),
-            "epoch" if when.is_none() => when = Some(When::Epoch(decimal(name, value)?)),
+            "slot" if when.is_none() => when = Some(When::Slot(parse_decimal(name, value)?)),
+            "epoch" if when.is_none() => when = Some(When::Epoch(parse_decimal(name, value)?)),
             _ => {
                 return Err(format!(
                     "unexpected query parameter {name:?}: give one pubkey, and one slot or epoch"

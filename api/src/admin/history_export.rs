@@ -9,16 +9,16 @@ use crate::admission::Admin;
 use crate::audit::{Operation, Outcome};
 use crate::cluster::genesis_root;
 use crate::error::ApiError;
-use crate::history::{check_records_complete, interchange};
+use crate::history::{check_records_complete, minimal_interchange_json};
 use crate::json::JSON;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use axum::extract::RawQuery;
 use axum::response::{IntoResponse as _, Response};
 use consigner_rules::HistoryImport;
 use http::header::CONTENT_TYPE;
 
 pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
-    let key_filter = history_query::only_keys(query.as_deref().unwrap_or_default())
+    let key_filter = history_query::parse_key_filter(query.as_deref().unwrap_or_default())
         .map_err(ApiError::BadRequest)?;
 
     admin.take_history_permit()?;
@@ -26,7 +26,9 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
 
     // The export must contain everything acknowledged before the request (invariant S2).
     admin.app.barrier().await?;
-    admin.key_access()?.only(key_filter.as_ref())?;
+    admin
+        .key_access()?
+        .require_requested_keys(key_filter.as_ref())?;
     check_records_complete(cluster)?;
     let root = genesis_root(cluster, ApiError::Conflict)?;
 
@@ -40,7 +42,7 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     admin.recheck_locally()?;
 
     let reason = format!("{} validators", histories.len());
-    let text = compute(move || interchange(root, histories)).await?;
+    let text = run_blocking(move || minimal_interchange_json(root, histories)).await?;
 
     admin
         .app

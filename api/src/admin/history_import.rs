@@ -10,9 +10,11 @@ use crate::app::App;
 use crate::audit::Operation;
 use crate::cluster::genesis_root;
 use crate::error::ApiError;
-use crate::history::{Merged, check_future, contradicted, future_warning, merge, tally};
+use crate::history::{
+    Merged, check_not_far_ahead, find_conflicting_keys, future_warning, merge, summarise_merge,
+};
 use crate::json::Json;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use crate::secrets;
 use crate::wire::{Data, ImportedHistory};
 use axum::extract::{RawQuery, Request};
@@ -44,9 +46,9 @@ pub(crate) async fn post(
     let root = genesis_root(&admin.app.cluster, ApiError::Conflict)?;
     let body = read_body(request, BODY, None).await?;
 
-    let (file, histories, reports) = compute(move || parse_file(&body, &root)).await??;
+    let (file, histories, reports) = run_blocking(move || parse_file(&body, &root)).await??;
     if !allow_future {
-        check_future(&admin.app, &histories).map_err(|why| {
+        check_not_far_ahead(&admin.app, &histories).map_err(|why| {
             let advice =
                 "if this is intended: consigner history import --allow-future (?allow-future=true)";
             ApiError::BadRequest(format!("{why}; {advice}"))
@@ -54,15 +56,11 @@ pub(crate) async fn post(
     }
 
     admin.recheck_authorization().await?;
-    admin.key_access()?.all_of(
-        &histories
-            .iter()
-            .map(|history| history.public_key)
-            .collect::<Vec<_>>(),
-    )?;
+    let keys: Vec<_> = histories.iter().map(|history| history.public_key).collect();
+    admin.key_access()?.require_keys(&keys)?;
 
     let cluster = admin.app.cluster.clone();
-    let contradicted = compute(move || contradicted(&cluster, &file)).await?;
+    let conflicting_keys = run_blocking(move || find_conflicting_keys(&cluster, &file)).await?;
 
     let intent = format!("{} validators", histories.len());
     let data = admin.audited(Operation::HistoryImport, intent, |admin| async move {
@@ -72,20 +70,23 @@ pub(crate) async fn post(
             .collect();
         let mut merged = merge(&admin, histories).await?;
 
-        let line = |report: &ValidatorReport| {
+        let to_entry = |report: &ValidatorReport| {
             let key = &report.public_key;
-            line(
+            result_entry(
                 &admin.app,
                 report,
                 maxima.get(key),
                 merged.remove(key),
-                contradicted.contains(key),
+                conflicting_keys.contains(key),
             )
         };
-        let lines: Vec<ImportedHistory> = reports.iter().map(line).collect();
+        let lines: Vec<ImportedHistory> = reports.iter().map(to_entry).collect();
 
-        let (outcome, reason) = tally("merged", lines.iter().map(|line| line.status.as_str()));
-        Ok(Audited::done(lines).outcome(outcome).reason(reason))
+        let (outcome, reason) =
+            summarise_merge("merged", lines.iter().map(|line| line.status.as_str()));
+        Ok(Audited::done(lines)
+            .with_outcome(outcome)
+            .with_reason(reason))
     });
 
     Ok(Json(Data { data: data.await? }))
@@ -96,7 +97,8 @@ fn parse_file(
     root: &Root,
 ) -> Result<(Interchange, Vec<HistoryImport>, Vec<ValidatorReport>), ApiError> {
     let decoded = secrets::decode(body)?;
-    let file = Interchange::parse(decoded.as_ref().map_or(body, |text| text.as_bytes()))?;
+    let json = decoded.as_ref().map_or(body, |text| text.as_bytes());
+    let file = Interchange::parse(json)?;
     file.check_genesis(root)?;
 
     let histories = file.reduce();
@@ -104,7 +106,7 @@ fn parse_file(
     Ok((file, histories, reports))
 }
 
-fn line(
+fn result_entry(
     app: &App,
     report: &ValidatorReport,
     maxima: Option<&HistoryImport>,
@@ -112,12 +114,12 @@ fn line(
     is_contradicted: bool,
 ) -> ImportedHistory {
     let (status, mut message) = match result {
-        Some(Ok(true)) => ("merged", counts(report)),
+        Some(Ok(true)) => ("merged", describe_counts(report)),
         Some(Ok(false)) => (
             "unchanged",
             format!(
                 "{}: nothing newer than the cluster's history",
-                counts(report)
+                describe_counts(report)
             ),
         ),
         Some(Err(reason)) => ("error", reason),
@@ -148,21 +150,21 @@ fn line(
         message.push_str("; two signers ran with this key: stop one of them");
     }
 
-    let votes = maxima.and_then(|maxima| maxima.attestation);
+    let attestation = maxima.and_then(|maxima| maxima.attestation);
     ImportedHistory {
         pubkey: report.public_key.to_string(),
         status: status.to_owned(),
         slot: maxima
             .and_then(|maxima| maxima.block)
             .map(|block| block.slot.to_string()),
-        source_epoch: votes.map(|votes| votes.max_source_epoch.to_string()),
-        target_epoch: votes.map(|votes| votes.max_target_epoch.to_string()),
+        source_epoch: attestation.map(|attestation| attestation.max_source_epoch.to_string()),
+        target_epoch: attestation.map(|attestation| attestation.max_target_epoch.to_string()),
         message,
         two_signers,
     }
 }
 
-fn counts(report: &ValidatorReport) -> String {
+fn describe_counts(report: &ValidatorReport) -> String {
     format!(
         "blocks {}, attestations {}",
         report.blocks, report.attestations

@@ -31,7 +31,7 @@ pub(super) fn add_keys(keys: &mut Option<BTreeSet<PublicKey>>, value: &str) -> R
 }
 
 /// Parses a query whose only parameter is `pubkeys=`; `None` if that is absent.
-pub(super) fn only_keys(query: &str) -> Result<Option<BTreeSet<PublicKey>>, String> {
+pub(super) fn parse_key_filter(query: &str) -> Result<Option<BTreeSet<PublicKey>>, String> {
     let mut keys = None;
     for (name, value) in pairs(query) {
         if name != "pubkeys" {
@@ -49,19 +49,21 @@ impl Number {
     pub(super) fn read(&self, field: &str) -> Result<u64, String> {
         match self {
             Self::Whole(number) => Ok(*number),
-            Self::Text(text) => decimal(field, text),
+            Self::Text(text) => parse_decimal(field, text),
         }
     }
 }
 
 /// Parses a decimal number; `field` names it in the error.
-pub(super) fn decimal(field: &str, text: &str) -> Result<u64, String> {
+pub(super) fn parse_decimal(field: &str, text: &str) -> Result<u64, String> {
     // `u64::from_str` alone would also accept a leading `+`.
     let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
-    is_digits
-        .then(|| text.parse().ok())
-        .flatten()
-        .ok_or_else(|| format!("{field}: {text:?} is not an unsigned 64-bit number"))
+    match text.parse::<u64>() {
+        Ok(number) if is_digits => Ok(number),
+        Ok(_) | Err(_) => Err(format!(
+            "{field}: {text:?} is not an unsigned 64-bit number"
+        )),
+    }
 }
 
 #[cfg(test)]
@@ -72,7 +74,7 @@ mod tests {
     fn keys_are_listed_with_commas_escaped_or_not() {
         let one = PublicKey([1; 48]);
         let two = PublicKey([2; 48]);
-        assert_eq!(only_keys("").unwrap(), None);
+        assert_eq!(parse_key_filter("").unwrap(), None);
 
         for query in [
             format!("pubkeys={one},{two}"),
@@ -80,7 +82,7 @@ mod tests {
             format!("pubkeys={one}&pubkeys={two}"),
         ] {
             assert_eq!(
-                only_keys(&query).unwrap(),
+                parse_key_filter(&query).unwrap(),
                 Some(BTreeSet::from([one, two])),
                 "{query}"
             );
@@ -96,7 +98,7 @@ mod tests {
             "pubkeys",
             "pubkeys=,",
         ] {
-            assert!(only_keys(query).is_err(), "{query}");
+            assert!(parse_key_filter(query).is_err(), "{query}");
         }
     }
 

@@ -17,7 +17,7 @@ use crate::audit;
 use crate::error::ApiError;
 use crate::history::check_records_complete;
 use crate::json::JSON;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use axum::extract::RawQuery;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
@@ -48,7 +48,9 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     // The export must contain everything acknowledged before the request (invariant S2). The
     // barrier also reveals a permission that was revoked meanwhile.
     admin.app.barrier().await?;
-    admin.key_access()?.only(params.only.as_ref())?;
+    admin
+        .key_access()?
+        .require_requested_keys(params.only.as_ref())?;
     check_records_complete(cluster)?;
 
     let upto = params.upto.unwrap_or_else(|| cluster.applied_index());
@@ -64,9 +66,9 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     let page = Page::read(&admin.app, root, params, upto).await?;
     admin.recheck_locally()?;
 
-    let until = page.next.unwrap_or(upto);
+    let last_index = page.next.unwrap_or(upto);
     let reason = &format!(
-        "{} records with a log index above {after} and up to {until}",
+        "{} records with a log index above {after} and up to {last_index}",
         page.records
     );
     let actor = &admin.actor;
@@ -102,8 +104,8 @@ impl PageQuery {
         let mut params = Self::default();
         for (name, value) in history_query::pairs(query) {
             match name {
-                "after" => params.after = history_query::decimal(name, value)?,
-                "upto" => params.upto = Some(history_query::decimal(name, value)?),
+                "after" => params.after = history_query::parse_decimal(name, value)?,
+                "upto" => params.upto = Some(history_query::parse_decimal(name, value)?),
                 "pubkeys" => history_query::add_keys(&mut params.only, value)?,
                 _ => {
                     return Err(format!(
@@ -154,8 +156,8 @@ impl Page {
                 break;
             }
 
-            let since = since(&app.cluster).await?;
-            let (rows, last_read) = match archived(app, after, since) {
+            let since = outbox_complete_after(&app.cluster).await?;
+            let (rows, last_read) = match archive_if_purged(app, after, since) {
                 Some((archive, cursor_index)) => {
                     used_archive = true;
                     let last = cursor_index.min(upto);
@@ -181,7 +183,7 @@ impl Page {
                 }
             };
 
-            page = compute(move || page.with(rows)).await?;
+            page = run_blocking(move || page.with_rows(rows)).await?;
             after = last_read;
         }
 
@@ -196,10 +198,13 @@ impl Page {
         self.records >= PAGE_RECORDS || self.rows_read >= PAGE_ROWS
     }
 
-    fn with(mut self, rows: Vec<Recorded>) -> Self {
+    fn with_rows(mut self, rows: Vec<Recorded>) -> Self {
         self.rows_read += rows.len();
         for row in rows.iter().take_while(|row| row.index <= self.upto) {
-            let wanted = row.changes.iter().filter(|change| self.query.wants(change));
+            let wanted = row
+                .changes
+                .iter()
+                .filter(|change| self.query.selects(change));
             self.records += wanted
                 .map(|change| add_change(&mut self.file, change))
                 .sum::<usize>();
@@ -210,7 +215,7 @@ impl Page {
     /// The log index after which no record is missing. Call it after reading the rows, so that the
     /// page does not claim to include rows that were purged during the read.
     async fn complete_after(&self, app: &App, used_archive: bool) -> Result<u64, ApiError> {
-        let since = since(&app.cluster).await?;
+        let since = outbox_complete_after(&app.cluster).await?;
         let cursor = app
             .cluster
             .archive_cursor()
@@ -243,10 +248,14 @@ impl Page {
     }
 }
 
-/// The archive and its cursor, if the rows after index `after` were purged from this node's outbox
-/// and are in the archive.
-fn archived(app: &App, after: u64, since: u64) -> Option<(&dyn ArchiveAccess, u64)> {
-    let archive = app.archive.as_deref().filter(|_| after < since)?;
+/// If the rows after log index `after` were purged from this node's outbox and are in the archive,
+/// returns the archive and its cursor.
+fn archive_if_purged(app: &App, after: u64, since: u64) -> Option<(&dyn ArchiveAccess, u64)> {
+    if after >= since {
+        return None;
+    }
+
+    let archive = app.archive.as_deref()?;
     let cursor_index = app.cluster.archive_cursor()?.index;
     (after < cursor_index).then_some((archive, cursor_index))
 }
@@ -255,23 +264,24 @@ fn archived(app: &App, after: u64, since: u64) -> Option<(&dyn ArchiveAccess, u6
 /// database.
 async fn outbox_rows(app: &App, after: u64) -> Result<Option<Vec<Recorded>>, ApiError> {
     let reader = app.cluster.clone();
-    let rows = compute(move || reader.recorded_after(after, ROWS_PER_READ))
+    let rows = run_blocking(move || reader.recorded_after(after, ROWS_PER_READ))
         .await?
-        .map_err(failed)?;
+        .map_err(outbox_error)?;
 
-    let since = since(&app.cluster).await?;
-    Ok(archived(app, after, since).is_none().then_some(rows))
+    let since = outbox_complete_after(&app.cluster).await?;
+    let is_purged = archive_if_purged(app, after, since).is_some();
+    Ok(if is_purged { None } else { Some(rows) })
 }
 
-async fn since(cluster: &Cluster) -> Result<u64, ApiError> {
+async fn outbox_complete_after(cluster: &Cluster) -> Result<u64, ApiError> {
     let reader = cluster.clone();
-    compute(move || reader.recorded_since())
+    run_blocking(move || reader.recorded_since())
         .await?
-        .map_err(failed)
+        .map_err(outbox_error)
 }
 
 impl PageQuery {
-    fn wants(&self, change: &Change) -> bool {
+    fn selects(&self, change: &Change) -> bool {
         let Some(only) = &self.only else { return true };
         let is_signed_by_requested_key = change
             .signed()
@@ -281,7 +291,7 @@ impl PageQuery {
     }
 }
 
-fn failed(error: RecordedError) -> ApiError {
+fn outbox_error(error: RecordedError) -> ApiError {
     match error {
         RecordedError::Stopping(unavailable) => unavailable.into(),
         RecordedError::Outbox(_) | RecordedError::Row { .. } => {

@@ -44,12 +44,12 @@ pub(crate) async fn get(
     };
 
     if let Some(keyholder) = keyholder {
-        match futures::try_join!(keyholder.attest(nonce), status(app, keyholder)) {
+        match futures::try_join!(keyholder.attest(nonce), fetch_status(app, keyholder)) {
             Ok((identity, status)) => {
                 report.identity = Some(identity.into());
                 report.status = Some(status);
             }
-            Err(error) => report.error = Some(explain(keyholder, error)),
+            Err(error) => report.error = Some(describe_error(keyholder, error)),
         }
     }
 
@@ -79,7 +79,7 @@ pub(crate) async fn unlock(
 
             let to_api_error = |error| match error {
                 KeyholderError::Gone | KeyholderError::Silent => {
-                    ApiError::Unavailable(explain(keyholder, error))
+                    ApiError::Unavailable(describe_error(keyholder, error))
                 }
                 KeyholderError::Refused(Refusal::OtherRecipient) => {
                     ApiError::OtherKeyholder(error.to_string())
@@ -96,7 +96,9 @@ pub(crate) async fn unlock(
             key_loader.unlock(parcel).await.map_err(to_api_error)?;
             // A timeout is not an error: the status shows how many keys are unsealed so far.
             let _timed_out = tokio::time::timeout(UNSEAL_DEADLINE, key_loader.settled()).await;
-            let status = status(&admin.app, keyholder).await.map_err(to_api_error)?;
+            let status = fetch_status(&admin.app, keyholder)
+                .await
+                .map_err(to_api_error)?;
 
             // Probe now. Otherwise the sealer counts as failing, and imports are refused, until the
             // next periodic probe.
@@ -114,7 +116,7 @@ pub(crate) async fn unlock(
                 "it has master keys {}; {keys} keys are open, {closed_keys} closed",
                 master_keys.join(" ")
             );
-            Ok(Audited::done(status).reason(reason))
+            Ok(Audited::done(status).with_reason(reason))
         },
     );
 
@@ -131,25 +133,25 @@ pub(super) fn check_recipient(app: &App, recipient: &Recipient) -> Result<(), Ap
     };
 
     match keyholder.recipient() {
-        Ok(own) if own == *recipient => Ok(()),
+        Ok(own_recipient) if own_recipient == *recipient => Ok(()),
         Ok(_) => Err(ApiError::OtherKeyholder(format!(
             "node {node}: {}",
             Refusal::OtherRecipient
         ))),
-        Err(error) => Err(ApiError::Unavailable(explain(keyholder, error))),
+        Err(error) => Err(ApiError::Unavailable(describe_error(keyholder, error))),
     }
 }
 
-async fn status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatus, KeyholderError> {
+async fn fetch_status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatus, KeyholderError> {
     keyholder.refresh_status().await;
     let status = keyholder.status().ok_or(KeyholderError::Gone)?;
 
     let loader = app.key_loader.status();
     let needed_fingerprints: BTreeSet<String> = app.cluster.read(|state| {
-        let local = state
+        let locally_wrapped = state
             .data_keys()
             .filter(|data_key| data_key.sealer == LOCAL_SEALER);
-        local
+        locally_wrapped
             .filter_map(|data_key| MasterKey::fingerprint_in(data_key).ok())
             .map(hex::encode)
             .collect()
@@ -172,6 +174,6 @@ async fn status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatus, Key
     })
 }
 
-fn explain(keyholder: &Keyholder, error: KeyholderError) -> String {
+fn describe_error(keyholder: &Keyholder, error: KeyholderError) -> String {
     keyholder.trouble().unwrap_or_else(|| error.to_string())
 }

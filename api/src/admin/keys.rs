@@ -13,7 +13,7 @@ use crate::import_request::{ImportRequest, Item, KeyResult, Protection};
 use crate::json::Json;
 use crate::key_floor::ImportSecret;
 use crate::key_import::BATCH;
-use crate::offload::{compute, run_to_completion};
+use crate::offload::{run_blocking, run_to_completion};
 use crate::secrets;
 use crate::wire::{Data, EncryptedKey, ImportKeys, KeyEntry, PlainKey};
 use axum::extract::Request;
@@ -42,8 +42,10 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     admin.recheck_locally()?;
 
     // Off the async threads, because 100,000 entries are 20 MB of JSON.
-    compute(move || {
-        let allowed = admin.key_access()?.among(keys.keys().copied().collect());
+    run_blocking(move || {
+        let allowed = admin
+            .key_access()?
+            .filter_allowed(keys.keys().copied().collect());
         let to_entry = |pubkey: PublicKey| {
             let data_key = keys.get(&pubkey)?;
             Some(KeyEntry {
@@ -78,7 +80,7 @@ pub(crate) async fn import(
         recipient,
         protection,
         to_check,
-    } = compute(move || parse_import(&body, &root)).await??;
+    } = run_blocking(move || parse_import(&body, &root)).await??;
 
     if let Some(recipient) = &recipient {
         check_recipient(&admin.app, recipient)?;
@@ -88,7 +90,7 @@ pub(crate) async fn import(
         let request = ImportRequest::begin(admin, protection, "from an operator").await?;
         run_to_completion(import_all(request, items, recipient)).await?
     } else {
-        check(&admin, protection, to_check).await?
+        dry_run_import(&admin, protection, to_check).await?
     };
     Ok(Json(Data { data }))
 }
@@ -106,7 +108,7 @@ async fn import_all(
             Ok(()) => request.import(batch).await?,
             // Fail only this batch: the response must still report the keys that were already
             // imported.
-            Err(error) => request.refuse(batch, &error).await?,
+            Err(error) => request.fail_all(batch, &error).await?,
         });
     }
 
@@ -117,40 +119,42 @@ async fn import_all(
         ));
     }
 
-    request.acknowledge(&mut results).await?;
+    request.wait_until_members_hold(&mut results).await?;
     Ok(results)
 }
 
 /// A dry run: returns an error for each key that an import would refuse, or that could not sign
 /// after the import.
-async fn check(
+async fn dry_run_import(
     admin: &Admin,
     protection: Protection,
     keys: Vec<PublicKey>,
 ) -> Result<Vec<KeyResult>, ApiError> {
     admin.recheck_authorization().await?;
-    if let Some(reason) = data_key::objection(&admin.app.cluster, &admin.app.key_loader).await {
+    if let Some(reason) = data_key::import_obstacle(&admin.app.cluster, &admin.app.key_loader).await
+    {
         return Err(ApiError::Conflict(reason));
     }
 
-    let protection = protection.compared_with(&admin.app.cluster);
-    let (_, mut objections) = protection.mergeable(admin, &keys)?;
+    let protection = protection.flag_conflicts_with(&admin.app.cluster);
+    let (_, mut objections) = protection.check_mergeable(admin, &keys)?;
     objections.extend(protection.objections(admin, &keys)?);
 
     admin.app.cluster.read(|state| {
         let reason = "the cluster signs nothing until `consigner cluster resume` has run";
-        for key in keys
+        let blocked_keys = keys
             .iter()
-            .filter(|key| state.awaiting_floor() && !state.holds(key))
-        {
+            .filter(|key| state.awaiting_floor() && !state.holds(key));
+        for key in blocked_keys {
             objections.entry(*key).or_insert_with(|| reason.to_owned());
         }
     });
 
-    Ok(keys
-        .into_iter()
-        .filter_map(|key| Some(KeyResult::error(Some(key), objections.get(&key)?.clone())))
-        .collect())
+    let errors = keys.into_iter().filter_map(|key| {
+        let reason = objections.get(&key)?;
+        Some(KeyResult::error(Some(key), reason.clone()))
+    });
+    Ok(errors.collect())
 }
 
 /// The body of an import.

@@ -6,30 +6,34 @@ use crate::admission::Admin;
 use crate::error::ApiError;
 use crate::idle::{self, IDLE_EPOCHS};
 use crate::json::Json;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use axum::extract::RawQuery;
 use axum::response::{IntoResponse as _, Response};
 
 pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
     let query = query.unwrap_or_default();
-    let epochs = epochs(&query, admin.app.network.epoch_duration_ms().max(1)).ok_or_else(|| {
-        ApiError::BadRequest(
-            "the query must be empty, epochs=N or seconds=N, where N is at least 1".to_owned(),
-        )
-    })?;
+    let epochs =
+        parse_epochs(&query, admin.app.network.epoch_duration_ms().max(1)).ok_or_else(|| {
+            ApiError::BadRequest(
+                "the query must be empty, epochs=N or seconds=N, where N is at least 1".to_owned(),
+            )
+        })?;
 
     admin.app.barrier().await?;
     admin.recheck_locally()?;
 
-    compute(move || {
+    run_blocking(move || {
         let access = admin.key_access()?;
-        Ok(Json(idle::report(&admin.app, epochs, |keys| access.among(keys))).into_response())
+        Ok(Json(idle::report(&admin.app, epochs, |keys| {
+            access.filter_allowed(keys)
+        }))
+        .into_response())
     })
     .await?
 }
 
 /// Parses the query into a number of epochs. Seconds are rounded up to whole epochs.
-fn epochs(query: &str, epoch_ms: u64) -> Option<u64> {
+fn parse_epochs(query: &str, epoch_ms: u64) -> Option<u64> {
     let epochs = match pairs(query).collect::<Vec<_>>()[..] {
         [] => IDLE_EPOCHS,
         [("epochs", count)] => count.parse().ok()?,
@@ -45,7 +49,7 @@ fn epochs(query: &str, epoch_ms: u64) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::epochs;
+    use super::parse_epochs;
 
     #[test]
     fn a_time_is_rounded_up_to_epochs() {
@@ -56,11 +60,11 @@ mod tests {
             ("seconds=384", 1),
             ("seconds=385", 2),
         ] {
-            assert_eq!(epochs(query, 384_000), Some(expected), "{query}");
+            assert_eq!(parse_epochs(query, 384_000), Some(expected), "{query}");
         }
 
         for query in ["epochs=0", "seconds=-1", "epochs=1&seconds=1", "days=1"] {
-            assert_eq!(epochs(query, 384_000), None, "{query}");
+            assert_eq!(parse_epochs(query, 384_000), None, "{query}");
         }
     }
 }

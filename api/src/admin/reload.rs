@@ -28,7 +28,7 @@ pub(crate) async fn post(admin: Admin) -> Result<(StatusCode, Json<Value>), ApiE
         };
         Ok(Audited::done(is_started)
             .unchanged_if(!is_started)
-            .reason(reason.to_owned()))
+            .with_reason(reason.to_owned()))
     });
 
     if !started.await? {

@@ -27,19 +27,19 @@ const BODY: BodyLimits = BodyLimits {
 const DEADLINE: Duration = Duration::from_secs(20);
 
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>, ApiError> {
-    let (at, allow_future, justified) =
+    let (resume_at, allow_future, justified_epoch) =
         parse_resume(&read_body(request, BODY, None).await?).map_err(ApiError::BadRequest)?;
 
     let cluster = &admin.app.cluster;
     admin.recheck_authorization().await?;
-    admin.key_access()?.every_key()?;
-    admin.app.key_floor.check_justified(justified)?;
+    admin.key_access()?.require_all_keys()?;
+    admin.app.key_floor.check_justified(justified_epoch)?;
 
     let asked_at_ms = now_ms();
-    let (floor, wait, ahead) = plan(&admin, at, allow_future).await?;
+    let (floor, wait, ahead) = plan_floor(&admin, resume_at, allow_future).await?;
     let is_redundant = |state: &State| {
         !state.awaiting_floor()
-            && justified.is_none()
+            && justified_epoch.is_none()
             && highest_floor(state).is_some_and(|current| floor.reaches(&current))
     };
     if cluster.read(is_redundant) {
@@ -47,16 +47,16 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
     }
 
     let epoch = floor.target.saturating_add(1);
-    let limit = Floor {
-        source: justified.unwrap_or(floor.source),
+    let max_floor = Floor {
+        source: justified_epoch.unwrap_or(floor.source),
         ..floor
     };
 
     let proposal = if cluster.supports_rules(RULES_WITH_TIMELINE).await {
         proposal::correct_floors(Correction {
             asked_at_ms,
-            limit,
-            justified,
+            limit: max_floor,
+            justified: justified_epoch,
         })
     } else {
         if !ahead.is_empty() {
@@ -65,19 +65,18 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
                 .await
                 .map_err(|error| ApiError::Conflict(error.to_string()))?;
         }
-        proposal::resume(limit)
+        proposal::resume(max_floor)
     };
 
     let intent = format!(
         "from epoch {epoch} on: floor slot {}, source {}, target {}",
-        limit.slot, limit.source, limit.target
+        max_floor.slot, max_floor.source, max_floor.target
     );
-    let raised = admin.audited(Operation::ClusterResume, intent, move |admin| async move {
-        Ok(Audited::done(
-            admin.app.cluster.commit(proposal, DEADLINE).await?.answer,
-        ))
+    let raised_count = admin.audited(Operation::ClusterResume, intent, move |admin| async move {
+        let logged = admin.app.cluster.commit(proposal, DEADLINE).await?;
+        Ok(Audited::done(logged.answer))
     });
-    let raised = raised.await?;
+    let raised_count = raised_count.await?;
 
     // A correction does not raise a floor that is already lower, so read back the actual floor.
     admin.app.barrier().await?;
@@ -85,7 +84,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
         slot,
         source,
         target,
-    } = cluster.read(highest_floor).unwrap_or(limit);
+    } = cluster.read(highest_floor).unwrap_or(max_floor);
 
     let first_epoch = target.saturating_add(1);
     let floor = ResumeFloor {
@@ -97,17 +96,17 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
     Ok(Json(Resumed {
         epoch: first_epoch,
         floor,
-        raised,
+        raised: raised_count,
         wait: wait.filter(|_| first_epoch == epoch),
         ahead,
     }))
 }
 
-/// The highest floor that is to remain, the wait until it ends, and the validators with records
-/// above it.
-async fn plan(
+/// Returns the highest floor that may remain after the call, the time until that floor has passed,
+/// and the validators whose records lie above it.
+async fn plan_floor(
     admin: &Admin,
-    at: Option<ResumeAt>,
+    resume_at: Option<ResumeAt>,
     allow_future: bool,
 ) -> Result<(Floor, Option<Wait>, Vec<Ahead>), ApiError> {
     let cluster = &admin.app.cluster;
@@ -117,26 +116,25 @@ async fn plan(
             .await
             .map_err(|why| ApiError::Conflict(why.to_string()))?;
     } else if let Some(reason) = cluster.lacks_records() {
-        // The next log entry may pause the cluster, and the operator must see that pause before
-        // ending it.
+        // Do not resume yet: the next log entry may pause the cluster, and the operator must see a
+        // pause before ending it.
         return Err(ApiError::Unavailable(reason.to_owned()));
     }
 
-    match (
-        at,
-        cluster.read(|state| (state.awaiting_floor(), highest_floor(state))),
-    ) {
-        (_, (false, None)) => Err(Rejection::NotAwaitingFloor.into()),
-        (None, (false, Some(floor))) => Ok((floor, None, Vec::new())),
-        (None, (true, _)) => Err(ApiError::Conflict(
+    let (is_awaiting_floor, current_floor) =
+        cluster.read(|state| (state.awaiting_floor(), highest_floor(state)));
+    match (resume_at, is_awaiting_floor, current_floor) {
+        (_, false, None) => Err(Rejection::NotAwaitingFloor.into()),
+        (None, false, Some(floor)) => Ok((floor, None, Vec::new())),
+        (None, true, _) => Err(ApiError::Conflict(
             "the cluster is waiting to be resumed: see `consigner cluster status`, then repeat \
              the call with \"at\" (--at-epoch) as well"
                 .to_owned(),
         )),
-        (Some(at), _) => {
+        (Some(resume_at), _, _) => {
             let clock = admin.app.key_floor.clock.as_deref();
             let resumption =
-                cluster.read(|state| resume_floor(clock, at, now_ms(), state, allow_future));
+                cluster.read(|state| resume_floor(clock, resume_at, now_ms(), state, allow_future));
             let Resumption {
                 floor, wait, ahead, ..
             } = resumption.map_err(|error| ApiError::BadRequest(error.to_string()))?;

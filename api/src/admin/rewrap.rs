@@ -11,7 +11,7 @@ use crate::audit::Operation;
 use crate::cluster::COMMIT_DEADLINE;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use crate::secrets;
 use crate::wire::{Rewrap, Rewrapped};
 use axum::extract::Request;
@@ -39,23 +39,23 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rewr
         &read_body(request, BodyLimits::PUBLIC_KEYS, None).await?,
         "{\"data_key\": \"..\", \"max\": number or absent}",
     )?;
-    let to = parse_id("data_key", &params.data_key)?;
-    let max = params.max.unwrap_or(MOVED_DEFAULT);
-    if !(1..=MOVED_MAX).contains(&max) {
+    let target_data_key = parse_id("data_key", &params.data_key)?;
+    let max_keys = params.max.unwrap_or(MOVED_DEFAULT);
+    if !(1..=MOVED_MAX).contains(&max_keys) {
         return Err(ApiError::BadRequest(format!(
             "max: must be from 1 to {MOVED_MAX}"
         )));
     }
 
     admin.recheck_authorization().await?;
-    admin.key_access()?.every_key()?;
+    admin.key_access()?.require_all_keys()?;
 
-    let target = format!("to data key {}", hex::encode(to));
+    let target = format!("to data key {}", hex::encode(target_data_key));
     let report = admin.audited(
         Operation::Rewrap,
-        format!("{target}, at most {max} keys"),
+        format!("{target}, at most {max_keys} keys"),
         move |admin| async move {
-            let report = rewrap(&admin.app, to, max).await?;
+            let report = rewrap(&admin.app, target_data_key, max_keys).await?;
             let Rewrapped {
                 moved,
                 skipped,
@@ -66,21 +66,25 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rewr
                 format!("{target}: moved {moved}, skipped {skipped}, remaining {remaining}");
             Ok(Audited::done(report)
                 .unchanged_if(moved == 0)
-                .reason(reason))
+                .with_reason(reason))
         },
     );
 
     report.await.map(Json)
 }
 
-async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Rewrapped, ApiError> {
+async fn rewrap(
+    app: &Arc<App>,
+    target_data_key: [u8; 16],
+    max_keys: usize,
+) -> Result<Rewrapped, ApiError> {
     app.barrier().await?;
-    open(app, to).await?;
+    open_target_data_key(app, target_data_key).await?;
 
     let mut report = Rewrapped::default();
     let (movable, blocked) = app
         .cluster
-        .read(|state| candidates(state, &app.key_loader, &to));
+        .read(|state| reseal_candidates(state, &app.key_loader, &target_data_key));
     for (data_key, keys) in blocked {
         report.skipped += keys;
         report.why.insert(format!(
@@ -90,13 +94,13 @@ async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Rewrapped, A
     }
 
     let mut movable = movable.into_iter().peekable();
-    while report.moved < max && movable.peek().is_some() {
+    while report.moved < max_keys && movable.peek().is_some() {
         let batch: Vec<Arc<SealedKey>> = movable
             .by_ref()
-            .take(BATCH.min(max - report.moved))
+            .take(BATCH.min(max_keys - report.moved))
             .collect();
 
-        let (moved, errors) = reseal(app, batch.clone(), to).await?;
+        let (moved, errors) = reseal(app, batch.clone(), target_data_key).await?;
         report.skipped += errors.len();
         report.why.extend(errors);
 
@@ -110,25 +114,30 @@ async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Rewrapped, A
         report.moved += app.cluster.read(|state| {
             batch
                 .iter()
-                .filter(|key| is_sealed_under(state, key, &to))
+                .filter(|key| is_sealed_under(state, key, &target_data_key))
                 .count()
         });
     }
 
-    report.remaining = app
-        .cluster
-        .read(|state| state.keys().filter(|sealed| sealed.data_key != to).count());
+    report.remaining = app.cluster.read(|state| {
+        state
+            .keys()
+            .filter(|sealed| sealed.data_key != target_data_key)
+            .count()
+    });
     Ok(report)
 }
 
 /// Unseals the target data key on this node, since another node may have created it only a moment
 /// ago. Fails if the cluster does not have that data key.
-async fn open(app: &App, to: [u8; 16]) -> Result<(), ApiError> {
-    let data_key: Option<DataKey> = app.cluster.read(|state| state.data_key(&to).cloned());
+async fn open_target_data_key(app: &App, target_data_key: [u8; 16]) -> Result<(), ApiError> {
+    let data_key: Option<DataKey> = app
+        .cluster
+        .read(|state| state.data_key(&target_data_key).cloned());
     let Some(data_key) = data_key else {
         return Err(ApiError::Conflict(format!(
             "the cluster holds no data key {}",
-            hex::encode(to)
+            hex::encode(target_data_key)
         )));
     };
 
@@ -138,7 +147,7 @@ async fn open(app: &App, to: [u8; 16]) -> Result<(), ApiError> {
         .map_err(|error| {
             ApiError::Conflict(format!(
                 "data key {} has not been unwrapped on this node: {}",
-                hex::encode(to),
+                hex::encode(target_data_key),
                 one_line(&error)
             ))
         })
@@ -146,14 +155,14 @@ async fn open(app: &App, to: [u8; 16]) -> Result<(), ApiError> {
 
 type Blocked = std::collections::BTreeMap<[u8; 16], usize>;
 
-/// The keys that this node can reseal and, for each data key that it has not unsealed, the number
-/// of keys that it therefore cannot.
-fn candidates(
+/// Returns the keys that this node can reseal. For each data key that this node has not unsealed,
+/// also returns how many keys are sealed under it.
+fn reseal_candidates(
     state: &Agreed,
     key_loader: &KeyLoader,
-    to: &[u8; 16],
+    target_data_key: &[u8; 16],
 ) -> (Vec<Arc<SealedKey>>, Blocked) {
-    let open: BTreeSet<[u8; 16]> = state
+    let open_data_keys: BTreeSet<[u8; 16]> = state
         .data_keys()
         .map(|data_key| data_key.id)
         .filter(|id| key_loader.is_open(id))
@@ -161,8 +170,11 @@ fn candidates(
 
     let mut movable = Vec::new();
     let mut blocked = Blocked::new();
-    for sealed in state.keys().filter(|sealed| sealed.data_key != *to) {
-        if open.contains(&sealed.data_key) {
+    for sealed in state
+        .keys()
+        .filter(|sealed| sealed.data_key != *target_data_key)
+    {
+        if open_data_keys.contains(&sealed.data_key) {
             movable.push(Arc::clone(sealed));
         } else {
             *blocked.entry(sealed.data_key).or_default() += 1;
@@ -183,27 +195,33 @@ fn is_sealed_under(state: &Agreed, key: &SealedKey, data_key: &[u8; 16]) -> bool
 async fn reseal(
     app: &App,
     batch: Vec<Arc<SealedKey>>,
-    to: [u8; 16],
+    target_data_key: [u8; 16],
 ) -> Result<(Vec<ResealedKey>, Vec<String>), ApiError> {
     let key_loader = Arc::clone(&app.key_loader);
-    compute(move || {
+    run_blocking(move || {
         // Try the whole batch at once. If that fails, `resealed` is empty and each key is tried
         // alone.
         let mut resealed = key_loader
-            .reseal(&batch, &to)
+            .reseal(&batch, &target_data_key)
             .unwrap_or_default()
             .into_iter();
         let reseal_one = |key| {
             key_loader
-                .reseal(std::slice::from_ref(key), &to)?
+                .reseal(std::slice::from_ref(key), &target_data_key)?
                 .pop()
-                .ok_or(KeyLoaderError::NotOpen { data_key: to })
+                .ok_or(KeyLoaderError::NotOpen {
+                    data_key: target_data_key,
+                })
         };
 
         let mut moved = Vec::new();
         let mut errors = Vec::new();
         for key in &batch {
-            match resealed.next().map_or_else(|| reseal_one(key), Ok) {
+            let result = match resealed.next() {
+                Some(sealed) => Ok(sealed),
+                None => reseal_one(key),
+            };
+            match result {
                 Ok(sealed) => moved.push(ResealedKey {
                     from: key.data_key,
                     sealed,

@@ -34,7 +34,7 @@ pub(crate) struct Admin {
     pub(crate) app: Arc<App>,
     pub(crate) caller: Caller,
     pub(crate) actor: Actor,
-    needs: Requirement,
+    requirement: Requirement,
     /// The concurrency permit. It is released when the last clone is dropped, so it also limits
     /// work that outlives the request.
     permit: Option<Arc<OwnedSemaphorePermit>>,
@@ -57,14 +57,18 @@ impl FromRequestParts<Arc<ListenerState>> for Admin {
 }
 
 impl Admin {
-    pub(super) fn new(shared: &Arc<ListenerState>, caller: Caller, needs: Requirement) -> Self {
+    pub(super) fn new(
+        shared: &Arc<ListenerState>,
+        caller: Caller,
+        requirement: Requirement,
+    ) -> Self {
         let app = Arc::clone(&shared.app);
         Self {
             shared: Arc::clone(shared),
             app,
             actor: caller.actor(),
             caller,
-            needs,
+            requirement,
             permit: None,
         }
     }
@@ -76,7 +80,7 @@ impl Admin {
             Arc::clone(&self.shared.key_calls).acquire_owned(),
         );
         let Ok(Ok(permit)) = acquire.await else {
-            metrics::shed("key_calls");
+            metrics::count_shed("key_calls");
             return Err(ApiError::Unavailable(
                 "other calls that change keys are running on this node".to_owned(),
             ));
@@ -89,7 +93,7 @@ impl Admin {
     /// Takes the permit to hold a history file in memory, without waiting.
     pub(crate) fn take_history_permit(&mut self) -> Result<(), ApiError> {
         let Ok(permit) = Arc::clone(&self.shared.history_files).try_acquire_owned() else {
-            metrics::shed("history_files");
+            metrics::count_shed("history_files");
             return Err(ApiError::Unavailable(
                 "another history import or export is running on this node".to_owned(),
             ));
@@ -108,18 +112,20 @@ impl Admin {
 
     /// [`Self::recheck_authorization`] without the barrier, for handlers that have just passed one.
     pub(crate) fn recheck_locally(&self) -> Result<(), ApiError> {
-        let by_policy = || authorize_locally(&self.shared, &self.caller, self.needs).map(drop);
-        authorize_by_token_file(&self.shared, &self.caller)
-            .unwrap_or_else(by_policy)
-            .inspect_err(|error| {
-                let access = Operation::access_to(self.needs.operation());
-                self.app.audit.record_refusal(
-                    AuditRateLimit::Denied,
-                    &self.actor,
-                    access,
-                    &format!("no longer authorized: {error}"),
-                );
-            })
+        let decision = match authorize_by_token_file(&self.shared, &self.caller) {
+            Some(decision) => decision,
+            None => authorize_locally(&self.shared, &self.caller, self.requirement).map(drop),
+        };
+
+        decision.inspect_err(|error| {
+            let access = Operation::access_to(self.requirement.operation());
+            self.app.audit.record_refusal(
+                AuditRateLimit::Denied,
+                &self.actor,
+                access,
+                &format!("no longer authorized: {error}"),
+            );
+        })
     }
 
     pub(crate) fn authorizer(&self) -> Authorizer<'_> {
@@ -131,10 +137,8 @@ impl Admin {
 
     /// The keys on which the caller may use this endpoint.
     pub(crate) fn key_access(&self) -> Result<KeyAccess<'_>, ApiError> {
-        Ok(KeyAccess::new(
-            self.authorizer(),
-            self.needs.operation().ok_or(ApiError::Internal)?,
-        ))
+        let operation = self.requirement.operation().ok_or(ApiError::Internal)?;
+        Ok(KeyAccess::new(self.authorizer(), operation))
     }
 
     /// An audit event that names this caller.
@@ -168,7 +172,7 @@ impl Admin {
 
             let audited = action(admin.clone())
                 .await
-                .unwrap_or_else(|error| Audited::of(Err(error)));
+                .unwrap_or_else(|error| Audited::from_result(Err(error)));
 
             let reason = match &audited.result {
                 Ok(_) => audited.reason.unwrap_or(intent),
@@ -199,11 +203,11 @@ pub(crate) struct Audited<T> {
 impl<T> Audited<T> {
     /// Recorded as done, with the intent as its reason.
     pub(crate) const fn done(value: T) -> Self {
-        Self::of(Ok(value))
+        Self::from_result(Ok(value))
     }
 
     /// Recorded as done or as failed.
-    pub(crate) const fn of(result: Result<T, ApiError>) -> Self {
+    pub(crate) const fn from_result(result: Result<T, ApiError>) -> Self {
         let outcome = if result.is_ok() {
             Outcome::Done
         } else {
@@ -218,27 +222,27 @@ impl<T> Audited<T> {
     }
 
     /// Records a success with this reason instead of the intent.
-    pub(crate) fn reason(self, reason: String) -> Self {
+    pub(crate) fn with_reason(self, reason: String) -> Self {
         Self {
             reason: Some(reason),
             ..self
         }
     }
 
-    pub(crate) fn outcome(self, outcome: Outcome) -> Self {
+    pub(crate) fn with_outcome(self, outcome: Outcome) -> Self {
         Self { outcome, ..self }
     }
 
     /// Records a success as unchanged if there was nothing to do.
     pub(crate) fn unchanged_if(self, is_unchanged: bool) -> Self {
         if is_unchanged && self.result.is_ok() {
-            self.outcome(Outcome::Unchanged)
+            self.with_outcome(Outcome::Unchanged)
         } else {
             self
         }
     }
 
-    pub(crate) fn log_index(self, log_index: Option<u64>) -> Self {
+    pub(crate) fn with_log_index(self, log_index: Option<u64>) -> Self {
         Self { log_index, ..self }
     }
 }
@@ -249,9 +253,10 @@ pub(super) fn authorize_by_token_file(
     shared: &ListenerState,
     caller: &Caller,
 ) -> Option<Result<(), ApiError>> {
-    let KeyManagerProof::Token(_) = shared.keymanager.as_ref()?.proof else {
+    let keymanager = shared.keymanager.as_ref()?;
+    if !matches!(keymanager.proof, KeyManagerProof::Token(_)) {
         return None;
-    };
+    }
 
     let has_policy = shared.app.cluster.read(|state| state.policy().is_some());
     match (caller.has_node_token, has_policy) {

@@ -43,14 +43,17 @@ pub(super) async fn authenticate(
     }
 
     if let Some(operation) = operation
-        && let Err(reason) = shared.bounds.now().check_address(operation, peer.addr.ip())
+        && let Err(reason) = shared
+            .source_rules
+            .current()
+            .check_address(operation, peer.addr.ip())
     {
         shared.app.cluster.ready()?;
         return Err(ApiError::Forbidden(reason));
     }
 
-    shared.limiter.before_credentials(peer)?;
-    let credential = credentials::read(&parts.headers)
+    shared.limiter.check_credential_backoff(peer)?;
+    let credential = credentials::parse_authorization(&parts.headers)
         .map_err(|problem| ApiError::BadRequest(problem.to_string()))?;
 
     let verifier = Verifier { shared, peer };
@@ -58,9 +61,10 @@ pub(super) async fn authenticate(
     match credential {
         Credential::Nothing => {}
         Credential::Basic(_) if shared.listener != ListenerKind::Token => {
-            // Proxies add such headers, so they are ignored as long as there is no policy.
+            // Proxies may add a Basic header of their own, so ignore it as long as there is no
+            // policy.
             if verifier.has_policy() {
-                return refused(
+                return unauthorized(
                     "Basic credentials are accepted on the token listener only (token-door.listen)",
                 );
             }
@@ -73,13 +77,15 @@ pub(super) async fn authenticate(
         Credential::Basic(text) | Credential::Bearer(text)
             if credentials::is_cluster_token(&text) =>
         {
-            caller.token = Some(verifier.cluster_token(&text)?);
+            caller.token = Some(verifier.verify_cluster_token(&text)?);
         }
         Credential::Basic(_) => {
             return verifier.reject_guess("the password is not a cluster token (cst_..)");
         }
         Credential::Bearer(text) => {
-            caller.claims = verifier.access_token(&text, node_token.is_some()).await?
+            caller.claims = verifier
+                .verify_access_token(&text, node_token.is_some())
+                .await?
         }
     }
 
@@ -92,36 +98,39 @@ struct Verifier<'a> {
 }
 
 impl Verifier<'_> {
-    fn cluster_token(&self, text: &str) -> Result<Arc<TokenRecord>, ApiError> {
+    fn verify_cluster_token(&self, text: &str) -> Result<Arc<TokenRecord>, ApiError> {
         let cluster = &self.shared.app.cluster;
-        let Some(claim) = credentials::token_claim(text) else {
+        let Some(claim) = credentials::parse_token_claim(text) else {
             return self.reject_guess(
                 "malformed token: expected cst_, 16 hexadecimal digits, _ and 64 hexadecimal \
                  digits",
             );
         };
 
-        let id = || hex::encode(claim.id);
+        let token_id_hex = || hex::encode(claim.id);
         let (has_policy, record) =
             cluster.read(|state| (state.policy().is_some(), state.token(&claim.id).cloned()));
         let Some(record) = record.filter(|_| has_policy) else {
-            // A node that is not in contact with a quorum may have missed a new token, so it
-            // answers 503.
+            // Answer 503 instead of 401 without a quorum: this node may have missed a new token.
             cluster.ready()?;
             if !has_policy {
-                return refused(NO_POLICY);
+                return unauthorized(NO_POLICY);
             }
             return self.reject_guess(&format!(
                 "unknown token {}: it was revoked, or was not created in this cluster",
-                id()
+                token_id_hex()
             ));
         };
 
         if !bool::from(record.hash.ct_eq(&claim.hash)) {
-            return self.reject_guess(&format!("wrong secret for token {}", id()));
+            return self.reject_guess(&format!("wrong secret for token {}", token_id_hex()));
         }
         if record.is_expired(now_ms()) {
-            return refused(&format!("the token {} ({}) has expired", record.name, id()));
+            return unauthorized(&format!(
+                "the token {} ({}) has expired",
+                record.name,
+                token_id_hex()
+            ));
         }
 
         Ok(record)
@@ -129,21 +138,21 @@ impl Verifier<'_> {
 
     /// Verifies an OAuth access token. Returns `None` if the token is ignored, as it is on a node
     /// with neither a policy nor an issuer.
-    async fn access_token(
+    async fn verify_access_token(
         &self,
         text: &str,
-        wants_node_token: bool,
+        accepts_node_token: bool,
     ) -> Result<Option<Arc<Claims>>, ApiError> {
         let app = &self.shared.app;
         let has_policy = self.has_policy();
 
         match &app.oauth {
             _ if self.shared.listener == ListenerKind::Token => {
-                refused("this listener accepts only cluster tokens (cst_..)")
+                unauthorized("this listener accepts only cluster tokens (cst_..)")
             }
-            Some(_) if !has_policy && !wants_node_token => {
+            Some(_) if !has_policy && !accepts_node_token => {
                 app.cluster.ready()?;
-                refused(NO_POLICY)
+                unauthorized(NO_POLICY)
             }
             Some(oauth) if has_policy => match oauth.verify(text).await {
                 Ok(claims) => {
@@ -155,7 +164,7 @@ impl Verifier<'_> {
                     Ok(Some(Arc::new(claims)))
                 }
                 Err(error) => {
-                    let prefix = if wants_node_token {
+                    let prefix = if accepts_node_token {
                         "this is not the token of this node, and it could not be verified as an "
                     } else {
                         ""
@@ -168,8 +177,8 @@ impl Verifier<'_> {
                     }
                 }
             },
-            _ if wants_node_token => self.reject_guess("this is not the token of this node"),
-            _ if has_policy => refused(
+            _ if accepts_node_token => self.reject_guess("this is not the token of this node"),
+            _ if has_policy => unauthorized(
                 "the bearer token is not a cluster token (cst_..), and this node has no oauth \
                  issuer configured",
             ),
@@ -187,11 +196,11 @@ impl Verifier<'_> {
     /// Refuses a credential that may be a brute-force guess, and counts the failure against the
     /// caller's address.
     fn reject_guess<T>(&self, reason: &str) -> Result<T, ApiError> {
-        self.shared.limiter.credentials_failed(self.peer);
-        refused(reason)
+        self.shared.limiter.record_failed_credentials(self.peer);
+        unauthorized(reason)
     }
 }
 
-fn refused<T>(reason: &str) -> Result<T, ApiError> {
+fn unauthorized<T>(reason: &str) -> Result<T, ApiError> {
     Err(ApiError::Unauthorized(reason.to_owned()))
 }

@@ -2,7 +2,7 @@
 //! within its rate.
 
 use super::authenticate::authenticate;
-use super::caller::{Caller, unauthenticated};
+use super::caller::{Caller, unauthenticated_actor};
 use super::permission::Authorizer;
 use crate::app::ListenerState;
 use crate::audit::{self, Actor, AuditRateLimit};
@@ -53,7 +53,7 @@ impl Requirement {
     }
 
     /// Status endpoints skip the barrier: operators need them most when there is no quorum.
-    const fn wants_barrier(self) -> bool {
+    const fn needs_barrier(self) -> bool {
         match self.operation() {
             None | Some(Operation::Sign(_) | Operation::ListKeys) => false,
             Some(Operation::KeyManager(_)) => true,
@@ -65,23 +65,25 @@ impl Requirement {
     }
 }
 
-/// Authenticates and authorizes the caller. A refusal is recorded in the audit log as `access`.
+/// Authenticates and authorizes the caller. A refusal is recorded in the audit log as
+/// `audit_operation`.
 pub(super) async fn admit(
     parts: &Parts,
     shared: &ListenerState,
-    access: audit::Operation,
+    audit_operation: audit::Operation,
 ) -> Result<Caller, ApiError> {
     let requirement = Requirement::of(parts)?;
-    let record =
-        |actor: Actor, error: &ApiError| record_refusal(parts, shared, &actor, access, error);
+    let audit_refusal = |actor: Actor, error: &ApiError| {
+        record_refusal(parts, shared, &actor, audit_operation, error)
+    };
 
     let authenticated = authenticate(parts, shared, requirement.operation(), None).await;
     let caller = authenticated
-        .inspect_err(|error| record(unauthenticated(parts, shared.listener), error))?;
+        .inspect_err(|error| audit_refusal(unauthenticated_actor(parts, shared.listener), error))?;
 
     authorize(shared, &caller, requirement)
         .await
-        .inspect_err(|error| record(caller.actor(), error))?;
+        .inspect_err(|error| audit_refusal(caller.actor(), error))?;
 
     Ok(caller)
 }
@@ -110,9 +112,9 @@ pub(super) async fn authorize(
         shared.limiter.admit(&permission.client, rate)
     });
 
-    // Cluster management must work before a cluster exists, so on a node without state the local
-    // configuration authorizes it. It authorizes nothing else there: the node may have lost its
-    // state, and the cluster's policy might forbid the request.
+    // Cluster management must work before a cluster exists, so a node without state authorizes it
+    // from its local configuration. Such a node authorizes nothing else on its own, because it may
+    // have lost a policy that forbids the request.
     let manages_cluster = requirement.operation() == Some(Operation::Admin(AdminVerb::Cluster));
     let has_no_state = cluster.read(|state| state.identity().is_none());
     if needs_no_quorum || (has_no_state && (manages_cluster || decision.is_err())) {
@@ -120,10 +122,10 @@ pub(super) async fn authorize(
     }
 
     match decision {
-        // A node that is waiting to rejoin has no quorum for a barrier, and may need to be told its
-        // peers' addresses.
+        // Skip the barrier for cluster management on a node that is waiting to rejoin. That node
+        // has no quorum, and an operator may need to tell it its peers' addresses.
         Ok(())
-            if requirement.wants_barrier()
+            if requirement.needs_barrier()
                 && !(manages_cluster && cluster.rejoin_waits_for().is_some()) =>
         {
             shared.app.barrier().await?;
@@ -153,14 +155,19 @@ pub(super) fn authorize_locally(
                 .iter()
                 .map(|operation| authorizer.may(state, *operation, None));
             // Take the first permission, or else the first denial.
-            let best =
-                decisions.reduce(|first, next| first.or_else(|reason| next.map_err(|_| reason)));
+            let best = decisions.reduce(|best, next| {
+                if best.is_err() && next.is_ok() {
+                    next
+                } else {
+                    best
+                }
+            });
             best.unwrap_or_else(
                 || Err("the endpoint declares no operation to authorize".to_owned()),
             )
         }
         Requirement::Overview => authorizer.may(state, Operation::Admin(AdminVerb::Status), None),
-        Requirement::Signing => authorizer.is_known(state),
+        Requirement::Signing => authorizer.check_known(state),
         Requirement::Nothing => Err("a public endpoint has no permission to check".to_owned()),
     });
 
@@ -178,10 +185,10 @@ pub(super) fn record_refusal(
     parts: &Parts,
     shared: &ListenerState,
     actor: &Actor,
-    access: audit::Operation,
+    audit_operation: audit::Operation,
     error: &ApiError,
 ) {
-    let limit = match (error, access) {
+    let limit = match (error, audit_operation) {
         (ApiError::Unauthorized(_) | ApiError::BadRequest(_), _) => AuditRateLimit::Credentials,
         (ApiError::Forbidden(_), audit::Operation::Access) => AuditRateLimit::Denied,
         (ApiError::Forbidden(_), _) => AuditRateLimit::Administration,
@@ -193,5 +200,5 @@ pub(super) fn record_refusal(
     shared
         .app
         .audit
-        .record_refusal(limit, actor, access, &reason);
+        .record_refusal(limit, actor, audit_operation, &reason);
 }

@@ -26,7 +26,7 @@ impl Caller {
     pub(super) fn without_credentials(listener: ListenerKind, peer: Peer, parts: &Parts) -> Self {
         Self {
             peer,
-            hosts: named_hosts(parts).into(),
+            hosts: requested_hosts(parts).into(),
             listener,
             token: None,
             claims: None,
@@ -112,7 +112,7 @@ impl Caller {
 }
 
 /// The audit identity of a caller that is not authenticated.
-pub(super) fn unauthenticated(parts: &Parts, listener: ListenerKind) -> Actor {
+pub(super) fn unauthenticated_actor(parts: &Parts, listener: ListenerKind) -> Actor {
     parts
         .extensions
         .get::<Peer>()
@@ -121,7 +121,7 @@ pub(super) fn unauthenticated(parts: &Parts, listener: ListenerKind) -> Actor {
 }
 
 /// The hosts that a request names, kept for later checks.
-fn named_hosts(parts: &Parts) -> Vec<String> {
+fn requested_hosts(parts: &Parts) -> Vec<String> {
     let authority = parts
         .uri
         .authority()

@@ -48,7 +48,7 @@ impl Client {
 
     /// Charges `calls` further calls to the caller's rate limits, in addition to the one charged on
     /// admission. Returns an error for each call over the limit.
-    pub(crate) fn count_calls(&self, calls: usize) -> Result<Vec<ApiError>, ApiError> {
+    pub(crate) fn charge_extra_calls(&self, calls: usize) -> Result<Vec<ApiError>, ApiError> {
         // If the permission is gone, answer 503 instead of 403. The retry goes through admission
         // again, which denies only while the node is in contact with a quorum.
         let policy_changed =
@@ -65,8 +65,9 @@ impl Client {
             .collect())
     }
 
-    /// Whether the caller may still list keys: a barrier may have brought a new policy.
-    pub(crate) fn may_list(&self) -> Result<(), ApiError> {
+    /// Checks again that the caller may list keys. Call it after a barrier, which may have applied
+    /// a new policy.
+    pub(crate) fn check_may_list(&self) -> Result<(), ApiError> {
         authorize_locally(
             &self.shared,
             &self.caller,
@@ -104,7 +105,10 @@ impl FromRequestParts<Arc<ListenerState>> for Client {
             return Err(ApiError::Forbidden(ADMIN_IN_SIDECAR.to_owned()));
         }
 
-        shared.app.recent_callers.note(Purpose::Duties, &caller);
+        shared
+            .app
+            .recent_callers
+            .record_request(Purpose::Duties, &caller);
         let slot = shared.app.network.slot_at_time(now_ms());
 
         Ok(Self {

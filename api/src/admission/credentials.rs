@@ -54,7 +54,7 @@ pub(crate) enum CredentialError {
 }
 
 /// Parses the header. White space around a token, as a script may leave it, is ignored.
-pub(crate) fn read(headers: &HeaderMap) -> Result<Credential, CredentialError> {
+pub(crate) fn parse_authorization(headers: &HeaderMap) -> Result<Credential, CredentialError> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let Some(value) = values.next() else {
         return Ok(Credential::Nothing);
@@ -63,7 +63,7 @@ pub(crate) fn read(headers: &HeaderMap) -> Result<Credential, CredentialError> {
         return Err(CredentialError::Several);
     }
 
-    let text = ascii(value)?;
+    let text = header_text(value)?;
     let (scheme, credential) = text.split_once(' ').unwrap_or((text, ""));
     let credential = credential.trim();
 
@@ -74,13 +74,13 @@ pub(crate) fn read(headers: &HeaderMap) -> Result<Credential, CredentialError> {
         return Ok(Credential::Bearer(Zeroizing::new(credential.to_owned())));
     }
     if scheme.eq_ignore_ascii_case("basic") {
-        return password(credential).map(Credential::Basic);
+        return basic_password(credential).map(Credential::Basic);
     }
 
     Err(CredentialError::Scheme)
 }
 
-fn ascii(value: &HeaderValue) -> Result<&str, CredentialError> {
+fn header_text(value: &HeaderValue) -> Result<&str, CredentialError> {
     if value.len() > HEADER_BYTES_MAX {
         return Err(CredentialError::TooLong);
     }
@@ -93,8 +93,12 @@ fn ascii(value: &HeaderValue) -> Result<&str, CredentialError> {
     }
 }
 
-fn password(pair: &str) -> Result<Zeroizing<String>, CredentialError> {
-    let decoded = Zeroizing::new(STANDARD.decode(pair).map_err(|_| CredentialError::Basic)?);
+fn basic_password(encoded: &str) -> Result<Zeroizing<String>, CredentialError> {
+    let decoded = Zeroizing::new(
+        STANDARD
+            .decode(encoded)
+            .map_err(|_| CredentialError::Basic)?,
+    );
 
     let text = std::str::from_utf8(&decoded).map_err(|_| CredentialError::Basic)?;
     let (_name, password) = text.split_once(':').ok_or(CredentialError::Basic)?;
@@ -122,7 +126,7 @@ pub(crate) fn is_cluster_token(text: &str) -> bool {
 
 /// Parses `cst_<16 hex>_<64 hex>`. Only lower case is accepted, so that each token has exactly one
 /// spelling.
-pub(crate) fn token_claim(text: &str) -> Option<TokenClaim> {
+pub(crate) fn parse_token_claim(text: &str) -> Option<TokenClaim> {
     let (id, secret) = text.strip_prefix(TOKEN_PREFIX)?.split_once('_')?;
     let is_lower_hex = |text: &str| {
         text.bytes()

@@ -29,7 +29,7 @@ const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 pub(crate) const DRAINS_MAX: usize = 32;
 
 /// A body whose unread rest is drained when it is dropped.
-struct Drained {
+struct DrainOnDrop {
     body: Body,
     permits: Arc<Semaphore>,
     /// The client is sending: it did not wait for `100 Continue`, or a read has triggered one.
@@ -38,15 +38,16 @@ struct Drained {
 }
 
 /// Wraps a body so that its rest is drained; `permits` bounds how many are drained at one time.
-pub(super) fn drained(parts: &Parts, body: Body, permits: &Arc<Semaphore>) -> Body {
+pub(super) fn drain_on_drop(parts: &Parts, body: Body, permits: &Arc<Semaphore>) -> Body {
     use http_body::Body as _;
     if body.is_end_stream() {
         return body;
     }
 
-    // Draining would send `100 Continue` after the answer.
+    // If the client is waiting for `100 Continue`, do not drain: reading the body would send that
+    // status after the response.
     let awaits_continue = parts.version < Version::HTTP_2 && expects_continue(&parts.headers);
-    Body::new(Drained {
+    Body::new(DrainOnDrop {
         body,
         permits: permits.clone(),
         is_client_sending: !awaits_continue,
@@ -60,7 +61,7 @@ fn expects_continue(headers: &HeaderMap) -> bool {
         .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"))
 }
 
-impl http_body::Body for Drained {
+impl http_body::Body for DrainOnDrop {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -83,7 +84,7 @@ impl http_body::Body for Drained {
     }
 }
 
-impl Drop for Drained {
+impl Drop for DrainOnDrop {
     fn drop(&mut self) {
         use http_body::Body as _;
         if self.is_finished || !self.is_client_sending || self.body.is_end_stream() {
@@ -141,7 +142,7 @@ mod tests {
 
         let (parts, ()) = request.body(()).unwrap().into_parts();
         let body = Body::from_stream(receiver.map(Ok::<Bytes, Infallible>));
-        (sender, drained(&parts, body, permits))
+        (sender, drain_on_drop(&parts, body, permits))
     }
 
     /// Whether the body accepts 64 chunks.
@@ -211,7 +212,7 @@ mod tests {
         drop(dripping);
 
         let (parts, ()) = Request::new(()).into_parts();
-        let read_to_its_end = drained(&parts, Body::from("whole"), &permits);
+        let read_to_its_end = drain_on_drop(&parts, Body::from("whole"), &permits);
         read_to_its_end.collect().await.unwrap();
 
         tokio::select! {

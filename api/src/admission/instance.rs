@@ -22,7 +22,7 @@ pub const STALE_HEADER: HeaderName = HeaderName::from_static("x-consigner-stale"
 const CLUSTER_PARAMETER: &str = "cluster=";
 
 /// Adds the cluster and instance headers to an answer.
-pub(super) fn name(app: &App, headers: &mut HeaderMap) {
+pub(super) fn add_cluster_headers(app: &App, headers: &mut HeaderMap) {
     let instance = app
         .cluster
         .read(State::instance)
@@ -47,27 +47,27 @@ pub(super) fn mark_stale(app: &App, headers: &mut HeaderMap) {
 
 /// Refuses a request that names another instance. If this cluster has no instance id, every request
 /// that names one is refused.
-pub(super) fn check(app: &App, headers: &HeaderMap) -> Result<(), ApiError> {
-    let own = app.cluster.read(State::instance);
-    let is_own = |requested: &HeaderValue| {
+pub(super) fn check_instance_header(app: &App, headers: &HeaderMap) -> Result<(), ApiError> {
+    let own_instance = app.cluster.read(State::instance);
+    let is_own_instance = |requested: &HeaderValue| {
         let requested: Option<InstanceId> = requested
             .to_str()
             .ok()
             .and_then(|requested| requested.parse().ok());
-        requested.is_some() && requested == own
+        requested.is_some() && requested == own_instance
     };
 
-    if headers.get_all(INSTANCE_HEADER).iter().all(is_own) {
+    if headers.get_all(INSTANCE_HEADER).iter().all(is_own_instance) {
         Ok(())
     } else {
-        Err(ApiError::OtherCluster(of(app)))
+        Err(ApiError::OtherCluster(describe_cluster(app)))
     }
 }
 
 /// Checks that a health check names no cluster, or names this one by its cluster id or instance id.
 pub(crate) fn check_cluster_query(app: &App, query: Option<&str>) -> Result<(), String> {
     let instance = app.cluster.read(State::instance);
-    let is_own = |requested: &str| {
+    let names_this_cluster = |requested: &str| {
         requested.parse() == Ok(app.identity.cluster_id)
             || instance.is_some_and(|instance| requested.parse() == Ok(instance))
     };
@@ -76,14 +76,17 @@ pub(crate) fn check_cluster_query(app: &App, query: Option<&str>) -> Result<(), 
         .unwrap_or_default()
         .split('&')
         .filter_map(|pair| pair.strip_prefix(CLUSTER_PARAMETER));
-    if requested.all(is_own) {
+    if requested.all(names_this_cluster) {
         Ok(())
     } else {
-        Err(format!("{}, not to the one that is asked for", of(app)))
+        Err(format!(
+            "{}, not to the one that is asked for",
+            describe_cluster(app)
+        ))
     }
 }
 
-fn of(app: &App) -> String {
+fn describe_cluster(app: &App) -> String {
     let cluster = app.identity.cluster_id;
     match app.cluster.read(State::instance) {
         Some(instance) => format!("this node belongs to cluster {cluster}, instance {instance}"),

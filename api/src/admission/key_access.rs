@@ -32,7 +32,7 @@ impl<'a> KeyAccess<'a> {
     }
 
     /// Filters `keys` to those that the caller may use, keeping their order.
-    pub(crate) fn among(&self, keys: Vec<PublicKey>) -> Vec<PublicKey> {
+    pub(crate) fn filter_allowed(&self, keys: Vec<PublicKey>) -> Vec<PublicKey> {
         match &self.policy {
             Some(policy) => self.authorizer.allowed_keys(policy, self.operation, keys),
             None => keys,
@@ -40,7 +40,7 @@ impl<'a> KeyAccess<'a> {
     }
 
     /// Why the caller may not use a key.
-    pub(crate) fn denial(&self, state: &State, key: &PublicKey) -> String {
+    pub(crate) fn denial_reason(&self, state: &State, key: &PublicKey) -> String {
         let decision = self.authorizer.may(state, self.operation, Some(key));
         decision.err().unwrap_or_else(|| {
             format!("the policy has changed during the call: retry the call for {key}")
@@ -48,8 +48,8 @@ impl<'a> KeyAccess<'a> {
     }
 
     /// Answers 403, naming the first denied key, unless the caller may use each of `keys`.
-    pub(crate) fn all_of(&self, keys: &[PublicKey]) -> Result<(), ApiError> {
-        let allowed: BTreeSet<PublicKey> = self.among(keys.to_vec()).into_iter().collect();
+    pub(crate) fn require_keys(&self, keys: &[PublicKey]) -> Result<(), ApiError> {
+        let allowed: BTreeSet<PublicKey> = self.filter_allowed(keys.to_vec()).into_iter().collect();
         let Some(denied) = keys.iter().find(|key| !allowed.contains(key)) else {
             return Ok(());
         };
@@ -59,38 +59,39 @@ impl<'a> KeyAccess<'a> {
             .shared
             .app
             .cluster
-            .read(|state| self.denial(state, denied));
-        Err(self.refuse(reason))
+            .read(|state| self.denial_reason(state, denied));
+        Err(self.audit_and_forbid(reason))
     }
 
     /// Answers 403, naming no key, unless the caller may use every key of the cluster.
-    pub(crate) fn every_key(&self) -> Result<(), ApiError> {
-        self.every_key_or("give the role `keys: all`, or leave `keys` out")
+    pub(crate) fn require_all_keys(&self) -> Result<(), ApiError> {
+        self.require_all_keys_with_advice("give the role `keys: all`, or leave `keys` out")
     }
 
-    /// Checks [`Self::all_of`] if the call names keys, and [`Self::every_key`] otherwise.
-    pub(crate) fn only(
+    /// Checks [`Self::require_keys`] if the call names keys, and [`Self::require_all_keys`]
+    /// otherwise.
+    pub(crate) fn require_requested_keys(
         &self,
         requested_keys: Option<&BTreeSet<PublicKey>>,
     ) -> Result<(), ApiError> {
         match requested_keys {
-            Some(keys) => self.all_of(&keys.iter().copied().collect::<Vec<_>>()),
-            None => self.every_key_or("list the keys that you may access"),
+            Some(keys) => self.require_keys(&keys.iter().copied().collect::<Vec<_>>()),
+            None => self.require_all_keys_with_advice("list the keys that you may access"),
         }
     }
 
-    pub(crate) fn reaches_every_key(&self) -> bool {
+    pub(crate) fn allows_every_key(&self) -> bool {
         // Deleted keys count, since the cluster keeps their history.
         let cluster = &self.authorizer.shared.app.cluster;
         let keys: Vec<PublicKey> =
             cluster.read(|state| state.validators().map(|(key, _)| *key).collect());
 
         let count = keys.len();
-        self.among(keys).len() == count
+        self.filter_allowed(keys).len() == count
     }
 
-    fn every_key_or(&self, advice: &str) -> Result<(), ApiError> {
-        if self.reaches_every_key() {
+    fn require_all_keys_with_advice(&self, advice: &str) -> Result<(), ApiError> {
+        if self.allows_every_key() {
             return Ok(());
         }
 
@@ -98,10 +99,10 @@ impl<'a> KeyAccess<'a> {
             "the policy grants {} for some keys only, but this call affects all keys",
             self.operation
         );
-        Err(self.refuse(format!("{reason}: {advice}")))
+        Err(self.audit_and_forbid(format!("{reason}: {advice}")))
     }
 
-    fn refuse(&self, reason: String) -> ApiError {
+    fn audit_and_forbid(&self, reason: String) -> ApiError {
         let Authorizer { shared, caller } = self.authorizer;
         let access = audit::Operation::access_to(Some(self.operation));
         shared.app.audit.record_refusal(

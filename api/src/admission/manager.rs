@@ -12,12 +12,12 @@
 use super::admin::{Admin, authorize_by_token_file};
 use super::authenticate::authenticate;
 use super::authorize::{Requirement, authorize, record_refusal};
-use super::caller::{Caller, unauthenticated};
+use super::caller::{Caller, unauthenticated_actor};
 use crate::app::ListenerState;
 use crate::audit::{self, Actor};
 use crate::error::{ApiError, Exhausted};
 use crate::keymanager::auth::KeyManagerProof;
-use crate::limits::too_many;
+use crate::limits::too_many_requests;
 use axum::extract::FromRequestParts;
 use consigner_net::Peer;
 use http::request::Parts;
@@ -50,20 +50,23 @@ impl FromRequestParts<Arc<ListenerState>> for Manager {
             .unwrap_or_default();
         let requirement = Requirement::of(parts)?;
 
-        let admitted = admit(parts, shared, &auth.proof, requirement).await;
-        let rate_check = match &admitted {
+        let admission = admit_manager(parts, shared, &auth.proof, requirement).await;
+        let rate_check = match &admission {
             Ok(caller) if caller.is_named() => auth.admitted.take(&caller.name(), Instant::now()),
             Ok(_) => auth.admitted.take(&address, Instant::now()),
             Err(_) => auth.refused.take(&address, Instant::now()),
         };
 
-        let (actor, error) = match (rate_check, admitted) {
+        let (actor, error) = match (rate_check, admission) {
             (Ok(()), Ok(caller)) => return Ok(Self(Admin::new(shared, caller, requirement))),
-            (Ok(()), Err(refused)) => refused,
-            (Err(seconds), Ok(caller)) => {
-                (caller.actor(), too_many(Exhausted::KeyManager, seconds))
+            (Ok(()), Err(refusal)) => refusal,
+            (Err(seconds), Ok(caller)) => (
+                caller.actor(),
+                too_many_requests(Exhausted::KeyManager, seconds),
+            ),
+            (Err(seconds), Err((actor, _))) => {
+                (actor, too_many_requests(Exhausted::KeyManager, seconds))
             }
-            (Err(seconds), Err((actor, _))) => (actor, too_many(Exhausted::KeyManager, seconds)),
         };
 
         record_refusal(
@@ -79,29 +82,30 @@ impl FromRequestParts<Arc<ListenerState>> for Manager {
 
 /// Returns the caller if it is permitted. Otherwise returns the error, with the identity to record
 /// in the audit log.
-async fn admit(
+async fn admit_manager(
     parts: &Parts,
     shared: &ListenerState,
     proof: &KeyManagerProof,
-    needs: Requirement,
+    requirement: Requirement,
 ) -> Result<Caller, (Actor, ApiError)> {
-    let authenticated = authenticate(parts, shared, needs.operation(), proof.token()).await;
-    let caller = authenticated.map_err(|error| (unauthenticated(parts, shared.listener), error))?;
-    check(shared, proof, &caller, needs)
+    let authenticated = authenticate(parts, shared, requirement.operation(), proof.token()).await;
+    let caller =
+        authenticated.map_err(|error| (unauthenticated_actor(parts, shared.listener), error))?;
+    authorize_manager(shared, proof, &caller, requirement)
         .await
         .map_err(|error| (caller.actor(), error))?;
 
     Ok(caller)
 }
 
-async fn check(
+async fn authorize_manager(
     shared: &ListenerState,
     proof: &KeyManagerProof,
     caller: &Caller,
     requirement: Requirement,
 ) -> Result<(), ApiError> {
     let cluster = &shared.app.cluster;
-    let no_token = || Err(ApiError::Unauthorized(NO_TOKEN.to_owned()));
+    let missing_token_error = || Err(ApiError::Unauthorized(NO_TOKEN.to_owned()));
 
     if let KeyManagerProof::Token(_) = proof {
         if caller.has_node_token {
@@ -113,14 +117,14 @@ async fn check(
             }
         } else if cluster.read(|state| state.policy().is_none()) {
             cluster.ready()?;
-            return no_token();
+            return missing_token_error();
         }
     }
 
     authorize(shared, caller, requirement).await?;
     let also_requires_token = matches!(proof, KeyManagerProof::AdminCertificate { token: Some(_) });
     if also_requires_token && !caller.has_node_token {
-        no_token()
+        missing_token_error()
     } else {
         Ok(())
     }

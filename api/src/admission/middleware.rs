@@ -2,9 +2,9 @@
 
 use super::authenticate::authenticate;
 use super::authorize::{NO_CREDENTIALS, Requirement, record_refusal};
-use super::caller::{Caller, unauthenticated};
+use super::caller::{Caller, unauthenticated_actor};
 use super::cross_site::{CROSS_SITE, is_cross_site};
-use super::drain::{DRAINS_MAX, drained};
+use super::drain::{DRAINS_MAX, drain_on_drop};
 use super::instance;
 use super::path::normalised;
 use super::recent::Purpose;
@@ -68,11 +68,14 @@ impl Admission {
             result => result?,
         }
 
-        let source_rules = self.shared.as_ref().map(|shared| shared.bounds.now());
-        source_rules
-            .as_ref()
-            .and_then(|source_rules| source_rules.hosts())
-            .map_or(Ok(()), |hosts| hosts.check(parts))
+        let Some(shared) = &self.shared else {
+            return Ok(());
+        };
+        let source_rules = shared.source_rules.current();
+        match source_rules.hosts() {
+            Some(policy_hosts) => policy_hosts.check(parts),
+            None => Ok(()),
+        }
     }
 
     /// Checks the host, the source address and the requesting site, and normalises the path.
@@ -116,7 +119,7 @@ impl Admission {
         let reason = format!("{} {}: {cause}", parts.method, parts.uri.path());
         self.audit.record_refusal(
             limit,
-            &unauthenticated(parts, self.listener),
+            &unauthenticated_actor(parts, self.listener),
             operation,
             &reason,
         );
@@ -130,12 +133,15 @@ pub(crate) async fn admit(
     next: Next,
 ) -> Response {
     let is_admin = request.uri().path().starts_with("/admin/");
-    let mut response = trace::begin(&request)
-        .around(answer(&admission, request, next), trace::answered)
+    let mut response = trace::start_span(&request)
+        .around(
+            check_and_route(&admission, request, next),
+            trace::annotate_response,
+        )
         .await;
 
     if let Some(shared) = &admission.shared {
-        instance::name(&shared.app, response.headers_mut());
+        instance::add_cluster_headers(&shared.app, response.headers_mut());
         if is_admin {
             instance::mark_stale(&shared.app, response.headers_mut());
         }
@@ -144,19 +150,18 @@ pub(crate) async fn admit(
     response
 }
 
-async fn answer(admission: &Admission, request: Request, next: Next) -> Response {
+async fn check_and_route(admission: &Admission, request: Request, next: Next) -> Response {
     let started = Instant::now();
     let (mut parts, body) = request.into_parts();
-    let body = drained(&parts, body, &admission.drains);
+    let body = drain_on_drop(&parts, body, &admission.drains);
     let target = OriginalTarget::of(&parts.uri);
 
     if let Err(refusal) = admission.check(&mut parts) {
-        if trace::sign_route(parts.uri.path()).is_some() {
-            crate::metrics::sign_not_admitted(&refusal);
-            admission
-                .shared
-                .iter()
-                .for_each(|shared| record::answered(&shared.app.cluster, None, Some(&refusal)));
+        if trace::sign_span_name(parts.uri.path()).is_some() {
+            crate::metrics::count_sign_not_admitted(&refusal);
+            if let Some(shared) = &admission.shared {
+                record::record_answer(&shared.app.cluster, None, Some(&refusal));
+            }
         }
         return refusal.into_response();
     }
@@ -166,11 +171,14 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
     let peer = parts.extensions.get::<Peer>().map(|peer| peer.addr);
     parts.extensions.insert(target.clone());
 
+    let instance_check = match &admission.shared {
+        Some(shared) => instance::check_instance_header(&shared.app, &parts.headers),
+        None => Ok(()),
+    };
+
     // Catching a panic is safe: no part of the request is used again, and shared state stays
     // consistent because locks are held only for reads and single assignments.
-    let result = match admission.shared.as_ref().map_or(Ok(()), |shared| {
-        instance::check(&shared.app, &parts.headers)
-    }) {
+    let result = match instance_check {
         Ok(()) => {
             AssertUnwindSafe(next.run(Request::from_parts(parts, body)))
                 .catch_unwind()
@@ -179,7 +187,7 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
         Err(error) => Ok(error.into_response()),
     };
     let mut response = result.unwrap_or_else(|panic| {
-        tracing::error!(%method, path = target.0.path(), panic = message(&*panic), "a request handler panicked");
+        tracing::error!(%method, path = target.0.path(), panic = panic_message(&*panic), "a request handler panicked");
         ApiError::Internal.into_response()
     });
 
@@ -205,7 +213,7 @@ fn is_health_check(parts: &Parts) -> bool {
     matches!(parts.method, Method::GET | Method::HEAD) && health::PATHS.contains(&path)
 }
 
-fn message(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
         .unwrap_or("no message")
@@ -228,12 +236,12 @@ impl Deadline {
 }
 
 /// Runs an endpoint within its deadline, and passes its requirement on to the extractors.
-pub(crate) async fn enter(
-    State((needs, deadline)): State<(Requirement, Deadline)>,
+pub(crate) async fn run_with_deadline(
+    State((requirement, deadline)): State<(Requirement, Deadline)>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    request.extensions_mut().insert(needs);
+    request.extensions_mut().insert(requirement);
 
     let limit = if request.version() >= Version::HTTP_2 {
         deadline.http2
@@ -251,7 +259,7 @@ pub(crate) async fn enter(
 
 /// Records who checks this node's health. The token listener requires no certificate, so a health
 /// check on that listener must authenticate.
-pub(crate) async fn health_check(
+pub(crate) async fn admit_health_check(
     State(shared): State<Arc<ListenerState>>,
     request: Request,
     next: Next,
@@ -269,7 +277,7 @@ pub(crate) async fn health_check(
             record_refusal(
                 &parts,
                 &shared,
-                &unauthenticated(&parts, shared.listener),
+                &unauthenticated_actor(&parts, shared.listener),
                 Operation::Access,
                 error,
             );
@@ -278,7 +286,10 @@ pub(crate) async fn health_check(
 
     if let Some(peer) = parts.extensions.get::<Peer>() {
         let caller = Caller::without_credentials(shared.listener, peer.clone(), &parts);
-        shared.app.recent_callers.note(Purpose::Health, &caller);
+        shared
+            .app
+            .recent_callers
+            .record_request(Purpose::Health, &caller);
     }
 
     Ok(next.run(Request::from_parts(parts, body)).await)

@@ -8,7 +8,7 @@ use http::Uri;
 /// The URI with repeated slashes collapsed and a trailing slash removed; `None` if it is normal
 /// already.
 pub(super) fn normalised(uri: &Uri) -> Option<Uri> {
-    let path = collapsed(uri.path())?;
+    let path = collapse_slashes(uri.path())?;
     let target = match uri.query() {
         Some(query) => format!("{path}?{query}"),
         None => path,
@@ -19,7 +19,7 @@ pub(super) fn normalised(uri: &Uri) -> Option<Uri> {
     Uri::from_parts(parts).ok()
 }
 
-fn collapsed(path: &str) -> Option<String> {
+fn collapse_slashes(path: &str) -> Option<String> {
     let trailing = path.len() > 1 && path.ends_with('/');
     if !trailing && !path.contains("//") {
         return None;

@@ -41,46 +41,49 @@ impl Authorizer<'_> {
         key: Option<&PublicKey>,
     ) -> Decision {
         let Some(policy) = state.policy() else {
-            return self.without_policy(operation);
+            return self.decide_without_policy(operation);
         };
 
         self.check_address_and_host(policy, operation)?;
-        self.may_under(policy, state, operation, key)
+        self.may_under_policy(policy, state, operation, key)
     }
 
     /// Like [`Self::may`], but under `policy` instead of the state's policy, and without checking
     /// the address and host. Tokens are still looked up in `state`.
-    pub(crate) fn may_under(
+    pub(crate) fn may_under_policy(
         &self,
         policy: &Policy,
         state: &State,
         operation: Operation,
         key: Option<&PublicKey>,
     ) -> Decision {
-        self.decide(state, operation, |credentials| {
+        self.decide_by_policy(state, operation, |credentials| {
             policy.decide(credentials, operation, key)
         })
     }
 
     /// Whether the caller may change the cluster or its policy, from any address.
     pub(super) fn is_administrator(&self, state: &State) -> bool {
-        let may = |operation| match state.policy() {
-            Some(policy) => self.may_under(policy, state, operation, None).is_ok(),
-            None => self.without_policy(operation).is_ok(),
+        let is_allowed = |operation| match state.policy() {
+            Some(policy) => self
+                .may_under_policy(policy, state, operation, None)
+                .is_ok(),
+            None => self.decide_without_policy(operation).is_ok(),
         };
 
-        may(Operation::Admin(policy::AdminVerb::Cluster))
-            || may(Operation::Admin(policy::AdminVerb::PolicyWrite))
+        is_allowed(Operation::Admin(policy::AdminVerb::Cluster))
+            || is_allowed(Operation::Admin(policy::AdminVerb::PolicyWrite))
     }
 
-    /// Whether the caller is known at all, so that its sign request is worth reading.
-    pub(super) fn is_known(&self, state: &State) -> Decision {
+    /// Checks that the caller is known at all, which decides whether its sign request is worth
+    /// reading.
+    pub(super) fn check_known(&self, state: &State) -> Decision {
         let Some(policy) = state.policy() else {
-            return self.without_policy(Operation::ListKeys);
+            return self.decide_without_policy(Operation::ListKeys);
         };
 
         self.check_address_and_host(policy, Operation::ListKeys)?;
-        self.decide(state, Operation::ListKeys, |credentials| {
+        self.decide_by_policy(state, Operation::ListKeys, |credentials| {
             let rights = policy.rights(credentials)?;
             Ok(Permission {
                 client: rights.client().to_owned(),
@@ -100,11 +103,11 @@ impl Authorizer<'_> {
     ) -> Decision {
         let operation = Operation::Sign(request.signing_type);
         let Some(policy) = state.policy() else {
-            return self.without_policy(operation);
+            return self.decide_without_policy(operation);
         };
 
         self.check_address_and_host(policy, operation)?;
-        self.decide(state, operation, |credentials| {
+        self.decide_by_policy(state, operation, |credentials| {
             policy.admit(credentials, request, now)
         })
     }
@@ -118,31 +121,32 @@ impl Authorizer<'_> {
     ) -> Vec<PublicKey> {
         let credentials = self
             .check_address_and_host(policy, operation)
-            .and_then(|()| self.credentials(operation));
+            .and_then(|()| self.accepted_credentials(operation));
 
-        match credentials
-            .as_ref()
-            .map(|credentials| policy.rights(credentials))
-        {
-            Ok(Ok(rights)) => keys.retain(|key| rights.reaches(operation, key)),
-            Ok(Err(_)) | Err(_) => keys.clear(),
-        }
+        let Ok(credentials) = credentials else {
+            return Vec::new();
+        };
+        let Ok(rights) = policy.rights(&credentials) else {
+            return Vec::new();
+        };
+
+        keys.retain(|key| rights.reaches(operation, key));
 
         keys
     }
 
-    fn decide(
+    fn decide_by_policy(
         &self,
         state: &State,
         operation: Operation,
         by_policy: impl FnOnce(&policy::Caller<'_>) -> Result<Permission, Denial>,
     ) -> Decision {
-        let credentials = self.credentials(operation)?;
+        let credentials = self.accepted_credentials(operation)?;
         self.caller.check_not_revoked(state)?;
 
         by_policy(&credentials).map_err(|denial| {
-            let names_caller = matches!(denial, Denial::UnknownCaller { .. });
-            if names_caller {
+            let denial_names_caller = matches!(denial, Denial::UnknownCaller { .. });
+            if denial_names_caller {
                 denial.to_string()
             } else {
                 format!("{denial}; seen: {}", credentials.describe())
@@ -150,29 +154,31 @@ impl Authorizer<'_> {
         })
     }
 
-    fn without_policy(&self, operation: Operation) -> Decision {
+    fn decide_without_policy(&self, operation: Operation) -> Decision {
         let app = &self.shared.app;
         let name = self.common_name();
         let is_admin = name.is_some_and(|name| app.admins.iter().any(|admin| admin == name));
 
         let role = match operation {
-            Operation::Sign(SigningType::CommitBoost) => return Err(self.refusal(NO_COMMITMENTS)),
+            Operation::Sign(SigningType::CommitBoost) => {
+                return Err(self.refusal_with_identity(NO_COMMITMENTS));
+            }
             Operation::Sign(_) | Operation::ListKeys if is_admin => "api.admins",
             Operation::Sign(_) | Operation::ListKeys if app.clients == ClientPolicy::ByPolicy => {
-                return Err(self.refusal(NO_POLICY));
+                return Err(self.refusal_with_identity(NO_POLICY));
             }
             Operation::Sign(_) | Operation::ListKeys => {
                 if self.caller.certificate().is_none() || !app.clients.allows(name) {
-                    return Err(self.refusal(NOT_A_CLIENT));
+                    return Err(self.refusal_with_identity(NOT_A_CLIENT));
                 }
                 "api.clients"
             }
             Operation::KeyManager(_) | Operation::Admin(_) => {
                 if !is_admin {
-                    return Err(self.refusal(NOT_AN_ADMIN));
+                    return Err(self.refusal_with_identity(NOT_AN_ADMIN));
                 }
                 if !self.has_admin_issuer() {
-                    return Err(self.refusal(FOREIGN_CA));
+                    return Err(self.refusal_with_identity(FOREIGN_CA));
                 }
                 "api.admins"
             }
@@ -191,7 +197,7 @@ impl Authorizer<'_> {
         policy: &Arc<Policy>,
         operation: Operation,
     ) -> Result<(), String> {
-        let source_rules = self.shared.bounds.of(policy);
+        let source_rules = self.shared.source_rules.for_policy(policy);
         source_rules.check_address(operation, self.caller.peer.addr.ip())?;
 
         if source_rules
@@ -207,8 +213,8 @@ impl Authorizer<'_> {
     /// The caller's credentials, without its certificate if this node's configuration does not
     /// accept that certificate for `operation`. If the listener requires a certificate, such a
     /// caller is refused.
-    fn credentials(&self, operation: Operation) -> Result<policy::Caller<'_>, String> {
-        let (is_accepted, reason) = match operation {
+    fn accepted_credentials(&self, operation: Operation) -> Result<policy::Caller<'_>, String> {
+        let (is_certificate_accepted, reason) = match operation {
             Operation::Sign(_) | Operation::ListKeys => (
                 self.shared.app.clients.allows(self.common_name()),
                 UNLISTED_CLIENT,
@@ -216,20 +222,20 @@ impl Authorizer<'_> {
             Operation::KeyManager(_) | Operation::Admin(_) => (self.has_admin_issuer(), FOREIGN_CA),
         };
 
-        let is_required = match operation {
+        let is_certificate_required = match operation {
             Operation::Sign(_) | Operation::ListKeys => self.shared.listener == ListenerKind::Api,
             Operation::KeyManager(_) | Operation::Admin(_) => {
                 self.shared.listener.requires_certificate()
             }
         };
 
-        if is_required && !is_accepted {
-            return Err(self.refusal(reason));
+        if is_certificate_required && !is_certificate_accepted {
+            return Err(self.refusal_with_identity(reason));
         }
 
         let credentials = self.caller.credentials();
         Ok(policy::Caller {
-            certificate: credentials.certificate.filter(|_| is_accepted),
+            certificate: credentials.certificate.filter(|_| is_certificate_accepted),
             ..credentials
         })
     }
@@ -247,7 +253,7 @@ impl Authorizer<'_> {
                 .is_some_and(|certificate| certificate.from_admin_ca)
     }
 
-    fn refusal(&self, reason: &str) -> String {
+    fn refusal_with_identity(&self, reason: &str) -> String {
         format!("{reason}; seen: {}", self.caller.credentials().describe())
     }
 }

@@ -46,7 +46,7 @@ struct Key {
 
 impl RecentCallers {
     /// Records an admitted request.
-    pub(crate) fn note(&self, purpose: Purpose, caller: &Caller) {
+    pub(crate) fn record_request(&self, purpose: Purpose, caller: &Caller) {
         let key = Key {
             purpose,
             address: caller.peer.addr.ip(),
@@ -56,17 +56,17 @@ impl RecentCallers {
         let now = Instant::now();
 
         let mut callers = self.0.lock();
-        if let Some((recent, last)) = callers.get_mut(&key) {
+        if let Some((recent, last_seen)) = callers.get_mut(&key) {
             recent.requests += 1;
             recent.caller = caller.clone();
-            *last = now;
+            *last_seen = now;
             return;
         }
 
         if callers.len() >= CALLERS_MAX
             && let Some(oldest) = callers
                 .iter()
-                .min_by_key(|(_, (_, last))| *last)
+                .min_by_key(|(_, (_, last_seen))| *last_seen)
                 .map(|(key, _)| key.clone())
         {
             callers.remove(&oldest);
@@ -90,7 +90,7 @@ impl RecentCallers {
         let callers = self.0.lock();
         let recent = callers
             .values()
-            .filter(|(_, last)| last.elapsed() <= WINDOW);
+            .filter(|(_, last_seen)| last_seen.elapsed() <= WINDOW);
         let mut recent: Vec<RecentCaller> = recent.map(|(recent, _)| recent.clone()).collect();
 
         recent.sort_by_key(|recent| Reverse(recent.requests));

@@ -33,7 +33,7 @@ pub fn policy_addresses(state: &State, groups: &[AddressGroup]) -> IpAllowlist {
 
     let mut entries: Vec<&str> = Vec::new();
     for group in groups {
-        match entries_of(policy, *group) {
+        match address_entries(policy, *group) {
             Some(list) => entries.extend(list.iter().map(String::as_str)),
             None => return IpAllowlist::default(),
         }
@@ -41,11 +41,11 @@ pub fn policy_addresses(state: &State, groups: &[AddressGroup]) -> IpAllowlist {
 
     IpAllowlist::parse(&entries).unwrap_or_else(|error| {
         tracing::error!(why = %error, "cannot parse the policy's addresses; refusing all connections");
-        nobody()
+        empty_allowlist()
     })
 }
 
-fn nobody() -> IpAllowlist {
+fn empty_allowlist() -> IpAllowlist {
     // An empty list always parses.
     IpAllowlist::parse::<&str>(&[]).unwrap_or_default()
 }
@@ -61,7 +61,7 @@ pub(crate) struct SourceRules {
 
 impl SourceRules {
     /// Parses the lists of a policy.
-    pub(crate) fn of(policy: &Policy) -> Result<Self, String> {
+    pub(crate) fn parse(policy: &Policy) -> Result<Self, String> {
         let hosts = policy
             .hosts
             .as_deref()
@@ -69,18 +69,19 @@ impl SourceRules {
             .transpose();
         let hosts = hosts.map_err(|error| format!("hosts: {}", one_line(&error)))?;
 
-        let list = |group: AddressGroup, name: &str| match entries_of(policy, group) {
+        let parse_list = |group: AddressGroup, name: &str| match address_entries(policy, group) {
             None => Ok(IpAllowlist::default()),
             Some(entries) => IpAllowlist::parse(entries)
                 .map_err(|error| format!("addresses: {name}: {}", one_line(&error))),
         };
-        list(AddressGroup::Metrics, "metrics")?;
+        // The metrics list is only validated here: no API listener serves metrics.
+        parse_list(AddressGroup::Metrics, "metrics")?;
 
         Ok(Self {
             hosts,
-            sign: list(AddressGroup::Sign, "sign")?,
-            keymanager: list(AddressGroup::KeyManager, "keymanager")?,
-            admin: list(AddressGroup::Admin, "admin")?,
+            sign: parse_list(AddressGroup::Sign, "sign")?,
+            keymanager: parse_list(AddressGroup::KeyManager, "keymanager")?,
+            admin: parse_list(AddressGroup::Admin, "admin")?,
         })
     }
 
@@ -113,18 +114,18 @@ impl SourceRules {
     }
 
     /// Allows nobody; used when a list does not parse.
-    fn closed() -> Self {
+    fn deny_all() -> Self {
         let hosts = HostAllowlist::parse::<&str>(&[]).ok();
         Self {
             hosts,
-            sign: nobody(),
-            keymanager: nobody(),
-            admin: nobody(),
+            sign: empty_allowlist(),
+            keymanager: empty_allowlist(),
+            admin: empty_allowlist(),
         }
     }
 }
 
-fn entries_of(policy: &Policy, group: AddressGroup) -> Option<&[String]> {
+fn address_entries(policy: &Policy, group: AddressGroup) -> Option<&[String]> {
     let addresses = &policy.addresses;
     let list = match group {
         AddressGroup::Sign => &addresses.sign,
@@ -144,7 +145,7 @@ pub(crate) struct SourceRulesCache {
 #[derive(Default)]
 struct CachedRules {
     policy: Option<Arc<Policy>>,
-    bounds: Arc<SourceRules>,
+    source_rules: Arc<SourceRules>,
 }
 
 impl SourceRulesCache {
@@ -156,35 +157,37 @@ impl SourceRulesCache {
     }
 
     /// The rules of the newest policy that this node knows.
-    pub(crate) fn now(&self) -> Arc<SourceRules> {
-        self.rules_of(self.cluster.read(|state| state.policy().cloned()))
+    pub(crate) fn current(&self) -> Arc<SourceRules> {
+        self.cached_or_parsed(self.cluster.read(|state| state.policy().cloned()))
     }
 
     /// The rules of `policy`. Safe to call under the state's lock.
-    pub(crate) fn of(&self, policy: &Arc<Policy>) -> Arc<SourceRules> {
-        self.rules_of(Some(Arc::clone(policy)))
+    pub(crate) fn for_policy(&self, policy: &Arc<Policy>) -> Arc<SourceRules> {
+        self.cached_or_parsed(Some(Arc::clone(policy)))
     }
 
-    fn rules_of(&self, current: Option<Arc<Policy>>) -> Arc<SourceRules> {
+    fn cached_or_parsed(&self, requested_policy: Option<Arc<Policy>>) -> Arc<SourceRules> {
         let mut cached = self.cached.lock();
-        if cached.policy.as_ref().map(Arc::as_ptr) != current.as_ref().map(Arc::as_ptr) {
-            let rules = current.as_ref().map_or_else(
-                || Ok(SourceRules::default()),
-                |policy| SourceRules::of(policy),
-            );
-            let rules = rules.unwrap_or_else(|error| {
+        let is_other_policy =
+            cached.policy.as_ref().map(Arc::as_ptr) != requested_policy.as_ref().map(Arc::as_ptr);
+        if is_other_policy {
+            let parsed = match &requested_policy {
+                Some(policy) => SourceRules::parse(policy),
+                None => Ok(SourceRules::default()),
+            };
+            let rules = parsed.unwrap_or_else(|error| {
                 tracing::error!(
                     why = error,
                     "cannot parse the policy's hosts or addresses; refusing all requests"
                 );
-                SourceRules::closed()
+                SourceRules::deny_all()
             });
             *cached = CachedRules {
-                policy: current,
-                bounds: Arc::new(rules),
+                policy: requested_policy,
+                source_rules: Arc::new(rules),
             };
         }
 
-        Arc::clone(&cached.bounds)
+        Arc::clone(&cached.source_rules)
     }
 }

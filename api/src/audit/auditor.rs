@@ -79,23 +79,23 @@ impl Auditor {
     /// Records an event that a caller can cause at will: always counted, but written only within a
     /// rate limit.
     pub fn record_rate_limited(&self, limit: AuditRateLimit, event: &Event<'_>) {
-        if self.may_write(limit, event.actor) {
+        if self.try_take_budget(limit, event.actor) {
             self.record(event)
         } else {
-            count(event)
+            count_event(event)
         }
     }
 
     /// Like [`Self::record_rate_limited`], but writes nothing to the process log, for events that
     /// the caller has already logged.
     pub(crate) fn record_unlogged_rate_limited(&self, limit: AuditRateLimit, event: &Event<'_>) {
-        count(event);
-        if self.may_write(limit, event.actor) {
+        count_event(event);
+        if self.try_take_budget(limit, event.actor) {
             self.0.sink.note(line::entry(event));
         }
     }
 
-    /// Records a state that began at `time_ms`, without writing to the process log.
+    /// Records an event with `time_ms` as its timestamp, without writing to the process log.
     pub(crate) fn record_unlogged_since(&self, time_ms: u64, event: &Event<'_>) {
         self.0.sink.note(AuditEntry {
             time_ms,
@@ -107,9 +107,9 @@ impl Auditor {
     pub(crate) fn read(
         &self,
         since_ms: u64,
-        take: &mut dyn FnMut(StoredLine) -> ControlFlow<()>,
+        on_line: &mut dyn FnMut(StoredLine) -> ControlFlow<()>,
     ) -> Result<u64, String> {
-        self.0.sink.read(since_ms, take)
+        self.0.sink.read(since_ms, on_line)
     }
 
     /// [`Self::record_rate_limited`] for a refused call.
@@ -166,7 +166,7 @@ impl Auditor {
     }
 
     /// Whether to record this duty signature. Advances the sampling counter.
-    pub(crate) fn is_sampled(&self) -> bool {
+    pub(crate) fn sample_duty(&self) -> bool {
         let one_in = self.0.duties_one_in;
         one_in > 0
             && self
@@ -176,25 +176,28 @@ impl Auditor {
                 .is_multiple_of(one_in)
     }
 
-    fn may_write(&self, limit: AuditRateLimit, actor: &Actor) -> bool {
+    fn try_take_budget(&self, limit: AuditRateLimit, actor: &Actor) -> bool {
+        let schedule_report = || {
+            // Outside a runtime, the count is kept for a later report.
+            let Ok(runtime) = tokio::runtime::Handle::try_current() else {
+                return false;
+            };
+            runtime.spawn(self.clone().report_dropped_records(limit));
+            true
+        };
+
         self.0
             .budgets
-            .take(limit, &actor.identity, Instant::now(), || {
-                // Outside a runtime, the count is kept for a later report.
-                let runtime = tokio::runtime::Handle::try_current();
-                runtime
-                    .map(|runtime| runtime.spawn(self.clone().report_left_out(limit)))
-                    .is_ok()
-            })
+            .take(limit, &actor.identity, Instant::now(), schedule_report)
     }
 
-    async fn report_left_out(self, limit: AuditRateLimit) {
+    async fn report_dropped_records(self, limit: AuditRateLimit) {
         tokio::time::sleep(REPORT_DELAY).await;
 
         let reason = format!(
             "{} further lines: {}",
-            self.0.budgets.take_left_out(limit),
-            limit.what()
+            self.0.budgets.take_dropped_count(limit),
+            limit.description()
         );
         self.record(&Event::new(
             &Actor::node(),
@@ -213,11 +216,12 @@ impl Auditor {
                     DURABLE_DEADLINE.as_secs()
                 ))
             };
-            if let Err(reason) = tokio::time::timeout(DURABLE_DEADLINE, writes)
+            let result = tokio::time::timeout(DURABLE_DEADLINE, writes)
                 .await
-                .unwrap_or_else(timed_out)
-            {
-                metrics::audit_not_kept();
+                .unwrap_or_else(timed_out);
+
+            if let Err(reason) = result {
+                metrics::count_audit_write_failure();
                 tracing::error!(
                     why = reason,
                     "could not confirm that audit records were written to disk"
@@ -229,12 +233,12 @@ impl Auditor {
     }
 }
 
-fn count(event: &Event<'_>) {
-    metrics::audited(event.operation.name(), event.outcome.name());
+fn count_event(event: &Event<'_>) {
+    metrics::count_audit_event(event.operation.name(), event.outcome.name());
 }
 
 fn count_and_log(event: &Event<'_>) -> AuditEntry {
-    count(event);
+    count_event(event);
     let line = line::entry(event);
     line::log(&line, event.outcome);
     line

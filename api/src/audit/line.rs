@@ -123,7 +123,7 @@ pub(super) fn log(line: &AuditEntry, outcome: Outcome) {
         door,
         operation,
         log_index,
-        outcome: word,
+        outcome: outcome_name,
         reason,
         ..
     } = line;
@@ -133,13 +133,13 @@ pub(super) fn log(line: &AuditEntry, outcome: Outcome) {
     match outcome {
         Outcome::Begun | Outcome::Done | Outcome::Unchanged => {
             tracing::info!(
-                target: TARGET, identity, proof, address, door, operation, key, log_index, outcome = word, reason,
+                target: TARGET, identity, proof, address, door, operation, key, log_index, outcome = outcome_name, reason,
                 "audit"
             );
         }
         Outcome::Refused | Outcome::Failed => {
             tracing::warn!(
-                target: TARGET, identity, proof, address, door, operation, key, log_index, outcome = word, reason,
+                target: TARGET, identity, proof, address, door, operation, key, log_index, outcome = outcome_name, reason,
                 "audit"
             );
         }

@@ -12,7 +12,7 @@ use std::time::Instant;
 
 /// The limit for unauthenticated callers: enough to record every caller of a misconfigured site. A
 /// sustained flood writes about 50 MB a day.
-const STRANGERS: RateLimit = RateLimit {
+const UNAUTHENTICATED: RateLimit = RateLimit {
     burst: 100,
     per_second: 1,
 };
@@ -67,7 +67,7 @@ pub enum AuditRateLimit {
 }
 
 impl AuditRateLimit {
-    pub(super) const fn what(self) -> &'static str {
+    pub(super) const fn description(self) -> &'static str {
         match self {
             Self::Connections => "connections refused by their address",
             Self::Hosts => "requests to a foreign host",
@@ -96,7 +96,7 @@ impl AuditRateLimit {
             | Self::TooMany
             | Self::Administration
             | Self::Failed
-            | Self::Keyholder => STRANGERS,
+            | Self::Keyholder => UNAUTHENTICATED,
         }
     }
 }
@@ -108,8 +108,8 @@ pub(super) struct Budgets(Mutex<BTreeMap<AuditRateLimit, Budget>>);
 struct Budget {
     by_caller: Buckets,
     total: Bucket,
-    left_out: u64,
-    is_report_due: bool,
+    dropped: u64,
+    is_report_scheduled: bool,
 }
 
 impl Budgets {
@@ -133,8 +133,8 @@ impl Budgets {
         let new_budget = || Budget {
             by_caller: Buckets::new(kind.rate()),
             total: Bucket::full(total_rate, now),
-            left_out: 0,
-            is_report_due: false,
+            dropped: 0,
+            is_report_scheduled: false,
         };
         let budget = budgets.entry(kind).or_insert_with(new_budget);
 
@@ -143,16 +143,16 @@ impl Budgets {
             return true;
         }
 
-        budget.left_out += 1;
-        budget.is_report_due = budget.is_report_due || schedule_report();
+        budget.dropped += 1;
+        budget.is_report_scheduled = budget.is_report_scheduled || schedule_report();
         false
     }
 
     /// The number of records left out since the last call.
-    pub(super) fn take_left_out(&self, kind: AuditRateLimit) -> u64 {
+    pub(super) fn take_dropped_count(&self, kind: AuditRateLimit) -> u64 {
         self.0.lock().get_mut(&kind).map_or(0, |budget| {
-            budget.is_report_due = false;
-            std::mem::take(&mut budget.left_out)
+            budget.is_report_scheduled = false;
+            std::mem::take(&mut budget.dropped)
         })
     }
 }
@@ -189,13 +189,13 @@ mod tests {
                 .count()
         };
 
-        assert_eq!(written(Duration::ZERO), STRANGERS.burst as usize);
+        assert_eq!(written(Duration::ZERO), UNAUTHENTICATED.burst as usize);
         assert_eq!(written(every / 2), 0);
         assert_eq!(written(every * 3 / 2), 1);
         assert_eq!(written(every * 2), 1, "half a period was not lost");
         assert_eq!(
             written(every * 1_000_000),
-            STRANGERS.burst as usize,
+            UNAUTHENTICATED.burst as usize,
             "never more than a burst"
         );
     }

@@ -43,18 +43,16 @@ impl Endpoint {
 /// cluster.
 #[must_use]
 pub fn are_one_cluster(endpoints: &[Endpoint]) -> bool {
-    let at_most_one = |ids: BTreeSet<&String>| ids.len() < 2;
-    at_most_one(
-        endpoints
-            .iter()
-            .filter_map(|endpoint| endpoint.cluster.as_ref())
-            .collect(),
-    ) && at_most_one(
-        endpoints
-            .iter()
-            .filter_map(|endpoint| endpoint.instance.as_ref())
-            .collect(),
-    )
+    let cluster_ids: BTreeSet<&String> = endpoints
+        .iter()
+        .filter_map(|endpoint| endpoint.cluster.as_ref())
+        .collect();
+    let instance_ids: BTreeSet<&String> = endpoints
+        .iter()
+        .filter_map(|endpoint| endpoint.instance.as_ref())
+        .collect();
+
+    cluster_ids.len() <= 1 && instance_ids.len() <= 1
 }
 
 /// Asks for the status of all members.

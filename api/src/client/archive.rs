@@ -36,8 +36,8 @@ pub async fn look(client: &ClusterClient) -> Result<ArchiveView, CallError> {
 pub async fn mark(client: &ClusterClient) -> Result<Option<CursorView>, CallError> {
     let mut cursors = Vec::new();
     let mut failure = CallError::NoEndpoint;
-    for look in looks(client).await {
-        match look.view {
+    for reply in looks(client).await {
+        match reply.view {
             Ok(view) => cursors.push(view.mark),
             Err(error) => failure = failure.or(error),
         }

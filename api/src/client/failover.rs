@@ -23,10 +23,10 @@ pub(super) enum Contact {
 
 impl Contact {
     pub(super) fn of(headers: &HeaderMap) -> Self {
-        match headers
+        let applied_index: Option<u64> = headers
             .get(STALE_HEADER)
-            .and_then(|index| index.to_str().ok()?.parse().ok())
-        {
+            .and_then(|index| index.to_str().ok()?.parse().ok());
+        match applied_index {
             None => Self::Current,
             Some(0) => Self::Empty,
             Some(index) => Self::Stale(index),
@@ -102,18 +102,16 @@ impl ClusterClient {
         let mut best: Option<(Contact, Self, T)> = None;
 
         for endpoint in self.endpoints() {
-            let only = self.only(endpoint);
-            let result = call(&only).await;
-            let contact = *only.contact.lock();
+            let node_client = self.only(endpoint);
+            let result = call(&node_client).await;
+            let contact = *node_client.contact.lock();
+            let is_best_so_far = best
+                .as_ref()
+                .is_none_or(|(best_contact, ..)| contact > *best_contact);
+
             match result {
-                Ok(value) if contact == Contact::Current => return Ok((only, value)),
-                Ok(value)
-                    if best
-                        .as_ref()
-                        .is_none_or(|(best_contact, ..)| contact > *best_contact) =>
-                {
-                    best = Some((contact, only, value))
-                }
+                Ok(value) if contact == Contact::Current => return Ok((node_client, value)),
+                Ok(value) if is_best_so_far => best = Some((contact, node_client, value)),
                 Ok(_) => {}
                 Err(error) if error.is_transient() || contact != Contact::Current => {
                     failure = failure.or(error)
@@ -122,7 +120,8 @@ impl ClusterClient {
             }
         }
 
-        best.map(|(_, only, value)| (only, value)).ok_or(failure)
+        best.map(|(_, node_client, value)| (node_client, value))
+            .ok_or(failure)
     }
 }
 

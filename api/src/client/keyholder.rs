@@ -107,7 +107,7 @@ pub async fn visit_all<T>(
         .await
         .map(|status| status.nodes)
         .unwrap_or_default();
-    let seen = RefCell::new(BTreeSet::new());
+    let visited_nodes = RefCell::new(BTreeSet::new());
 
     // Returns `None` if the node at `url` has been visited already.
     let visit_url = async |url: String, member: Option<u64>| {
@@ -128,7 +128,8 @@ pub async fn visit_all<T>(
             .as_ref()
             .map(|report| report.node)
             .or(member);
-        if node.is_some_and(|node| !seen.borrow_mut().insert(node)) {
+        let is_already_visited = node.is_some_and(|node| !visited_nodes.borrow_mut().insert(node));
+        if is_already_visited {
             return None;
         }
 
@@ -143,7 +144,7 @@ pub async fn visit_all<T>(
     let mut visits: Vec<_> =
         join_all(endpoints.iter().map(|url| visit_url(url.clone(), None))).await;
 
-    let answering: Vec<&String> = endpoints
+    let responsive_endpoints: Vec<&String> = endpoints
         .iter()
         .zip(&visits)
         .filter_map(|(url, visit)| {
@@ -155,10 +156,10 @@ pub async fn visit_all<T>(
         .collect();
 
     // Visit the remaining members at their advertised URLs, unless those were tried as endpoints.
-    let advertised = unseen_members(&members, &seen)
+    let advertised = unseen_members(&members, &visited_nodes)
         .into_iter()
-        .filter_map(|member| Some((url_of(member)?, member.id)));
-    let (tried, untried): (Vec<_>, Vec<_>) =
+        .filter_map(|member| Some((advertised_url(member)?, member.id)));
+    let (already_tried, untried): (Vec<_>, Vec<_>) =
         advertised.partition(|(url, _)| endpoints.contains(url));
     visits.extend(
         join_all(
@@ -170,11 +171,14 @@ pub async fn visit_all<T>(
     );
 
     // An endpoint may be a load balancer, so a new connection may reach another member.
-    for url in answering.into_iter().flat_map(|url| [url; BALANCER_TRIES]) {
-        if unseen_members(&members, &seen)
+    for url in responsive_endpoints
+        .into_iter()
+        .flat_map(|url| [url; BALANCER_TRIES])
+    {
+        let has_unvisited_live_member = unseen_members(&members, &visited_nodes)
             .iter()
-            .any(|member| member.status.is_some())
-        {
+            .any(|member| member.status.is_some());
+        if has_unvisited_live_member {
             client.at(url).reconnect();
             visits.push(
                 visit_url(url.clone(), None)
@@ -184,10 +188,10 @@ pub async fn visit_all<T>(
         }
     }
 
-    summarise(
+    one_visit_per_node(
         visits.into_iter().flatten().collect(),
-        &unseen_members(&members, &seen),
-        tried.into_iter().collect(),
+        &unseen_members(&members, &visited_nodes),
+        already_tried.into_iter().collect(),
     )
 }
 
@@ -202,17 +206,17 @@ fn unseen_members<'a>(
 }
 
 /// Reduces the visits to one per node. Failed attempts at a node that was reached in the end are
-/// dropped, and `unseen` members that were never tried are added. `named` holds the members whose
-/// advertised URL is an endpoint.
-fn summarise<T>(
+/// dropped, and `unseen` members that were never tried are added. `members_by_url` holds the
+/// members whose advertised URL is an endpoint.
+fn one_visit_per_node<T>(
     mut visits: Vec<Visit<T>>,
     unseen: &[&MemberStatus],
-    named: BTreeMap<String, u64>,
+    members_by_url: BTreeMap<String, u64>,
 ) -> Vec<Visit<T>> {
     for visit in &mut visits {
         visit.node = visit
             .node
-            .or_else(|| named.get(visit.url.as_ref()?).copied());
+            .or_else(|| members_by_url.get(visit.url.as_ref()?).copied());
     }
 
     let is_unseen = |node| unseen.iter().any(|member| member.id == node);
@@ -236,7 +240,7 @@ fn summarise<T>(
     visits
 }
 
-fn url_of(member: &MemberStatus) -> Option<String> {
+fn advertised_url(member: &MemberStatus) -> Option<String> {
     let url = member.status.as_ref()?.member.api_url.trim_end_matches('/');
     (!url.is_empty()).then(|| url.to_owned())
 }

@@ -77,7 +77,7 @@ pub async fn import(
     };
 
     let report: Data<KeyStatus> = answer.json()?;
-    complete(&answer, &report.data, secrets.len())?;
+    check_one_result_per_key(&answer, &report.data, secrets.len())?;
     Ok(report.data)
 }
 
@@ -120,12 +120,19 @@ pub async fn objections(
 }
 
 /// Checks that each key has an answer: a missing one would shift the answers of the others.
-fn complete(answer: &Answer, lines: &[KeyStatus], keys: usize) -> Result<(), CallError> {
-    if lines.len() == keys {
+fn check_one_result_per_key(
+    answer: &Answer,
+    results: &[KeyStatus],
+    key_count: usize,
+) -> Result<(), CallError> {
+    if results.len() == key_count {
         return Ok(());
     }
 
-    let reason = format!("the response has {} results for {keys} keys", lines.len());
+    let reason = format!(
+        "the response has {} results for {key_count} keys",
+        results.len()
+    );
     Err(CallError::Answer {
         url: answer.url.clone(),
         reason,
@@ -189,7 +196,7 @@ pub async fn delete(
         .ok()?;
 
     let deletion: Deletion = answer.json()?;
-    complete(&answer, &deletion.data, public_keys.len())?;
+    check_one_result_per_key(&answer, &deletion.data, public_keys.len())?;
     Ok(deletion)
 }
 
@@ -314,8 +321,8 @@ mod tests {
             message: None,
         };
 
-        assert!(complete(&answer, std::slice::from_ref(&line), 1).is_ok());
-        let error = complete(&answer, &[line], 2).unwrap_err();
+        assert!(check_one_result_per_key(&answer, std::slice::from_ref(&line), 1).is_ok());
+        let error = check_one_result_per_key(&answer, &[line], 2).unwrap_err();
         assert!(
             error
                 .to_string()

@@ -68,19 +68,17 @@ pub async fn endpoint_of(client: &ClusterClient, node: u64) -> Option<ClusterCli
     }
 
     let requests = client.endpoints().iter().map(|url| {
-        let only = client.only(url);
+        let node_client = client.only(url);
         Box::pin(async move {
-            admin::status(&only)
-                .await
-                .ok()
-                .filter(|status| status.node == node)
-                .map(|_| only)
-                .ok_or(())
+            match admin::status(&node_client).await {
+                Ok(status) if status.node == node => Ok(node_client),
+                Ok(_) | Err(_) => Err(()),
+            }
         })
     });
 
     futures::future::select_ok(requests)
         .await
         .ok()
-        .map(|(only, _)| only)
+        .map(|(node_client, _)| node_client)
 }

@@ -205,11 +205,11 @@ impl ClusterClient {
                 .map(|instance| (INSTANCE_HEADER, instance.clone()));
             let headers: Vec<_> = headers.iter().cloned().chain(instance_header).collect();
 
-            match self
+            let result = self
                 .http
                 .request(method.clone(), &url, &headers, body.clone(), deadline)
-                .await
-            {
+                .await;
+            match result {
                 Ok(response) => {
                     if let Some(instance) = response.headers.get(INSTANCE_HEADER) {
                         self.instance.get_or_init(|| instance.clone());
@@ -351,14 +351,12 @@ impl Answer {
             .as_ref()
             .and_then(|value| value.get("error"))
             .and_then(|error| error.as_str());
-        error.map_or_else(
-            || {
-                String::from_utf8_lossy(&body[..body.len().min(QUOTED_BYTES_MAX)])
-                    .trim()
-                    .to_owned()
-            },
-            str::to_owned,
-        )
+        if let Some(error) = error {
+            return error.to_owned();
+        }
+
+        let body_start = &body[..body.len().min(QUOTED_BYTES_MAX)];
+        String::from_utf8_lossy(body_start).trim().to_owned()
     }
 
     /// The body as a JSON value of this type.

@@ -44,7 +44,7 @@ impl KeySelection {
     }
 
     /// Returns a filter for public keys in hexadecimal.
-    pub fn wanted(&self) -> impl Fn(&str) -> bool + use<> {
+    pub fn key_filter(&self) -> impl Fn(&str) -> bool + use<> {
         let chosen: Option<std::collections::HashSet<String>> = match self {
             Self::All => None,
             Self::These(keys) => Some(keys.iter().map(ToString::to_string).collect()),
@@ -54,15 +54,15 @@ impl KeySelection {
 }
 
 /// The minimal interchange.
-pub async fn minimal(client: &ClusterClient, which: &KeySelection) -> Result<File, CallError> {
+pub async fn minimal(client: &ClusterClient, selection: &KeySelection) -> Result<File, CallError> {
     let mut file: File = get_when_free(
         client,
-        &format!("{}?{}", path::HISTORY_EXPORT, which.query()),
+        &format!("{}?{}", path::HISTORY_EXPORT, selection.query()),
     )
     .await?;
 
-    let wanted = which.wanted();
-    file.data.retain(|validator| wanted(&validator.pubkey));
+    let is_selected = selection.key_filter();
+    file.data.retain(|validator| is_selected(&validator.pubkey));
     Ok(file)
 }
 
@@ -71,10 +71,10 @@ pub async fn recorded(
     client: &ClusterClient,
     after: &str,
     upto: Option<&str>,
-    which: &KeySelection,
+    selection: &KeySelection,
 ) -> Result<Page, CallError> {
     let upto = upto.map(|upto| format!("&upto={upto}")).unwrap_or_default();
-    let query = which.query();
+    let query = selection.query();
     let keys = if query.is_empty() {
         query
     } else {
@@ -87,10 +87,10 @@ pub async fn recorded(
     )
     .await?;
 
-    let wanted = which.wanted();
+    let is_selected = selection.key_filter();
     page.interchange
         .data
-        .retain(|validator| wanted(&validator.pubkey));
+        .retain(|validator| is_selected(&validator.pubkey));
     Ok(page)
 }
 
@@ -111,13 +111,16 @@ async fn get_when_free<T: serde::de::DeserializeOwned>(
 /// All watermarks, or those of some validators.
 pub async fn watermarks(
     client: &ClusterClient,
-    which: &KeySelection,
+    selection: &KeySelection,
 ) -> Result<Watermarks, CallError> {
-    let mut response: Watermarks =
-        get_when_free(client, &format!("{}?{}", path::WATERMARKS, which.query())).await?;
+    let mut response: Watermarks = get_when_free(
+        client,
+        &format!("{}?{}", path::WATERMARKS, selection.query()),
+    )
+    .await?;
 
-    let wanted = which.wanted();
-    response.data.retain(|line| wanted(&line.pubkey));
+    let is_selected = selection.key_filter();
+    response.data.retain(|line| is_selected(&line.pubkey));
     Ok(response)
 }
 
@@ -128,19 +131,19 @@ pub async fn watermarks(
 /// answer.
 pub async fn raise(
     client: &ClusterClient,
-    to: &Marks,
-    which: &KeySelection,
+    watermarks: &Marks,
+    selection: &KeySelection,
     dry_run: bool,
     allow_future: bool,
 ) -> Result<Raised, CallError> {
-    let pubkeys = match which {
+    let pubkeys = match selection {
         KeySelection::All => None,
         KeySelection::These(keys) => Some(keys.iter().copied().collect()),
     };
     let request = RaiseWatermarks {
-        slot: to.slot.clone().map(Number::Text),
-        source_epoch: to.source_epoch.clone().map(Number::Text),
-        target_epoch: to.target_epoch.clone().map(Number::Text),
+        slot: watermarks.slot.clone().map(Number::Text),
+        source_epoch: watermarks.source_epoch.clone().map(Number::Text),
+        target_epoch: watermarks.target_epoch.clone().map(Number::Text),
         all: pubkeys.is_none(),
         pubkeys,
         dry_run,
@@ -154,18 +157,18 @@ pub async fn raise(
 /// everything signed.
 pub async fn set_high(
     client: &ClusterClient,
-    to: Option<&HighMark>,
+    watermark: Option<&HighMark>,
     dry_run: bool,
 ) -> Result<HighWatermarkChanged, CallError> {
-    let Some(to) = to else {
+    let Some(watermark) = watermark else {
         return client
             .post(path::HIGH_WATERMARK_CLEAR, &ClearHighWatermark { dry_run })
             .await;
     };
 
     let request = SetHighWatermark {
-        epoch: Number::Text(to.epoch.clone()),
-        slot: Number::Text(to.slot.clone()),
+        epoch: Number::Text(watermark.epoch.clone()),
+        slot: Number::Text(watermark.slot.clone()),
         dry_run,
     };
     client.post(path::HIGH_WATERMARK, &request).await

@@ -43,7 +43,7 @@ enum Obstacle {
 impl MemberViews {
     /// The best data key that every member can open. Preferred is one without errors, then one
     /// under the master key in use, then the one with the most keys.
-    pub(super) fn best(&self) -> Option<&DataKeyUsage> {
+    pub(super) fn best_data_key(&self) -> Option<&DataKeyUsage> {
         let has_lapsed = |data_key| {
             self.obstacles(data_key)
                 .any(|(_, obstacle)| matches!(obstacle, Obstacle::Lapsed(_)))
@@ -65,13 +65,13 @@ impl MemberViews {
     /// Whether the data key is wrapped under the current master key, according to every member that
     /// reports on it.
     pub(super) fn is_current(&self, data_key: &DataKeyUsage) -> bool {
-        self.healths(data_key).all(|health| health.current)
+        self.health_reports(data_key).all(|health| health.current)
     }
 
-    /// Whether a better data key than [`Self::best`] will be usable once the members finish
-    /// unsealing it.
-    pub(super) fn is_pending(&self) -> bool {
-        let best = self.best();
+    /// Whether a better data key than [`Self::best_data_key`] will be usable once the members
+    /// finish unsealing it.
+    pub(super) fn is_better_key_opening(&self) -> bool {
+        let best = self.best_data_key();
         self.held.iter().any(|data_key| {
             let is_better =
                 best.is_none_or(|best| self.is_current(data_key) && !self.is_current(best));
@@ -86,14 +86,14 @@ impl MemberViews {
     }
 
     /// Whether a new data key is wanted, and every member can be expected to open it.
-    pub(super) fn wants_new(&self) -> bool {
+    pub(super) fn needs_new_data_key(&self) -> bool {
         let has_current = self.held.iter().any(|data_key| {
             self.is_current(data_key)
                 && (self.is_usable(data_key) || self.is_healthy_on_a_member(data_key))
         });
 
         !has_current
-            && self.disagreement().is_none()
+            && self.master_key_mismatch().is_none()
             && self
                 .members
                 .values()
@@ -101,7 +101,7 @@ impl MemberViews {
     }
 
     fn is_healthy_on_a_member(&self, data_key: &DataKeyUsage) -> bool {
-        self.healths(data_key)
+        self.health_reports(data_key)
             .any(|health| health.open && health.error.is_none())
     }
 
@@ -114,15 +114,19 @@ impl MemberViews {
             }) => sealing.error.is_none(),
             // A member on an older release does not report its master key, so try a new data key
             // only if no existing one is usable.
-            Ok(_) => self.best().is_none(),
+            Ok(_) => self.best_data_key().is_none(),
             Err(_) => !self.has_keys(),
         }
     }
 
-    /// Explains why there is no [`Self::best`], and what to do. `failure` is the error from
-    /// creating a data key, if that was tried.
-    pub(super) fn refusal(&self, failure: Option<String>) -> String {
-        let mut reasons: Vec<String> = self.disagreement().into_iter().chain(failure).collect();
+    /// Explains why there is no [`Self::best_data_key`], and what to do. `failure` is the error
+    /// from creating a data key, if that was tried.
+    pub(super) fn explain_no_usable_key(&self, failure: Option<String>) -> String {
+        let mut reasons: Vec<String> = self
+            .master_key_mismatch()
+            .into_iter()
+            .chain(failure)
+            .collect();
 
         for data_key in &self.held {
             let id = hex::encode(data_key.id);
@@ -152,10 +156,12 @@ impl MemberViews {
                     .map(|error| ("has a failing sealer", error)),
                 Err(error) => self.has_keys().then_some(("does not answer", error)),
             };
-            if let Some((what, error)) = reason
-                .filter(|(_, error)| !reasons.iter().any(|existing| existing.contains(*error)))
+            if let Some((problem, error)) = reason
+                && !reasons
+                    .iter()
+                    .any(|existing| existing.contains(error.as_str()))
             {
-                reasons.push(format!("node {node} {what}: {error}"));
+                reasons.push(format!("node {node} {problem}: {error}"));
             }
         }
 
@@ -167,7 +173,7 @@ impl MemberViews {
         )
     }
 
-    fn disagreement(&self) -> Option<String> {
+    fn master_key_mismatch(&self) -> Option<String> {
         Sealing::disagreement(self.sealings())
     }
 
@@ -177,7 +183,7 @@ impl MemberViews {
             .filter_map(|(node, member)| Some((*node, member.as_ref().ok()?.sealing.as_ref()?)))
     }
 
-    fn healths(&self, data_key: &DataKeyUsage) -> impl Iterator<Item = &DataKeyHealth> {
+    fn health_reports(&self, data_key: &DataKeyUsage) -> impl Iterator<Item = &DataKeyHealth> {
         let id = hex::encode(data_key.id);
         self.sealings()
             .filter_map(move |(_, sealing)| sealing.data_keys.get(&id))
@@ -209,7 +215,7 @@ fn obstacle(member: &Result<Description, String>, data_key: &DataKeyUsage) -> Op
         Err(reason) => return Some(Obstacle::Unknown(reason.clone())),
     };
 
-    let not_arrived = || {
+    let not_received = || {
         Some(Obstacle::Unknown(
             "the node has not received it yet".to_owned(),
         ))
@@ -222,7 +228,7 @@ fn obstacle(member: &Result<Description, String>, data_key: &DataKeyUsage) -> Op
             .iter()
             .find(|sealer| sealer.kind == data_key.sealer)
         else {
-            return not_arrived();
+            return not_received();
         };
 
         let reason = sealer
@@ -242,7 +248,7 @@ fn obstacle(member: &Result<Description, String>, data_key: &DataKeyUsage) -> Op
 
     let Some(DataKeyHealth { open, error, .. }) = sealing.data_keys.get(&hex::encode(data_key.id))
     else {
-        return not_arrived();
+        return not_received();
     };
 
     if *open {
@@ -445,9 +451,9 @@ mod tests {
         for (case, keys, members, best, wants_new) in cases {
             let survey = survey(keys, members);
             let actual = (
-                survey.best().map(|data_key| data_key.id[0]),
-                survey.wants_new(),
-                survey.is_pending(),
+                survey.best_data_key().map(|data_key| data_key.id[0]),
+                survey.needs_new_data_key(),
+                survey.is_better_key_opening(),
             );
             assert_eq!(actual, (best, wants_new, false), "{case}");
         }
@@ -455,9 +461,11 @@ mod tests {
 
     #[test]
     fn a_member_that_is_opening_is_waited_for_and_one_that_cannot_is_named() {
-        assert!(survey(&[9, 0], [member(1, "oo"), member(1, "ob")]).is_pending());
-        assert!(survey(&[0], [member(0, "o"), earlier(Some(BEING_OPENED), 0)]).is_pending());
-        let refusal = survey(&[9], [member(1, "c"), member(0, "o")]).refusal(None);
+        assert!(survey(&[9, 0], [member(1, "oo"), member(1, "ob")]).is_better_key_opening());
+        assert!(
+            survey(&[0], [member(0, "o"), earlier(Some(BEING_OPENED), 0)]).is_better_key_opening()
+        );
+        let refusal = survey(&[9], [member(1, "c"), member(0, "o")]).explain_no_usable_key(None);
         assert!(
             refusal
                 .contains("node 1 has local 1, node 2 has local 0; node 1 cannot open data key 00"),

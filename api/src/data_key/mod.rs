@@ -77,7 +77,7 @@ fn data_key_health(data_key: &DataKeyStatus, sealer_in_use: &str) -> DataKeyHeal
 
 /// Like [`current_data_key`], but after a barrier, so that a data key that was just removed is not
 /// chosen again.
-pub(crate) async fn renewed_data_key(
+pub(crate) async fn data_key_after_barrier(
     cluster: &Cluster,
     key_loader: &Arc<KeyLoader>,
 ) -> Result<[u8; 16], String> {
@@ -98,7 +98,7 @@ pub(crate) async fn current_data_key(
     let mut views = collect_reports(cluster, key_loader).await;
     let mut failure = None;
 
-    if views.wants_new() {
+    if views.needs_new_data_key() {
         match add_data_key(cluster, key_loader, None).await {
             Ok(id) => {
                 // Wait until this node has applied the new data key.
@@ -107,11 +107,11 @@ pub(crate) async fn current_data_key(
                     .await
                     .map_err(|error| error.to_string())?;
                 views = collect_reports(cluster, key_loader).await;
-                if views
+                let is_new_key_unusable = views
                     .held
                     .iter()
-                    .any(|data_key| data_key.id == id && !views.is_usable(data_key))
-                {
+                    .any(|data_key| data_key.id == id && !views.is_usable(data_key));
+                if is_new_key_unusable {
                     // Some member cannot use the new data key, so remove it. If that fails, a later
                     // rewrap does.
                     let _left_to_rewrap = cluster
@@ -128,8 +128,8 @@ pub(crate) async fn current_data_key(
         }
     }
 
-    let Some(best) = views.best() else {
-        return Err(views.refusal(failure));
+    let Some(best) = views.best_data_key() else {
+        return Err(views.explain_no_usable_key(failure));
     };
 
     if !views.is_current(best) {
@@ -145,15 +145,15 @@ pub(crate) async fn current_data_key(
 }
 
 /// Why [`current_data_key`] would fail, as far as can be told without changing anything.
-pub(crate) async fn objection(cluster: &Cluster, key_loader: &KeyLoader) -> Option<String> {
+pub(crate) async fn import_obstacle(cluster: &Cluster, key_loader: &KeyLoader) -> Option<String> {
     let views = collect_reports(cluster, key_loader).await;
-    match views.best() {
-        _ if views.wants_new() => None,
+    match views.best_data_key() {
+        _ if views.needs_new_data_key() => None,
         Some(best) => key_loader
             .refuses_to_seal(best.id)
             .await
             .map(|refusal| refusal.to_string()),
-        None => Some(views.refusal(None)),
+        None => Some(views.explain_no_usable_key(None)),
     }
 }
 
@@ -162,33 +162,33 @@ pub(crate) async fn objection(cluster: &Cluster, key_loader: &KeyLoader) -> Opti
 async fn collect_reports(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
     let deadline = Instant::now() + OPENING_DEADLINE;
     loop {
-        let held = cluster.read(held);
+        let held = cluster.read(data_key_usages);
 
         // An unused data key may be new: a member's report on it counts only once the member has
         // received it.
-        let mut settled = None;
-        if held.iter().any(|held| held.keys == 0) {
-            settled = Some(
+        let mut caught_up_members = None;
+        if held.iter().any(|data_key| data_key.keys == 0) {
+            caught_up_members = Some(
                 cluster
                     .settle(ARRIVAL_DEADLINE)
                     .await
-                    .map(|done| done.settled)
+                    .map(|settlement| settlement.settled)
                     .unwrap_or_default(),
             );
         }
 
-        let described = |(id, status): (u64, Result<NodeStatus, String>)| {
-            let is_behind = settled
+        let to_description = |(id, status): (u64, Result<NodeStatus, String>)| {
+            let is_behind = caught_up_members
                 .as_ref()
-                .is_some_and(|settled| !settled.contains(&id));
-            let described = match status {
+                .is_some_and(|caught_up_members| !caught_up_members.contains(&id));
+            let description = match status {
                 _ if id == cluster.node_id() => Ok(describe_keys(key_loader)),
                 Ok(status) if is_behind && status.description.sealing.is_none() => {
                     Err("the node is behind the leader".to_owned())
                 }
                 other => other.map(|status| status.description),
             };
-            (id, described)
+            (id, description)
         };
 
         let views = MemberViews {
@@ -196,12 +196,12 @@ async fn collect_reports(cluster: &Cluster, key_loader: &KeyLoader) -> MemberVie
                 .cluster_status()
                 .await
                 .into_iter()
-                .map(described)
+                .map(to_description)
                 .collect(),
             held,
         };
 
-        if !views.is_pending() || Instant::now() >= deadline {
+        if !views.is_better_key_opening() || Instant::now() >= deadline {
             return views;
         }
 
@@ -209,13 +209,13 @@ async fn collect_reports(cluster: &Cluster, key_loader: &KeyLoader) -> MemberVie
     }
 }
 
-fn held(state: &State) -> Vec<DataKeyUsage> {
-    let held = |DataKey { id, sealer, .. }: &DataKey| DataKeyUsage {
+fn data_key_usages(state: &State) -> Vec<DataKeyUsage> {
+    let to_usage = |DataKey { id, sealer, .. }: &DataKey| DataKeyUsage {
         id: *id,
         sealer: sealer.clone(),
         keys: usize::try_from(state.keys_under(id)).unwrap_or(usize::MAX),
     };
-    state.data_keys().map(held).collect()
+    state.data_keys().map(to_usage).collect()
 }
 
 /// Generates a data key with the sealer of `kind` (or the one in use), adds it to the state, and

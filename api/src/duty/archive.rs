@@ -5,7 +5,7 @@ use super::question::{Period, Question};
 use crate::app::App;
 use crate::archive::ArchiveAccess;
 use crate::error::ApiError;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use crate::wire::DutyEvent;
 use consigner_base::error::one_line;
 use consigner_base::time::{format_ms, format_with_millis};
@@ -68,7 +68,7 @@ pub(super) async fn search(
 ) -> Result<ArchiveEvidence, ApiError> {
     let cluster = app.cluster.clone();
     let (mut evidence, _permit) =
-        compute(move || (search_this_node(&cluster, &question), permit)).await?;
+        run_blocking(move || (search_this_node(&cluster, &question), permit)).await?;
 
     if let Some(database) = app.archive.as_deref().filter(|_| evidence.gap.is_some()) {
         let search = tokio::time::timeout(
@@ -76,14 +76,19 @@ pub(super) async fn search(
             search_database(database, &question, &mut evidence),
         )
         .await;
-        evidence.gap = search
-            .unwrap_or_else(|_| Err("the archive's database does not answer".to_owned()))
-            .err();
+        evidence.gap = match search {
+            Ok(Ok(())) => None,
+            Ok(Err(gap)) => Some(gap),
+            Err(_elapsed) => Some("the archive's database does not answer".to_owned()),
+        };
     }
 
-    let (is_key_held, may_be_signed) = app
-        .cluster
-        .read(|state| (state.holds(&question.pubkey), has_reached(state, &question)));
+    let (is_key_held, may_be_signed) = app.cluster.read(|state| {
+        (
+            state.holds(&question.pubkey),
+            watermarks_reach_duty(state, &question),
+        )
+    });
     Ok(ArchiveEvidence {
         is_key_held,
         gap: evidence.gap.take().filter(|_| may_be_signed),
@@ -93,19 +98,19 @@ pub(super) async fn search(
 
 /// Whether the validator's watermarks have reached the duty. If not, it was never signed, whatever
 /// rows are missing.
-fn has_reached(state: &State, question: &Question) -> bool {
+fn watermarks_reach_duty(state: &State, question: &Question) -> bool {
     state
         .validators()
         .find(|(key, _)| **key == question.pubkey)
         .is_some_and(|(_, validator)| {
-            validator
-                .history
+            let history = &validator.history;
+            let reached_epoch = history
                 .attestation
-                .is_some_and(|mark| mark.max_target >= question.epoch)
-                || validator
-                    .history
-                    .block
-                    .is_some_and(|mark| mark.max_slot >= question.first_slot)
+                .is_some_and(|mark| mark.max_target >= question.epoch);
+            let reached_slot = history
+                .block
+                .is_some_and(|mark| mark.max_slot >= question.first_slot);
+            reached_epoch || reached_slot
         })
 }
 
@@ -128,21 +133,20 @@ fn read_rows(
     let started = Instant::now();
     let last_index = cluster.applied_index();
 
-    let first = cluster
-        .recorded_after(cluster.recorded_since()?.min(last_index), 1)?
-        .pop();
-    let is_first_ever =
+    let complete_after = cluster.recorded_since()?.min(last_index);
+    let oldest_entry = cluster.recorded_after(complete_after, 1)?.pop();
+    let is_cluster_init =
         |entry: &&Recorded| matches!(entry.changes.first(), Some(Change::ClusterInitialised(_)));
-    evidence.formed_ms = first
+    evidence.formed_ms = oldest_entry
         .as_ref()
-        .filter(is_first_ever)
+        .filter(is_cluster_init)
         .map(|entry| entry.proposed_at_ms);
 
-    let begins_ms = first.map_or(question.now_ms, |entry| entry.proposed_at_ms);
-    if evidence.formed_ms.is_none() && begins_ms > question.searched.from_ms {
+    let oldest_entry_ms = oldest_entry.map_or(question.now_ms, |entry| entry.proposed_at_ms);
+    if evidence.formed_ms.is_none() && oldest_entry_ms > question.searched.from_ms {
         evidence.gap = Some(format!(
             "the archive of this node begins at {}",
-            format_ms(begins_ms)
+            format_ms(oldest_entry_ms)
         ));
     }
 
@@ -176,7 +180,8 @@ fn read_rows(
     Ok(())
 }
 
-/// Bisects the log. Its times rise with its indexes, except for a few seconds of clock skew.
+/// Finds by binary search the last log index whose entry is older than `time_ms`. Timestamps rise
+/// with the index, except for a few seconds of clock skew.
 fn last_index_before(
     cluster: &Cluster,
     time_ms: u64,
@@ -209,11 +214,11 @@ async fn search_database(
     }
     evidence.records.sort_by_key(|record| record.time_ms);
 
-    match database
+    let last_gap_end = database
         .complete_after()
         .await
-        .map_err(|error| error.to_string())?
-    {
+        .map_err(|error| error.to_string())?;
+    match last_gap_end {
         0 => Ok(()),
         _ => Err(
             "the archive's database has gaps, which `consigner archive status` lists".to_owned(),
@@ -269,13 +274,13 @@ impl ArchiveEvidence {
         }
     }
 
-    /// The end of the last whole second within `period` in which the cluster signed. If `through`
-    /// is given, only requests to that node count.
-    pub fn last_active_ms(&self, period: Period, through: Option<u64>) -> Option<u64> {
+    /// The end of the last whole second within `period` in which the cluster signed. If
+    /// `node_filter` is given, only requests to that node count.
+    pub fn last_signature_ms(&self, period: Period, node_filter: Option<u64>) -> Option<u64> {
         let seconds = self
             .activity
             .iter()
-            .filter(|(_, node)| through.is_none() || *node == through);
+            .filter(|(_, node)| node_filter.is_none() || *node == node_filter);
         let mut starts_ms = seconds.map(|(second, _)| second * 1000);
         starts_ms
             .rfind(|start_ms| period.from_ms <= *start_ms && start_ms + 1000 <= period.to_ms)
@@ -291,11 +296,11 @@ impl ArchiveEvidence {
     }
 
     fn add_refused(&mut self, record: Record) {
-        let is_alike = |known: &Record| {
-            (known.duty, known.violation, &known.client)
+        let is_duplicate = |existing: &Record| {
+            (existing.duty, existing.violation, &existing.client)
                 == (record.duty, record.violation, &record.client)
         };
-        if self.records.len() >= ITEMS_MAX || self.records.iter().any(is_alike) {
+        if self.records.len() >= ITEMS_MAX || self.records.iter().any(is_duplicate) {
             return;
         }
 

@@ -63,17 +63,17 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub fn ended(&self, outcome: Outcome) -> bool {
+    pub fn has_outcome(&self, outcome: Outcome) -> bool {
         self.outcome == outcome.name()
     }
 
     /// Whether the request was answered before its body was parsed, so that its type is unknown.
-    pub fn is_unread(&self) -> bool {
+    pub fn has_unknown_type(&self) -> bool {
         SigningType::by_name(&self.operation).is_none()
     }
 
     /// Whether the series has begun before the end of the period, and ended after its start.
-    pub const fn reaches_into(&self, period: Period) -> bool {
+    pub const fn overlaps(&self, period: Period) -> bool {
         self.time_ms < period.to_ms && period.from_ms <= self.last_ms
     }
 }
@@ -174,8 +174,10 @@ impl<'a> Reader<'a> {
 
         match (line.kind.as_str(), line.why.as_str()) {
             ("event", _) => self.read_event(line),
-            ("checkpoint", "first" | "start") => self.started(time_ms),
-            ("checkpoint", "stop") => self.enter(State::Stopped { since_ms: time_ms }, time_ms),
+            ("checkpoint", "first" | "start") => self.handle_node_start(time_ms),
+            ("checkpoint", "stop") => {
+                self.transition_to(State::Stopped { since_ms: time_ms }, time_ms)
+            }
             ("left-out", _) | ("checkpoint", "gap") => self.record_dropped_lines(time_ms),
             _ => {}
         }
@@ -185,29 +187,29 @@ impl<'a> Reader<'a> {
 
     fn read_event(&mut self, line: StoredLine) {
         let time_ms = line.time_ms;
-        let is = |operation: Operation| line.operation == operation.name();
+        let is_operation = |operation: Operation| line.operation == operation.name();
 
-        if is(Operation::Readiness) && line.outcome == Outcome::Done.name() {
-            self.enter(State::Ready, time_ms);
-        } else if is(Operation::Readiness) {
-            self.enter(
+        if is_operation(Operation::Readiness) && line.outcome == Outcome::Done.name() {
+            self.transition_to(State::Ready, time_ms);
+        } else if is_operation(Operation::Readiness) {
+            self.transition_to(
                 State::Unavailable {
                     since_ms: time_ms,
                     reason: line.reason,
                 },
                 time_ms,
             );
-        } else if is(Operation::LeftOut) {
+        } else if is_operation(Operation::LeftOut) {
             self.record_dropped_lines(time_ms);
-        } else if is(Operation::Election) {
+        } else if is_operation(Operation::Election) {
             if self.is_near_due_time(time_ms) && self.evidence.elections.len() < ITEMS_MAX {
                 self.evidence.elections.push(DutyEvent {
                     time_ms,
                     text: line.reason,
                 });
             }
-        } else if is(Operation::Connection)
-            || is(Operation::Host)
+        } else if is_operation(Operation::Connection)
+            || is_operation(Operation::Host)
             || line.reason.starts_with(REFUSED_BATCH)
         {
             if self.question.is_due_at(time_ms) {
@@ -231,10 +233,11 @@ impl<'a> Reader<'a> {
         }
 
         let signing_type = SigningType::by_name(&line.operation);
-        let is_duty = signing_type
-            .map_or(line.operation == Operation::Sign(None).name(), |known| {
-                known.is_duty()
-            });
+        let is_duty = match signing_type {
+            Some(signing_type) => signing_type.is_duty(),
+            // A request whose body was not parsed may have been for a duty.
+            None => line.operation == Operation::Sign(None).name(),
+        };
         let is_in_time = match (line.slot, line.epoch) {
             (Some(slot), _) => self.question.slots().contains(&slot),
             (None, Some(epoch)) => epoch == self.question.epoch,
@@ -244,9 +247,9 @@ impl<'a> Reader<'a> {
         is_duty && is_in_time && line.key.as_ref() == Some(&self.pubkey)
     }
 
-    fn started(&mut self, time_ms: u64) {
+    fn handle_node_start(&mut self, time_ms: u64) {
         if !matches!(self.state, Some(State::Stopped { .. })) {
-            self.enter(State::Stopped { since_ms: time_ms }, self.last_line_ms);
+            self.transition_to(State::Stopped { since_ms: time_ms }, self.last_line_ms);
             let reason = "the node had crashed, or lost power".to_owned();
             self.add_outage(Outage {
                 period: Period {
@@ -258,11 +261,12 @@ impl<'a> Reader<'a> {
             });
         }
 
-        self.enter(State::Unknown { since_ms: time_ms }, time_ms);
+        self.transition_to(State::Unknown { since_ms: time_ms }, time_ms);
     }
 
-    /// Ends the present state at `time_ms`.
-    fn enter(&mut self, next: State, time_ms: u64) {
+    /// Changes to the state `next` at `time_ms`. If the node could not sign in the previous state,
+    /// records that time as an outage.
+    fn transition_to(&mut self, next: State, time_ms: u64) {
         let is_starting = matches!(&next, State::Unavailable { reason, .. } if reason == STARTING);
 
         let (from_ms, reason) = match self.state.replace(next) {
@@ -335,13 +339,14 @@ impl<'a> Reader<'a> {
     }
 
     fn finish(mut self, reached_ms: u64) -> NodeEvidence {
-        self.enter(State::Ready, reached_ms.min(self.question.now_ms));
+        self.transition_to(State::Ready, reached_ms.min(self.question.now_ms));
         self.evidence
     }
 }
 
-/// Returns false if the line begins a new series, and the list has no room for it.
-fn add_to_series(list: &mut Vec<Request>, line: StoredLine, max: usize) -> bool {
+/// Counts the line in its series of similar requests. Returns false if it would begin a new series
+/// and the list is full.
+fn add_to_series(series_list: &mut Vec<Request>, line: StoredLine, series_max: usize) -> bool {
     let StoredLine {
         time_ms,
         identity: client,
@@ -352,22 +357,22 @@ fn add_to_series(list: &mut Vec<Request>, line: StoredLine, max: usize) -> bool 
         reason,
         ..
     } = line;
-    let is_alike = |known: &&mut Request| {
+    let is_same_series = |existing: &&mut Request| {
         (
-            &known.client,
-            &known.operation,
-            known.slot,
-            &known.outcome,
-            &known.reason,
+            &existing.client,
+            &existing.operation,
+            existing.slot,
+            &existing.outcome,
+            &existing.reason,
         ) == (&client, &operation, slot, &outcome, &reason)
-            && (known.log_index == log_index || !known.ended(Outcome::Failed))
+            && (existing.log_index == log_index || !existing.has_outcome(Outcome::Failed))
     };
 
-    if let Some(series) = list.iter_mut().find(is_alike) {
+    if let Some(series) = series_list.iter_mut().find(is_same_series) {
         series.times += 1;
         series.last_ms = time_ms;
-    } else if list.len() < max {
-        list.push(Request {
+    } else if series_list.len() < series_max {
+        series_list.push(Request {
             time_ms,
             last_ms: time_ms,
             times: 1,

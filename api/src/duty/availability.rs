@@ -79,7 +79,9 @@ impl Recorder {
 
         // Do not record the first leader seen after boot as an election, unless it is this node:
         // that leader may have been elected days ago.
-        self.leader = self.leader.or(leader.filter(|id| *id != self.node_id));
+        if self.leader.is_none() && leader != Some(self.node_id) {
+            self.leader = leader;
+        }
         if let Some(id) = leader.filter(|id| Some(*id) != self.leader) {
             self.leader = leader;
             tracing::info!(leader = id, "a leader was elected");
@@ -95,15 +97,17 @@ impl Recorder {
             .readiness
             .as_ref()
             .is_err_and(|reason| reason == STARTING);
-        let has_flipped = readiness.is_ok() != self.readiness.is_ok();
+        let readiness_changed = readiness.is_ok() != self.readiness.is_ok();
         match &readiness {
-            Ok(()) if has_flipped && !is_starting => tracing::info!("the node can sign again"),
-            Err(reason) if has_flipped => tracing::warn!(reason, "the node cannot sign"),
+            Ok(()) if readiness_changed && !is_starting => {
+                tracing::info!("the node can sign again")
+            }
+            Err(reason) if readiness_changed => tracing::warn!(reason, "the node cannot sign"),
             Ok(()) | Err(_) => {}
         }
 
         let age_ms = now_ms.saturating_sub(self.recorded_ms);
-        if has_flipped
+        if readiness_changed
             || age_ms >= REPEAT_AFTER_MS
             || (readiness != self.readiness && age_ms >= NEW_REASON_AFTER_MS)
         {

@@ -79,7 +79,7 @@ pub(super) fn report(
 }
 
 impl Duty {
-    fn is_recorded_as(self, duty: AgreedDuty) -> bool {
+    fn matches_record(self, duty: AgreedDuty) -> bool {
         match duty {
             AgreedDuty::Attestation { .. } => self == Self::Attestation,
             AgreedDuty::Block { slot } => self == Self::Block(Some(slot)),
@@ -87,7 +87,7 @@ impl Duty {
         }
     }
 
-    fn is_asked_for_by(self, request: &Request) -> bool {
+    fn matches_request(self, request: &Request) -> bool {
         match self {
             Self::Attestation => request.operation == SigningType::Attestation.name(),
             Self::Block(slot) => {
@@ -151,7 +151,7 @@ fn is_block(request: &Request) -> bool {
 
 /// The outcome of a duty whose request got no signature.
 fn unsigned_outcome(request: &Request) -> DutyOutcome {
-    if request.ended(Outcome::Refused) {
+    if request.has_outcome(Outcome::Refused) {
         DutyOutcome::Refused
     } else {
         DutyOutcome::Failed
@@ -161,7 +161,7 @@ fn unsigned_outcome(request: &Request) -> DutyOutcome {
 /// Whether `request` falls within `due`, or at most `lead_ms` before it. True if `due` is unknown.
 fn is_in_time(request: &Request, due: Option<Period>, lead_ms: u64) -> bool {
     due.is_none_or(|due| {
-        request.reaches_into(Period {
+        request.overlaps(Period {
             from_ms: due.from_ms.saturating_sub(lead_ms),
             ..due
         })
@@ -175,13 +175,13 @@ impl<'a> Evidence<'a> {
             .filter_map(|(id, answer)| Some((*id, answer.as_ref().ok()?)))
             .collect();
 
-        let of_node = |&(node, evidence): &(u64, &'a NodeEvidence)| {
+        let requests_of_node = |&(node, evidence): &(u64, &'a NodeEvidence)| {
             evidence
                 .requests
                 .iter()
                 .map(move |request| NodeRequest { node, request })
         };
-        let mut requests: Vec<_> = nodes.iter().flat_map(of_node).collect();
+        let mut requests: Vec<_> = nodes.iter().flat_map(requests_of_node).collect();
         requests.sort_by_key(|entry| entry.request.time_ms);
 
         Self {
@@ -190,7 +190,7 @@ impl<'a> Evidence<'a> {
             members,
             nodes,
             requests,
-            gaps: gaps(question, archive, members),
+            gaps: describe_gaps(question, archive, members),
         }
     }
 
@@ -211,11 +211,11 @@ impl<'a> Evidence<'a> {
 
         let slots: BTreeSet<_> = recorded.chain(requested).map(Some).collect();
         if slots.is_empty() {
-            [self
+            let requested_slot = self
                 .question
                 .is_one_slot
-                .then_some(self.question.first_slot)]
-            .into()
+                .then_some(self.question.first_slot);
+            BTreeSet::from([requested_slot])
         } else {
             slots
         }
@@ -225,7 +225,7 @@ impl<'a> Evidence<'a> {
         self.archive
             .records
             .iter()
-            .filter(move |record| duty.is_recorded_as(record.duty))
+            .filter(move |record| duty.matches_record(record.duty))
     }
 
     fn signature(&self, duty: Duty) -> Option<&'a Record> {
@@ -236,11 +236,11 @@ impl<'a> Evidence<'a> {
         self.requests
             .iter()
             .copied()
-            .find(|entry| duty.is_asked_for_by(entry.request) && entry.request.ended(outcome))
+            .find(|entry| duty.matches_request(entry.request) && entry.request.has_outcome(outcome))
     }
 
     /// The request that caused this record, if it got no signature.
-    fn undelivered(&self, duty: Duty, record: &Record) -> Option<NodeRequest<'a>> {
+    fn undelivered_request(&self, duty: Duty, record: &Record) -> Option<NodeRequest<'a>> {
         let soon_after = Period {
             from_ms: record.time_ms,
             to_ms: record.time_ms + ANSWER_TIME_MAX_MS,
@@ -250,40 +250,36 @@ impl<'a> Evidence<'a> {
             .iter()
             .copied()
             .find(|&NodeRequest { node, request }| {
-                let is_same = match request.log_index {
+                let is_same_request = match request.log_index {
                     Some(log_index) => log_index == record.log_index,
                     None => {
-                        request.ended(Outcome::Failed)
+                        request.has_outcome(Outcome::Failed)
                             && record.node == Some(node)
-                            && request.reaches_into(soon_after)
+                            && request.overlaps(soon_after)
                     }
                 };
-                is_same && request.client == record.client && duty.is_asked_for_by(request)
+                is_same_request && request.client == record.client && duty.matches_request(request)
             })
     }
 
     /// The node that received the request, if it may have crashed before it responded.
     fn maybe_dead_node(&self, record: &Record) -> Option<u64> {
         let node = record.node?;
-        let back_ms = match self.members.get(&node)? {
+        let restarted_ms = match self.members.get(&node)? {
             Ok(evidence) => {
                 let mut crashes = evidence.outages.iter().filter(|outage| outage.is_crash);
-                crashes
-                    .find(|crash| crash.period.contains(record.time_ms))?
-                    .period
-                    .to_ms
+                let crash = crashes.find(|crash| crash.period.contains(record.time_ms))?;
+                crash.period.to_ms
             }
             Err(_) => u64::MAX,
         };
 
-        let afterwards = Period {
+        let until_restart = Period {
             from_ms: record.time_ms + 1,
-            to_ms: back_ms,
+            to_ms: restarted_ms,
         };
-        self.archive
-            .last_active_ms(afterwards, Some(node))
-            .is_none()
-            .then_some(node)
+        let last_signature_ms = self.archive.last_signature_ms(until_restart, Some(node));
+        last_signature_ms.is_none().then_some(node)
     }
 
     fn judge(&self, duty: Duty) -> DutyVerdict {
@@ -321,10 +317,9 @@ impl<'a> Evidence<'a> {
 
     fn explain_signature(&self, duty: Duty, record: &Record) -> DutyVerdict {
         let mut summary = record_sentence(record);
-        if let Some(due) = self
-            .question
-            .due
-            .filter(|due| self.question.is_one_slot && due.contains(record.time_ms))
+        if let Some(due) = self.question.due
+            && self.question.is_one_slot
+            && due.contains(record.time_ms)
         {
             let delay_ms = record.time_ms - due.from_ms;
             summary += &format!(
@@ -335,7 +330,7 @@ impl<'a> Evidence<'a> {
         }
 
         if self.first_request(duty, Outcome::Done).is_none() {
-            if let Some(entry) = self.undelivered(duty, record) {
+            if let Some(entry) = self.undelivered_request(duty, record) {
                 // A client that times out usually asks again, and that is answered at once.
                 let has_timed_out = entry.request.log_index.is_none() && duty == Duty::Attestation;
                 let outcome = if has_timed_out {
@@ -378,15 +373,15 @@ impl<'a> Evidence<'a> {
     /// Explains a duty that has no record of its own, from a request that the duty depends on or a
     /// request of unknown type.
     fn explain_by_other_requests(&self, duty: Duty) -> Option<DutyVerdict> {
-        let mut unsigned = self
+        let mut unsigned_requests = self
             .requests
             .iter()
             .copied()
-            .filter(|entry| !entry.request.ended(Outcome::Done));
+            .filter(|entry| !entry.request.has_outcome(Outcome::Done));
 
         // Every validator attests, so that is the likely type.
         if duty == Duty::Attestation {
-            let entry = unsigned.find(|entry| entry.request.is_unread())?;
+            let entry = unsigned_requests.find(|entry| entry.request.has_unknown_type())?;
             let summary = format!(
                 "{} The type of that request is not known.",
                 request_sentence(entry)
@@ -395,7 +390,7 @@ impl<'a> Evidence<'a> {
         }
 
         let due = self.question.due;
-        let randao_reveal = unsigned.clone().find(|entry| {
+        let randao_reveal = unsigned_requests.clone().find(|entry| {
             entry.request.operation == SigningType::RandaoReveal.name()
                 && is_in_time(entry.request, due, RANDAO_LEAD_MS)
         });
@@ -407,8 +402,8 @@ impl<'a> Evidence<'a> {
             return Some(duty.verdict_by_request(unsigned_outcome(entry.request), entry, summary));
         }
 
-        let entry = unsigned
-            .find(|entry| entry.request.is_unread() && is_in_time(entry.request, due, 0))?;
+        let entry = unsigned_requests
+            .find(|entry| entry.request.has_unknown_type() && is_in_time(entry.request, due, 0))?;
         let summary = format!(
             "{} That request may have been for a block.",
             request_sentence(entry)
@@ -430,10 +425,8 @@ impl<'a> Evidence<'a> {
                 format!("The duty is not due yet.{hint}"),
             );
         }
-        if let Some(formed_ms) = self
-            .archive
-            .formed_ms
-            .filter(|formed_ms| due.is_some_and(|due| due.to_ms <= *formed_ms))
+        if let Some(formed_ms) = self.archive.formed_ms
+            && due.is_some_and(|due| due.to_ms <= formed_ms)
         {
             return duty.verdict(
                 DutyOutcome::NotAsked,
@@ -527,10 +520,10 @@ impl<'a> Evidence<'a> {
 
     /// Whether the archive already lists `request`: a block, or a refusal by slashing protection.
     fn is_archived(&self, request: &Request) -> bool {
-        !request.ended(Outcome::Failed)
+        !request.has_outcome(Outcome::Failed)
             && self.archive.records.iter().any(|record| {
                 Some(record.log_index) == request.log_index
-                    && record.violation.is_some() == request.ended(Outcome::Refused)
+                    && record.violation.is_some() == request.has_outcome(Outcome::Refused)
             })
     }
 
@@ -585,7 +578,7 @@ impl<'a> Evidence<'a> {
 }
 
 /// Sentences about the records that are missing.
-fn gaps(question: &Question, archive: &ArchiveEvidence, members: &Members) -> Vec<String> {
+fn describe_gaps(question: &Question, archive: &ArchiveEvidence, members: &Members) -> Vec<String> {
     let mut gaps = Vec::from_iter(
         archive
             .gap
@@ -599,18 +592,16 @@ fn gaps(question: &Question, archive: &ArchiveEvidence, members: &Members) -> Ve
     let relevant_from_ms = relevant_from_ms.max(archive.formed_ms.unwrap_or(0));
 
     for (node, answer) in members {
-        let mut reasons = answer.as_ref().map_or_else(
-            |reason| vec![reason.clone()],
-            |evidence| evidence.gaps.clone(),
-        );
-        if let Some(late) = answer
-            .as_ref()
-            .ok()
-            .filter(|evidence| evidence.begins_ms > relevant_from_ms)
+        let mut reasons = match answer {
+            Ok(evidence) => evidence.gaps.clone(),
+            Err(reason) => vec![reason.clone()],
+        };
+        if let Ok(evidence) = answer
+            && evidence.begins_ms > relevant_from_ms
         {
             reasons.push(format!(
                 "its audit log begins at {}, and the node may have replaced an earlier one",
-                format_ms(late.begins_ms)
+                format_ms(evidence.begins_ms)
             ));
         }
 

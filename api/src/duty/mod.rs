@@ -55,7 +55,7 @@ pub(crate) async fn explain(
     .map_err(ApiError::BadRequest)?;
 
     let Ok(Ok(permit)) = tokio::time::timeout(TURN_WAIT, EXPLAINING.acquire()).await else {
-        metrics::shed("explanations");
+        metrics::count_shed("explanations");
         return Err(ApiError::Unavailable(BUSY.to_owned()));
     };
 

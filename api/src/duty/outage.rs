@@ -17,24 +17,24 @@ pub(super) struct ClusterOutage {
 impl ClusterOutage {
     /// Finds the longest cluster-wide outage within `due`.
     pub fn find(due: Period, archive: &ArchiveEvidence, members: &Members) -> Option<Self> {
-        let answered = members
+        let responding = members
             .iter()
             .filter_map(|(id, answer)| Some((*id, answer.as_ref().ok()?)));
-        let witnesses: Vec<_> = answered
+        let covering_members: Vec<_> = responding
             .filter(|(_, evidence)| evidence.begins_ms < due.to_ms)
             .collect();
 
         // Without evidence from a majority, the remaining members may have had a quorum and kept
         // signing.
-        if witnesses.len() * 2 <= members.len() {
+        if covering_members.len() * 2 <= members.len() {
             return None;
         }
 
-        let common = witnesses
+        let shared_outages = covering_members
             .iter()
-            .map(|(_, evidence)| joined_outages(evidence))
-            .reduce(|common, next| {
-                common
+            .map(|(_, evidence)| merged_outages(evidence))
+            .reduce(|shared_outages, next| {
+                shared_outages
                     .iter()
                     .flat_map(|one| next.iter().filter_map(|other| one.overlap(*other)))
                     .collect()
@@ -44,11 +44,11 @@ impl ClusterOutage {
         // one.
         let after_last_signature = |period: Period| Period {
             from_ms: archive
-                .last_active_ms(period, None)
+                .last_signature_ms(period, None)
                 .unwrap_or(period.from_ms),
             ..period
         };
-        let periods = common
+        let periods = shared_outages
             .into_iter()
             .filter_map(|period| after_last_signature(period).overlap(due));
         let period = periods.max_by_key(|period| period.length_ms())?;
@@ -58,13 +58,15 @@ impl ClusterOutage {
             is_start_unknown: true,
             causes: Vec::new(),
         };
-        for (node, evidence) in witnesses {
-            let first = evidence
+        for (node, evidence) in covering_members {
+            let first_outage = evidence
                 .outages
                 .iter()
-                .find(|own| own.period.overlap(period).is_some())?;
-            outage.is_start_unknown &= first.is_crash;
-            outage.causes.push(format!("node {node}: {}", first.reason));
+                .find(|node_outage| node_outage.period.overlap(period).is_some())?;
+            outage.is_start_unknown &= first_outage.is_crash;
+            outage
+                .causes
+                .push(format!("node {node}: {}", first_outage.reason));
         }
 
         Some(outage)
@@ -86,7 +88,7 @@ impl ClusterOutage {
 }
 
 /// A node's outages, with adjacent ones merged.
-fn joined_outages(evidence: &NodeEvidence) -> Vec<Period> {
+fn merged_outages(evidence: &NodeEvidence) -> Vec<Period> {
     let mut periods: Vec<Period> = evidence
         .outages
         .iter()

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 /// The longest that one source is searched.
 pub(super) const SEARCH_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// How long the search continues once it is past the time at which a request could still have been
-/// useful. It continues at all because tests and development clusters sign any epoch at any time.
+/// How long the search continues past the time at which a request could still have been useful.
+/// Later records are searched at all because tests and development clusters sign any epoch at any
+/// time.
 const LATE_SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// How far back the search goes for a duty whose time is unknown or yet to come.
@@ -79,27 +80,25 @@ impl Question {
             When::Slot(slot) => (network.epoch_at_slot(slot), Some(slot)),
             When::Epoch(epoch) => (epoch, None),
             When::LastEpoch => {
-                let present = clock.and_then(|clock| clock.epoch_at_time(now_ms));
-                (
-                    present
-                        .ok_or("specify a slot or an epoch, because the genesis time is not known")?
-                        .saturating_sub(1),
-                    None,
-                )
+                let current_epoch = clock.and_then(|clock| clock.epoch_at_time(now_ms));
+                let current_epoch = current_epoch
+                    .ok_or("specify a slot or an epoch, because the genesis time is not known")?;
+                (current_epoch.saturating_sub(1), None)
             }
         };
 
-        let epoch_slot = epoch.saturating_mul(network.slots_per_epoch());
-        let first_slot = slot.unwrap_or(epoch_slot);
-        let last_slot = slot.unwrap_or(epoch_slot.saturating_add(network.slots_per_epoch() - 1));
+        let epoch_start_slot = epoch.saturating_mul(network.slots_per_epoch());
+        let first_slot = slot.unwrap_or(epoch_start_slot);
+        let last_slot =
+            slot.unwrap_or(epoch_start_slot.saturating_add(network.slots_per_epoch() - 1));
 
         let epoch_start_ms = clock.and_then(|clock| clock.epoch_start_ms(epoch));
         let due = epoch_start_ms.map(|start_ms| {
-            let after_slots =
+            let time_after_slots =
                 |slots: u64| start_ms.saturating_add(slots * network.slot_duration_ms());
             Period {
-                from_ms: after_slots(first_slot - epoch_slot),
-                to_ms: after_slots(last_slot - epoch_slot + 1),
+                from_ms: time_after_slots(first_slot - epoch_start_slot),
+                to_ms: time_after_slots(last_slot - epoch_start_slot + 1),
             }
         });
 
@@ -159,11 +158,11 @@ impl Question {
     /// end.
     pub fn is_out_of_time(&self, started: Instant, reached_ms: u64) -> bool {
         let is_late = reached_ms >= self.searched.to_ms;
-        started.elapsed()
-            > if is_late {
-                LATE_SEARCH_TIME_MAX
-            } else {
-                SEARCH_TIME_MAX
-            }
+        let time_limit = if is_late {
+            LATE_SEARCH_TIME_MAX
+        } else {
+            SEARCH_TIME_MAX
+        };
+        started.elapsed() > time_limit
     }
 }

@@ -33,11 +33,15 @@ pub(super) fn describe_request(NodeRequest { node, request }: NodeRequest<'_>) -
         (Some(_), None) => request.operation.clone(),
         (None, _) => "a request".to_owned(),
     };
-    let what = format!("{what} for client {}{}", request.client, times(request));
+    let what = format!(
+        "{what} for client {}{}",
+        request.client,
+        repeat_suffix(request)
+    );
 
-    if request.ended(Outcome::Done) {
+    if request.has_outcome(Outcome::Done) {
         format!("node {node} signed {what}")
-    } else if request.ended(Outcome::Refused) {
+    } else if request.has_outcome(Outcome::Refused) {
         format!("node {node} refused {what}: {}", request.reason)
     } else {
         format!("node {node} could not sign {what}: {}", request.reason)
@@ -65,7 +69,7 @@ pub(super) fn describe_refused_caller(node: u64, refused: &Request) -> DutyEvent
     let text = format!(
         "node {node} turned away {}{}: {}",
         refused.client,
-        times(refused),
+        repeat_suffix(refused),
         refused.reason
     );
     DutyEvent {
@@ -74,7 +78,7 @@ pub(super) fn describe_refused_caller(node: u64, refused: &Request) -> DutyEvent
     }
 }
 
-fn times(request: &Request) -> String {
+fn repeat_suffix(request: &Request) -> String {
     if request.times > 1 {
         format!(" ({} times)", request.times)
     } else {

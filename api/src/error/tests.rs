@@ -154,7 +154,7 @@ async fn a_redirect_is_307_and_repeats_path_and_query_as_they_were_sent() {
         api_url: "https://node2:9010".to_owned(),
     });
 
-    let (status, headers, body) = answer(error.for_request(Some(target))).await;
+    let (status, headers, body) = answer(error.with_redirect_target(Some(target))).await;
 
     assert_eq!(
         status, 307,

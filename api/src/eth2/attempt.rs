@@ -65,7 +65,7 @@ impl<'a> SignAttempt<'a> {
     }
 
     /// Records the details of the parsed request.
-    pub(super) fn parsed(&mut self, request: &SignRequest) {
+    pub(super) fn record_request(&mut self, request: &SignRequest) {
         self.key = Some(request.public_key);
         self.signing_type = Some(request.signing_type);
         self.moment = request.particulars.moment;
@@ -76,13 +76,13 @@ impl<'a> SignAttempt<'a> {
             self.commitment = Some(root);
         }
 
-        annotate(|record| trace::parsed(record, request));
+        annotate(|record| trace::annotate_request(record, request));
     }
 
     /// Splits the attempt of a parsed batch into one attempt per key.
     pub(super) fn split_per_key(mut self, requests: &[SignRequest]) -> Vec<Self> {
         if let Some(first) = requests.first() {
-            self.parsed(first);
+            self.record_request(first);
         }
 
         let attempts = requests
@@ -100,25 +100,25 @@ impl<'a> SignAttempt<'a> {
     }
 
     /// Starts timing the wait for the cluster's verdict.
-    pub(super) const fn start_agreement(&mut self, now: Instant) {
+    pub(super) const fn start_verdict_timer(&mut self, now: Instant) {
         self.verdict_requested_at = Some(now);
     }
 
     fn record_verdict_latency(&mut self) {
         if let Some((signing_type, since)) = self.signing_type.zip(self.verdict_requested_at.take())
         {
-            metrics::agreement(signing_type, since.elapsed());
+            metrics::record_verdict_latency(signing_type, since.elapsed());
         }
     }
 
     /// Records that the cluster permitted the signature.
-    pub(super) fn permitted(&mut self, permit: &SignPermit) {
+    pub(super) fn record_permit(&mut self, permit: &SignPermit) {
         self.record_verdict_latency();
         self.log_index = permit.log_index();
     }
 
     /// Records the outcome in the metrics, the log and the audit log.
-    pub(super) fn answered(&mut self, error: Option<&ApiError>) {
+    pub(super) fn record_answer(&mut self, error: Option<&ApiError>) {
         self.is_answered = true;
         if let Some(ApiError::Refused {
             log_index: Some(log_index),
@@ -136,13 +136,13 @@ impl<'a> SignAttempt<'a> {
             self.record_verdict_latency();
         }
 
-        metrics::sign_answered(self.signing_type, error, self.started.elapsed());
-        record::answered(&self.client.shared.app.cluster, Some(self.request()), error);
-        self.log(error);
-        self.audit(error);
+        metrics::record_sign_answer(self.signing_type, error, self.started.elapsed());
+        record::record_answer(&self.client.shared.app.cluster, Some(self.summary()), error);
+        self.log_answer(error);
+        self.audit_answer(error);
     }
 
-    fn request(&self) -> RequestSummary<'_> {
+    fn summary(&self) -> RequestSummary<'_> {
         let epoch = self
             .moment
             .map(|moment| self.client.shared.app.network.epoch_at_slot(moment.slot()));
@@ -155,11 +155,11 @@ impl<'a> SignAttempt<'a> {
         }
     }
 
-    fn audit(&self, error: Option<&ApiError>) {
+    fn audit_answer(&self, error: Option<&ApiError>) {
         let audit = &self.client.shared.app.audit;
         let limit = self.signing_type.and_then(limit_if_always_recorded);
         let (outcome, limit) = match error {
-            None if limit.is_some() || audit.is_sampled() => (Outcome::Done, limit),
+            None if limit.is_some() || audit.sample_duty() => (Outcome::Done, limit),
             Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => {
                 (Outcome::Refused, Some(AuditRateLimit::Slashable))
             }
@@ -207,7 +207,7 @@ impl<'a> SignAttempt<'a> {
         };
 
         match limit {
-            // `Self::log` already logs these cases, so the auditor must not log them again.
+            // `Self::log_answer` already logs these cases, so the auditor must not log them again.
             Some(limit @ (AuditRateLimit::Slashable | AuditRateLimit::Missed)) => {
                 audit.record_unlogged_rate_limited(limit, &event);
             }
@@ -216,17 +216,17 @@ impl<'a> SignAttempt<'a> {
         }
     }
 
-    fn log(&self, error: Option<&ApiError>) {
+    fn log_answer(&self, error: Option<&ApiError>) {
         let shared = &self.client.shared;
-        let may_write = match error {
+        let may_log = match error {
             None | Some(ApiError::NotLeader { .. }) => true,
             Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => {
                 shared.slashing_log.may_write()
             }
-            Some(failure) if failure.is_our_failure() => shared.unanswered_log.may_write(),
+            Some(failure) if failure.is_server_error() => shared.unanswered_log.may_write(),
             Some(_) => shared.not_signed_log.may_write(),
         };
-        if !may_write {
+        if !may_log {
             return;
         }
 
@@ -246,8 +246,8 @@ impl<'a> SignAttempt<'a> {
             Some(ApiError::NotLeader { api_url, .. }) => {
                 tracing::debug!(key, kind, %peer, client, api_url, "redirected");
             }
-            Some(failure) if failure.is_our_failure() => {
-                let epoch = self.request().epoch;
+            Some(failure) if failure.is_server_error() => {
+                let epoch = self.summary().epoch;
                 tracing::warn!(key, kind, epoch, %peer, client, reason = failure.to_string(), "a duty is not answered");
             }
             Some(other) => {
@@ -258,11 +258,11 @@ impl<'a> SignAttempt<'a> {
 }
 
 /// Counts a sign request whose caller was not admitted. Admission has already audited a refusal.
-pub(super) fn not_admitted(shared: &ListenerState, error: &ApiError) {
-    metrics::sign_not_admitted(error);
-    record::answered(&shared.app.cluster, None, Some(error));
+pub(super) fn record_not_admitted(shared: &ListenerState, error: &ApiError) {
+    metrics::count_sign_not_admitted(error);
+    record::record_answer(&shared.app.cluster, None, Some(error));
 
-    if error.is_our_failure() && shared.unanswered_log.may_write() {
+    if error.is_server_error() && shared.unanswered_log.may_write() {
         tracing::warn!(reason = error.to_string(), "a duty is not answered");
     }
 }
@@ -290,8 +290,8 @@ impl Drop for SignAttempt<'_> {
             // Requests whose client gave up are the slowest, so the latency metric must include
             // them.
             self.record_verdict_latency();
-            metrics::sign_abandoned(self.signing_type, self.started.elapsed());
-            record::abandoned(&self.client.shared.app.cluster, self.request());
+            metrics::record_sign_abandoned(self.signing_type, self.started.elapsed());
+            record::record_abandoned(&self.client.shared.app.cluster, self.summary());
             self.write_audit_line(Outcome::Failed, ABANDONED, Some(self.failure_rate_limit()));
         }
     }

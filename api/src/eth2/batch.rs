@@ -4,7 +4,7 @@
 //! Each key is answered, rate-limited, counted and audited like a separate request. The response is
 //! always JSON, whatever `Accept` says, because the proposal defines no other format.
 
-use super::attempt::{SignAttempt, not_admitted};
+use super::attempt::{SignAttempt, record_not_admitted};
 use super::steps::{self, SignResult};
 use super::trace;
 use crate::admission::Client;
@@ -46,7 +46,7 @@ pub(crate) async fn post(
     client: Result<Client, ApiError>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let client = client.inspect_err(|error| not_admitted(&shared, error))?;
+    let client = client.inspect_err(|error| record_not_admitted(&shared, error))?;
     // Redirect only if the operator configured it: during an upgrade the leader may lack this
     // route.
     let routing = match shared.app.follower_requests {
@@ -56,22 +56,20 @@ pub(crate) async fn post(
     let target = request.extensions().get::<OriginalTarget>().cloned();
 
     let mut attempt = SignAttempt::begin(&client, None);
-    let batch = steps::read(&client, request, SignBatch::parse).await;
+    let batch = steps::read_and_parse(&client, request, SignBatch::parse).await;
     // Admission charged the rate limit for one call. Each further key costs one more call, and
     // yields an error if that exceeds the limit.
     let charged = batch.and_then(|batch| {
-        Ok((
-            client.count_calls(batch.requests.len().saturating_sub(1))?,
-            batch,
-        ))
+        let extra_calls = batch.requests.len().saturating_sub(1);
+        let rate_limit_errors = client.charge_extra_calls(extra_calls)?;
+        Ok((batch, rate_limit_errors))
     });
-    let (
-        rate_limit_errors,
-        SignBatch {
-            identifiers,
-            requests,
-        },
-    ) = charged.inspect_err(|error| attempt.answered(Some(error)))?;
+    let (batch, rate_limit_errors) =
+        charged.inspect_err(|error| attempt.record_answer(Some(error)))?;
+    let SignBatch {
+        identifiers,
+        requests,
+    } = batch;
 
     let mut attempts = attempt.split_per_key(&requests);
     // Sign for as many keys as the rate limit allows; the keys at the end get the errors.
@@ -90,20 +88,23 @@ pub(crate) async fn post(
             .unwrap_or(ApiError::Internal);
         attempts
             .iter_mut()
-            .for_each(|attempt| attempt.answered(Some(&redirect)));
-        return Err(redirect.for_request(target));
+            .for_each(|attempt| attempt.record_answer(Some(&redirect)));
+        return Err(redirect.with_redirect_target(target));
     }
 
     attempts
         .iter_mut()
         .zip(&results)
-        .for_each(|(attempt, result)| attempt.answered(result.as_ref().err()));
-    annotate(|record| trace::batch_answered(record, &results));
+        .for_each(|(attempt, result)| attempt.record_answer(result.as_ref().err()));
+    annotate(|record| trace::annotate_batch(record, &results));
 
-    answer(identifiers, results)
+    batch_response(identifiers, results)
 }
 
-fn answer(identifiers: Vec<String>, mut results: Vec<SignResult>) -> Result<Response, ApiError> {
+fn batch_response(
+    identifiers: Vec<String>,
+    mut results: Vec<SignResult>,
+) -> Result<Response, ApiError> {
     // Load balancers and the sidecar read only the status. If this node signed nothing, answer 503
     // so that they try another node.
     if results.iter().all(Result::is_err)

@@ -1,12 +1,12 @@
 //! The signer API of Commit-Boost up to version 0.9, for the validators' own keys.
 
-use super::attempt::not_admitted;
+use super::attempt::record_not_admitted;
 use super::steps;
 use crate::admission::Client;
 use crate::app::ListenerState;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_raft::Routing;
@@ -45,11 +45,11 @@ pub(crate) async fn get_pubkeys(client: Client) -> Result<Response, ApiError> {
         Ok::<_, ApiError>((keys, state.policy().cloned()))
     })?;
 
-    compute(move || {
-        let granted = policy.map_or_else(Vec::new, |policy| {
+    run_blocking(move || {
+        let allowed_keys = policy.map_or_else(Vec::new, |policy| {
             client.authorizer().allowed_keys(&policy, OPERATION, keys)
         });
-        let keys = granted.into_iter().map(|consensus| KeyWithProxies {
+        let keys = allowed_keys.into_iter().map(|consensus| KeyWithProxies {
             consensus,
             proxy_bls: [],
             proxy_ecdsa: [],
@@ -69,7 +69,7 @@ pub(crate) async fn request_signature(
     client: Result<Client, ApiError>,
     request: Request,
 ) -> Result<Json<Signature>, ApiError> {
-    let client = client.inspect_err(|error| not_admitted(&shared, error))?;
+    let client = client.inspect_err(|error| record_not_admitted(&shared, error))?;
 
     steps::sign_one(
         &client,

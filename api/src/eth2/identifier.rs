@@ -11,7 +11,7 @@ use consigner_rules::PublicKey;
 /// valid one.
 const QUOTED_MAX: usize = 100;
 
-pub(super) fn public_key(
+pub(super) fn parse_public_key(
     identifier: Result<Path<String>, PathRejection>,
 ) -> Result<PublicKey, ApiError> {
     let Path(text) = identifier

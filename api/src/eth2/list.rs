@@ -4,7 +4,7 @@ use crate::accept;
 use crate::admission::Client;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use axum::response::{IntoResponse as _, Response};
 use consigner_rules::PublicKey;
 use consigner_rules::policy::Operation;
@@ -29,12 +29,12 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Re
     });
 
     if policy.is_some() {
-        client.may_list()?;
+        client.check_may_list()?;
     }
 
     // Filtering and serializing 100,000 keys takes tens of milliseconds, too long for an async
     // task.
-    compute(move || match policy {
+    run_blocking(move || match policy {
         Some(policy) => Json(
             client
                 .authorizer()
@@ -56,6 +56,6 @@ pub(crate) async fn high_watermark(client: Client) -> Result<Json<Value>, ApiErr
         None => json!({}),
     };
 
-    client.may_list()?;
+    client.check_may_list()?;
     Ok(Json(body))
 }

@@ -4,7 +4,7 @@
 //! 412 for a message that must not be signed, and only then a signature. As in Web3Signer, the
 //! request's `Content-Type` is ignored.
 
-use super::attempt::not_admitted;
+use super::attempt::record_not_admitted;
 use super::{identifier, steps};
 use crate::accept::{self, Format};
 use crate::admission::Client;
@@ -26,20 +26,20 @@ pub(crate) async fn post(
     identifier: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let client = client.inspect_err(|error| not_admitted(&shared, error))?;
-    let key = identifier::public_key(identifier)?;
+    let client = client.inspect_err(|error| record_not_admitted(&shared, error))?;
+    let key = identifier::parse_public_key(identifier)?;
     let format = accept::signature_format(request.headers());
     let routing = follow::routing(shared.app.follower_requests, request.headers());
     let target = request.extensions().get::<OriginalTarget>().cloned();
 
     let parse = move |body: &[u8], network: &Network| SignRequest::parse(key, body, network);
     let signature = steps::sign_one(&client, Some(key), request, parse, routing).await;
-    let signature = signature.map_err(|error| error.for_request(target))?;
+    let signature = signature.map_err(|error| error.with_redirect_target(target))?;
 
-    Ok(answer(&signature, format))
+    Ok(signature_response(&signature, format))
 }
 
-fn answer(signature: &Signature, format: Format) -> Response {
+fn signature_response(signature: &Signature, format: Format) -> Response {
     match format {
         Format::Json => (
             [(CONTENT_TYPE, JSON)],

@@ -5,9 +5,9 @@ use super::attempt::SignAttempt;
 use super::trace;
 use crate::admission::{BodyLimits, Client, read_body};
 use crate::error::ApiError;
-use crate::limits::concurrency::{Slot, label, urgency};
+use crate::limits::concurrency::{Slot, priority_label, signing_priority};
 use crate::metrics;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use axum::extract::Request;
 use consigner_base::trace::{Kind, Span, annotate};
 use consigner_raft::{Admit, Release, Routing};
@@ -47,19 +47,19 @@ pub(super) async fn sign_one(
 ) -> SignResult {
     let mut attempt = SignAttempt::begin(client, key);
     let signature = async {
-        let request = read(client, request, parse).await?;
-        attempt.parsed(&request);
+        let request = read_and_parse(client, request, parse).await?;
+        attempt.record_request(&request);
         let mut signed = sign(&[request], client, routing, slice::from_mut(&mut attempt)).await;
         signed.pop().unwrap_or(Err(ApiError::Internal))
     }
     .await;
 
-    attempt.answered(signature.as_ref().err());
-    signature.inspect(|_| annotate(trace::signed))
+    attempt.record_answer(signature.as_ref().err());
+    signature.inspect(|_| annotate(trace::annotate_signed))
 }
 
 /// Reads and parses the body while holding one of the reader slots.
-pub(super) async fn read<T: Send + 'static>(
+pub(super) async fn read_and_parse<T: Send + 'static>(
     client: &Client,
     request: Request,
     parse: impl FnOnce(&[u8], &Network) -> Result<T, ParseError> + Send + 'static,
@@ -67,13 +67,13 @@ pub(super) async fn read<T: Send + 'static>(
     let shared = &client.shared;
     let _slot = shared
         .sign_requests
-        .reader(&client.name)
-        .ok_or_else(|| shed("sign_readers"))?;
+        .take_reader_slot(&client.name)
+        .ok_or_else(|| shed_request("sign_readers"))?;
     let body = read_body(request, BODY, Some((&shared.body_bytes, &client.name))).await?;
 
     let network = &shared.app.network;
     if body.len() <= LARGE_BODY_BYTES {
-        return Ok(parse(&body, network).inspect_err(metrics::not_parsed)?);
+        return Ok(parse(&body, network).inspect_err(metrics::count_parse_error)?);
     }
 
     // The request's deadline bounds this wait.
@@ -84,12 +84,12 @@ pub(super) async fn read<T: Send + 'static>(
         .await
         .map_err(|_| ApiError::Internal)?;
     let network = Arc::clone(network);
-    let parsed = compute(move || {
+    let parsed = run_blocking(move || {
         let _permit = permit;
         parse(&body, &network)
     });
 
-    Ok(parsed.await?.inspect_err(metrics::not_parsed)?)
+    Ok(parsed.await?.inspect_err(metrics::count_parse_error)?)
 }
 
 /// Signs requests of one type, and returns their results in order. Each request holds a concurrency
@@ -97,7 +97,7 @@ pub(super) async fn read<T: Send + 'static>(
 /// alone.
 ///
 /// The caller must send the signatures without awaiting anything else, because the checks in
-/// [`release`] hold only for this moment.
+/// [`recheck_before_release`] hold only for this moment.
 pub(super) async fn sign(
     requests: &[SignRequest],
     client: &Client,
@@ -113,21 +113,24 @@ pub(super) async fn sign(
 
     let (granted_priority, slots) = take_slots(requests, client, priority);
     let spare_slot = match (granted_priority, &slots) {
-        (Priority::Blocks, None) => client.shared.sign_requests.spare_block(&client.name),
+        (Priority::Blocks, None) => client
+            .shared
+            .sign_requests
+            .take_spare_block_slot(&client.name),
         _ => None,
     };
     // Serve as many requests as there are slots, or one on a spare slot, and shed the rest.
-    let (served, shed_requests) = requests.split_at(
-        slots
-            .as_ref()
-            .map_or(usize::from(spare_slot.is_some()), Slot::count),
-    );
+    let served_count = match &slots {
+        Some(slots) => slots.count(),
+        None => usize::from(spare_slot.is_some()),
+    };
+    let (served, shed_requests) = requests.split_at(served_count);
 
     let now = Instant::now();
     attempts
         .iter_mut()
         .take(served.len())
-        .for_each(|attempt| attempt.start_agreement(now));
+        .for_each(|attempt| attempt.start_verdict_timer(now));
 
     let mut results = Vec::new();
     if !served.is_empty() {
@@ -135,27 +138,31 @@ pub(super) async fn sign(
         let span = Span::child("authorize", Kind::Internal);
         let permits = span
             .around(authorize, |record, verdicts| {
-                trace::authorized(record, verdicts)
+                trace::annotate_verdicts(record, verdicts)
             })
             .await;
 
-        let mut signatures = Vec::with_capacity(permits.len());
+        let mut signing_tasks = Vec::with_capacity(permits.len());
         for ((permit, request), attempt) in permits.into_iter().zip(served).zip(attempts) {
             let permit = permit
                 .map(|permit| permit.made_of(request.signable))
-                .inspect(|permit| attempt.permitted(permit));
-            signatures
-                .push(async move { Ok(app.keyring.sign_with(permit?, urgency(priority)).await?) });
+                .inspect(|permit| attempt.record_permit(permit));
+            signing_tasks.push(async move {
+                Ok(app
+                    .keyring
+                    .sign_with(permit?, signing_priority(priority))
+                    .await?)
+            });
         }
 
-        results = join_all(signatures).await;
-        release(served, client, admit, &mut results).await;
+        results = join_all(signing_tasks).await;
+        recheck_before_release(served, client, admit, &mut results).await;
     }
 
     results.extend(
         shed_requests
             .iter()
-            .map(|_| Err(shed(label(granted_priority)))),
+            .map(|_| Err(shed_request(priority_label(granted_priority)))),
     );
     results
 }
@@ -169,7 +176,7 @@ fn take_slots<'c>(
     priority: Priority,
 ) -> (Priority, Option<Slot<'c>>) {
     let limit = &client.shared.sign_requests;
-    if let Some(slots) = limit.of(Priority::Others, requests.len()) {
+    if let Some(slots) = limit.take_slots(Priority::Others, requests.len()) {
         return (Priority::Others, Some(slots));
     }
 
@@ -186,12 +193,10 @@ fn take_slots<'c>(
         Priority::Others
     };
 
+    let slot_count = requests.len().min(limit.slots_for(granted_priority));
     (
         granted_priority,
-        limit.of(
-            granted_priority,
-            requests.len().min(limit.share(granted_priority)),
-        ),
+        limit.take_slots(granted_priority, slot_count),
     )
 }
 
@@ -200,7 +205,7 @@ fn take_slots<'c>(
 /// The process may have been frozen since it was authorized. If this node's lease ran out in that
 /// time, the cluster may have acknowledged a deletion (invariant S6) or a revocation (S9) without
 /// it.
-async fn release(
+async fn recheck_before_release(
     requests: &[SignRequest],
     client: &Client,
     admit: Admit<'_>,
@@ -230,20 +235,21 @@ async fn release(
         .filter(|result| result.is_ok())
         .zip(signed)
     {
-        *result = Err(match releases.as_mut().map(Iterator::next) {
+        let error = match releases.as_mut().map(Iterator::next) {
             Ok(Some(Release::Yes)) => continue,
             Ok(Some(Release::KeyGone)) => ApiError::UnknownKey(request.public_key),
             Ok(Some(Release::Denied(reason))) => ApiError::Forbidden(reason),
             Ok(None) => ApiError::Internal,
             Err(unavailable) => unavailable.clone().into(),
-        });
+        };
+        *result = Err(error);
     }
 }
 
 /// Sheds a request with an immediate 503 instead of queueing it, so that the client tries another
 /// node.
-fn shed(limit: &'static str) -> ApiError {
-    metrics::shed(limit);
+fn shed_request(limit: &'static str) -> ApiError {
+    metrics::count_shed(limit);
     ApiError::Unavailable(
         "too many sign requests of this kind are in flight on this node".to_owned(),
     )

@@ -12,7 +12,7 @@ use http::{HeaderMap, Method};
 
 /// The name of a sign request's span; `None` for other paths. It matches the path by hand, because
 /// it is called before the router has chosen a route.
-pub(crate) fn sign_route(path: &str) -> Option<&'static str> {
+pub(crate) fn sign_span_name(path: &str) -> Option<&'static str> {
     if path == "/signer/v1/request_signature" {
         return Some("POST /signer/v1/request_signature");
     }
@@ -29,16 +29,16 @@ pub(crate) fn sign_route(path: &str) -> Option<&'static str> {
 }
 
 /// The span of a sign request; other requests are not traced.
-pub(crate) fn begin(request: &Request) -> Span {
+pub(crate) fn start_span(request: &Request) -> Span {
     if !trace::is_on() || request.method() != Method::POST {
         return Span::default();
     }
 
-    let Some(name) = sign_route(request.uri().path()) else {
+    let Some(name) = sign_span_name(request.uri().path()) else {
         return Span::default();
     };
 
-    let caller = caller(request.headers());
+    let caller = caller_context(request.headers());
     let mut span = Span::server(name, caller);
     span.annotate(|record| {
         if caller.is_some() {
@@ -53,7 +53,8 @@ pub(crate) fn begin(request: &Request) -> Span {
         if let Some(peer) = request.extensions().get::<Peer>() {
             record.text("client.address", peer.addr.ip().to_string());
         }
-        // Overwritten by every response, so it only remains if there is none.
+        // Every response overwrites this outcome, so it remains only if the request gets no
+        // response.
         record.text("consigner.outcome", "abandoned");
     });
 
@@ -61,13 +62,16 @@ pub(crate) fn begin(request: &Request) -> Span {
 }
 
 /// The caller's trace context. Multiple `traceparent` headers are treated like a malformed one.
-fn caller(headers: &HeaderMap) -> Option<Context> {
+fn caller_context(headers: &HeaderMap) -> Option<Context> {
     let mut values = headers.get_all("traceparent").iter();
-    let only = values.next().filter(|_| values.next().is_none())?;
-    Context::parse(only.to_str().ok()?)
+    let traceparent = values.next()?;
+    if values.next().is_some() {
+        return None;
+    }
+    Context::parse(traceparent.to_str().ok()?)
 }
 
-pub(super) fn parsed(record: &mut Record, request: &SignRequest) {
+pub(super) fn annotate_request(record: &mut Record, request: &SignRequest) {
     record.text("consigner.type", request.signing_type.name());
     match request.particulars.moment {
         Some(Moment::Slot(slot)) => record.number("consigner.slot", slot),
@@ -77,7 +81,10 @@ pub(super) fn parsed(record: &mut Record, request: &SignRequest) {
 }
 
 /// Marks the span as failed only if the cluster was unavailable: a refusal is a valid answer.
-pub(super) fn authorized(record: &mut Record, results: &[Result<SignPermit, AuthorizeError>]) {
+pub(super) fn annotate_verdicts(
+    record: &mut Record,
+    results: &[Result<SignPermit, AuthorizeError>],
+) {
     for answer in results {
         if let Err(AuthorizeError::Unavailable { reason }) = answer {
             return record.fail(reason);
@@ -86,26 +93,27 @@ pub(super) fn authorized(record: &mut Record, results: &[Result<SignPermit, Auth
 }
 
 /// Records that every key got its signature.
-pub(super) fn signed(record: &mut Record) {
+pub(super) fn annotate_signed(record: &mut Record) {
     record.text("consigner.outcome", "signed");
 }
 
 /// A batch has the outcome of its first failure, or else of its first refusal.
-pub(super) fn batch_answered(record: &mut Record, results: &[Result<Signature, ApiError>]) {
+pub(super) fn annotate_batch(record: &mut Record, results: &[Result<Signature, ApiError>]) {
     let errors = || results.iter().filter_map(|result| result.as_ref().err());
     record.number("consigner.keys", results.len() as u64);
     record.number(
         "consigner.keys_signed",
         (results.len() - errors().count()) as u64,
     );
-    match errors().min_by_key(|error| !error.is_our_failure()) {
-        Some(error) => error.describe(record),
-        None => signed(record),
+    let first_failure = errors().find(|error| error.is_server_error());
+    match first_failure.or_else(|| errors().next()) {
+        Some(error) => error.annotate_span(record),
+        None => annotate_signed(record),
     }
 }
 
 /// Records the status. The outcome has already been recorded, by the handler or by the error that
 /// became the response.
-pub(crate) fn answered(record: &mut Record, response: &Response) {
+pub(crate) fn annotate_response(record: &mut Record, response: &Response) {
     record.number("http.response.status_code", response.status().as_u16());
 }

@@ -11,7 +11,7 @@ use crate::error::ApiError;
 use crate::import_request::{ImportRequest, Item, Protection};
 use crate::json::Json;
 use crate::key_delete::{self, Deletion};
-use crate::offload::{compute, run_to_completion};
+use crate::offload::{run_blocking, run_to_completion};
 use crate::secrets;
 use crate::wire::Data;
 use axum::extract::Request;
@@ -69,7 +69,7 @@ pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> 
     admin.recheck_locally()?;
 
     // Off the async threads, because 100,000 keys are 15 MB of JSON.
-    compute(move || {
+    run_blocking(move || {
         // Every key can be deleted. A sealed key does not keep its derivation path.
         let entry = |validating_pubkey| KeystoreEntry {
             readonly: false,
@@ -77,7 +77,7 @@ pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> 
         };
         let data: Vec<KeystoreEntry> = admin
             .key_access()?
-            .among(keys)
+            .filter_allowed(keys)
             .into_iter()
             .map(entry)
             .collect();
@@ -101,7 +101,7 @@ pub(crate) async fn import(
     admin.take_key_call_permit().await?;
     let body = read_secret_body(request, BodyLimits::SECRET_KEYS).await?;
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
-    let (keystores, protection) = compute(move || parse_import(&body, &root)).await??;
+    let (keystores, protection) = run_blocking(move || parse_import(&body, &root)).await??;
 
     let request = Arc::new(ImportRequest::begin(admin, protection, "from a keystore").await?);
     let mut results = Vec::with_capacity(keystores.len());
@@ -114,7 +114,7 @@ pub(crate) async fn import(
             let items = join_all(
                 chunk
                     .into_iter()
-                    .map(|locked| decrypt(&request.admin.app, locked)),
+                    .map(|keystore| decrypt(&request.admin.app, keystore)),
             )
             .await;
             // Check again, because decryption may have taken minutes.
@@ -124,7 +124,7 @@ pub(crate) async fn import(
         results.extend(imported.await?);
     }
 
-    request.acknowledge(&mut results).await?;
+    request.wait_until_members_hold(&mut results).await?;
     // The specification's results have no `pubkey` field.
     results.iter_mut().for_each(|result| result.pubkey = None);
     Ok(Json(json!({ "data": results })))
@@ -152,10 +152,10 @@ pub(crate) fn parse_import(
         )));
     }
 
-    if slashing_protection
+    let lacks_history = slashing_protection
         .as_deref()
-        .is_none_or(|text| text.trim().is_empty())
-    {
+        .is_none_or(|text| text.trim().is_empty());
+    if lacks_history {
         refuse_misspelt_history(body)?;
     }
 
@@ -167,7 +167,7 @@ pub(crate) fn parse_import(
 /// history.
 fn refuse_misspelt_history(body: &[u8]) -> Result<(), ApiError> {
     let fields: BTreeMap<String, IgnoredAny> = secrets::parse(body, SHAPE)?;
-    let is_history = |name: &&String| {
+    let looks_like_history = |name: &&String| {
         let lower = name.to_lowercase();
         name.as_str() != "slashing_protection"
             && ["slash", "protection", "history", "interchange"]
@@ -175,7 +175,7 @@ fn refuse_misspelt_history(body: &[u8]) -> Result<(), ApiError> {
                 .any(|word| lower.contains(word))
     };
 
-    let Some(name) = fields.keys().find(is_history) else {
+    let Some(name) = fields.keys().find(looks_like_history) else {
         return Ok(());
     };
 
@@ -191,36 +191,39 @@ async fn decrypt(app: &App, (text, password): KeystoreWithPassword) -> Item {
             .map_err(|reason| (Keystore::named_in(text.as_bytes()), reason))
     };
 
-    let (keystore, password) = match compute(parse).await {
+    let (keystore, password) = match run_blocking(parse).await {
         Ok(Ok(parsed)) => parsed,
-        Ok(Err((name, reason))) => return Item::Unreadable(name, reason),
+        Ok(Err((stated_key, reason))) => return Item::Unreadable(stated_key, reason),
         Err(error) => return Item::Unreadable(None, error.to_string()),
     };
 
-    let name = keystore.public_key();
-    if let Some(public_key) = name.filter(|name| app.cluster.read(|state| state.holds(name))) {
+    let stated_key = keystore.public_key();
+    if let Some(public_key) =
+        stated_key.filter(|stated_key| app.cluster.read(|state| state.holds(stated_key)))
+    {
         return Item::Held(public_key);
     }
 
     match app.decrypt.decrypt(keystore, password).await {
-        Ok((secret, reading)) => {
-            if reading != SecretVariant::Plain {
+        Ok((secret, password_variant)) => {
+            if password_variant != SecretVariant::Plain {
                 tracing::warn!(
-                    validator = name.map(tracing::field::display),
-                    "a keystore could be decrypted only by using {reading}"
+                    validator = stated_key.map(tracing::field::display),
+                    "a keystore could be decrypted only by using {password_variant}"
                 );
             }
-            let derived = compute(move || Item::Secret(secret.public_key(), secret.into())).await;
-            derived.unwrap_or_else(|error| Item::Unreadable(name, error.to_string()))
+            let derived =
+                run_blocking(move || Item::Secret(secret.public_key(), secret.into())).await;
+            derived.unwrap_or_else(|error| Item::Unreadable(stated_key, error.to_string()))
         }
-        Err(reason) if name.is_none() => Item::Unreadable(
+        Err(reason) if stated_key.is_none() => Item::Unreadable(
             None,
             format!(
                 "{}; the keystore states no public key, so no history was merged for it",
                 one_line(&reason)
             ),
         ),
-        Err(reason) => Item::Unreadable(name, one_line(&reason)),
+        Err(reason) => Item::Unreadable(stated_key, one_line(&reason)),
     }
 }
 

@@ -44,13 +44,13 @@ impl Default for CredentialBackoff {
 #[derive(Debug)]
 pub(super) struct FailedCredentialTracker {
     rules: CredentialBackoff,
-    addresses: Mutex<HashMap<IpAddr, Failed>>,
+    addresses: Mutex<HashMap<IpAddr, FailureRecord>>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Failed {
+struct FailureRecord {
     count: u32,
-    until: Instant,
+    blocked_until: Instant,
 }
 
 impl FailedCredentialTracker {
@@ -65,71 +65,78 @@ impl FailedCredentialTracker {
     pub(super) fn check(&self, address: IpAddr, now: Instant) -> Result<(), Duration> {
         let addresses = self.addresses.lock();
 
-        match addresses.get(&site(address)) {
-            Some(failed) if failed.until > now => Err(failed.until - now),
+        match addresses.get(&address_or_prefix(address)) {
+            Some(failed) if failed.blocked_until > now => Err(failed.blocked_until - now),
             Some(_) | None => Ok(()),
         }
     }
 
     /// Counts wrong credentials from this address.
-    pub(super) fn failed(&self, address: IpAddr, now: Instant) {
+    pub(super) fn record_failure(&self, address: IpAddr, now: Instant) {
         let mut addresses = self.addresses.lock();
 
-        let address = site(address);
+        let address = address_or_prefix(address);
         if addresses.len() >= ADDRESSES_MAX && !addresses.contains_key(&address) {
-            self.forget(&mut addresses, now);
+            self.evict(&mut addresses, now);
         }
 
-        let failed = addresses.entry(address).or_insert(Failed {
+        let failed = addresses.entry(address).or_insert(FailureRecord {
             count: 0,
-            until: now,
+            blocked_until: now,
         });
-        if self.is_forgiven(failed, now) {
+        if self.has_expired(failed, now) {
             failed.count = 0;
         }
 
         failed.count = failed.count.saturating_add(1);
         // Concurrent attempts must not shorten a wait.
-        failed.until = failed.until.max(now + self.wait(failed.count));
+        failed.blocked_until = failed
+            .blocked_until
+            .max(now + self.wait_after(failed.count));
     }
 
     /// The wait after `count` failures.
-    fn wait(&self, count: u32) -> Duration {
+    fn wait_after(&self, count: u32) -> Duration {
         match count.saturating_sub(self.rules.free) {
             0 => Duration::ZERO,
-            beyond => Backoff::new(self.rules.first, self.rules.longest).pause_after(beyond),
+            excess_failures => {
+                Backoff::new(self.rules.first, self.rules.longest).pause_after(excess_failures)
+            }
         }
     }
 
-    fn is_forgiven(&self, failed: &Failed, now: Instant) -> bool {
-        now.saturating_duration_since(failed.until) > self.rules.longest
+    fn has_expired(&self, failed: &FailureRecord, now: Instant) -> bool {
+        now.saturating_duration_since(failed.blocked_until) > self.rules.longest
     }
 
     /// Makes room by dropping expired entries or, if there are none, the half whose wait ends
     /// first. An attacker thus cannot keep new addresses out by filling the table, and the cost of
     /// eviction is spread over many failures.
-    fn forget(&self, addresses: &mut HashMap<IpAddr, Failed>, now: Instant) {
-        addresses.retain(|_, failed| !self.is_forgiven(failed, now));
+    fn evict(&self, addresses: &mut HashMap<IpAddr, FailureRecord>, now: Instant) {
+        addresses.retain(|_, failed| !self.has_expired(failed, now));
         if addresses.len() < ADDRESSES_MAX {
             return;
         }
 
-        let mut ends: Vec<Instant> = addresses.values().map(|failed| failed.until).collect();
-        let middle = ends.len() / 2;
-        let (_, median, _) = ends.select_nth_unstable(middle);
+        let mut wait_ends: Vec<Instant> = addresses
+            .values()
+            .map(|failed| failed.blocked_until)
+            .collect();
+        let middle = wait_ends.len() / 2;
+        let (_, median, _) = wait_ends.select_nth_unstable(middle);
         let median = *median;
 
-        let mut surplus = ADDRESSES_MAX / 2;
+        let mut evictions_left = ADDRESSES_MAX / 2;
         addresses.retain(|_, failed| {
-            let evict = failed.until <= median && surplus > 0;
-            surplus -= usize::from(evict);
+            let evict = failed.blocked_until <= median && evictions_left > 0;
+            evictions_left -= usize::from(evict);
             !evict
         });
     }
 }
 
 /// The address, or for IPv6 its prefix.
-fn site(address: IpAddr) -> IpAddr {
+fn address_or_prefix(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
         IpAddr::V6(address) => {
@@ -162,7 +169,7 @@ mod tests {
 
         for expected in [0, 0, 1, 2, 4, 8, 10, 10] {
             assert_eq!(failures.check(peer, now), Ok(()));
-            failures.failed(peer, now);
+            failures.record_failure(peer, now);
             let wait = Duration::from_secs(expected);
             assert_eq!(
                 failures.check(peer, now).err(),
@@ -178,11 +185,11 @@ mod tests {
         }
 
         now += RULES.longest;
-        failures.failed(peer, now);
+        failures.record_failure(peer, now);
         assert_eq!(failures.check(peer, now), Err(RULES.longest), "not yet");
 
         now += RULES.longest * 2 + Duration::from_nanos(1);
-        failures.failed(peer, now);
+        failures.record_failure(peer, now);
         assert_eq!(failures.check(peer, now), Ok(()), "started anew");
     }
 
@@ -193,7 +200,7 @@ mod tests {
         let now = Instant::now();
 
         for _ in 0..100 {
-            failures.failed(peer, now);
+            failures.record_failure(peer, now);
         }
         assert_eq!(failures.check(peer, now), Err(RULES.longest));
     }
@@ -203,8 +210,8 @@ mod tests {
         let failures = FailedCredentialTracker::new(RULES);
         let now = Instant::now();
         for number in 1..=3_u16 {
-            failures.failed(address(&format!("2001:db8:0:1:{number}::1")), now);
-            failures.failed(address(&format!("::ffff:192.0.2.{number}")), now);
+            failures.record_failure(address(&format!("2001:db8:0:1:{number}::1")), now);
+            failures.record_failure(address(&format!("::ffff:192.0.2.{number}")), now);
         }
 
         assert!(failures.check(address("2001:db8:0:1::9"), now).is_err());
@@ -216,7 +223,7 @@ mod tests {
         );
 
         for _ in 0..2 {
-            failures.failed(address("192.0.2.1"), now);
+            failures.record_failure(address("192.0.2.1"), now);
         }
         assert!(failures.check(address("::ffff:192.0.2.1"), now).is_err());
     }
@@ -231,14 +238,14 @@ mod tests {
             // Each later than the one before, so that the first ones are forgotten first.
             let now = start + Duration::from_micros(u64::from(number));
             for _ in 0..3 {
-                failures.failed(numbered(number), now);
+                failures.record_failure(numbered(number), now);
             }
             assert!(failures.check(numbered(number), now).is_err(), "{number}");
             assert!(failures.addresses.lock().len() <= ADDRESSES_MAX);
         }
 
-        failures.failed(numbered(7), start + Duration::from_secs(60));
-        failures.failed(numbered(0), start + Duration::from_secs(120));
+        failures.record_failure(numbered(7), start + Duration::from_secs(60));
+        failures.record_failure(numbered(0), start + Duration::from_secs(120));
         assert!(
             failures
                 .check(numbered(7), start + Duration::from_secs(120))
@@ -254,14 +261,14 @@ mod tests {
             longest: Duration::from_secs(1),
         };
         let failures = FailedCredentialTracker::new(rules);
-        failures.failed(address("192.0.2.1"), Instant::now());
+        failures.record_failure(address("192.0.2.1"), Instant::now());
 
         let failures = FailedCredentialTracker {
             rules: CredentialBackoff { free: 0, ..rules },
             ..failures
         };
         let now = Instant::now();
-        failures.failed(address("192.0.2.1"), now);
+        failures.record_failure(address("192.0.2.1"), now);
         assert_eq!(
             failures.check(address("192.0.2.1"), now),
             Err(Duration::from_secs(1))

@@ -42,7 +42,7 @@ pub(crate) struct Buckets {
 pub(crate) struct Bucket {
     limit: RateLimit,
     calls: f64,
-    filled: Instant,
+    refilled_at: Instant,
 }
 
 impl Buckets {
@@ -68,7 +68,8 @@ impl Buckets {
         limit: RateLimit,
         now: Instant,
     ) -> Result<(), u64> {
-        // A bucket that holds nothing, or never fills, would refuse everybody for ever.
+        // Raise both numbers to at least 1: a bucket that holds nothing, or never refills, would
+        // refuse every call forever.
         let limit = RateLimit {
             burst: limit.burst.max(1),
             per_second: limit.per_second.max(1),
@@ -99,7 +100,7 @@ impl Bucket {
         Self {
             limit,
             calls: f64::from(limit.burst),
-            filled: now,
+            refilled_at: now,
         }
     }
 
@@ -109,7 +110,7 @@ impl Bucket {
         *self = Self {
             limit,
             calls: self.calls_at(now).min(f64::from(limit.burst)),
-            filled: now.max(self.filled),
+            refilled_at: now.max(self.refilled_at),
         };
 
         if self.calls < 1.0 {
@@ -124,8 +125,10 @@ impl Bucket {
 
     /// The calls available at `now`, not capped at the burst size.
     fn calls_at(&self, now: Instant) -> f64 {
-        let since = now.saturating_duration_since(self.filled).as_secs_f64();
-        f64::from(self.limit.per_second).mul_add(since, self.calls)
+        let elapsed_s = now
+            .saturating_duration_since(self.refilled_at)
+            .as_secs_f64();
+        f64::from(self.limit.per_second).mul_add(elapsed_s, self.calls)
     }
 }
 

@@ -17,7 +17,7 @@ const READERS_PER_SLOT: usize = 2;
 const SPARE_BLOCKS: usize = 16;
 
 /// The percentage of slots in use from which a priority is refused.
-const fn percent(priority: Priority) -> usize {
+const fn share_percent(priority: Priority) -> usize {
     match priority {
         Priority::Blocks => 100,
         Priority::Proposals => 95,
@@ -27,7 +27,7 @@ const fn percent(priority: Priority) -> usize {
 }
 
 /// The priority in the queue of the signing threads.
-pub(crate) const fn urgency(priority: Priority) -> SignPriority {
+pub(crate) const fn signing_priority(priority: Priority) -> SignPriority {
     match priority {
         Priority::Blocks | Priority::Proposals => SignPriority::High,
         Priority::Attestations => SignPriority::Middle,
@@ -36,7 +36,7 @@ pub(crate) const fn urgency(priority: Priority) -> SignPriority {
 }
 
 /// The label of a priority in metrics.
-pub(crate) const fn label(priority: Priority) -> &'static str {
+pub(crate) const fn priority_label(priority: Priority) -> &'static str {
     match priority {
         Priority::Blocks => "sign_blocks",
         Priority::Proposals => "sign_proposals",
@@ -77,40 +77,43 @@ impl ConcurrencyLimit {
     }
 
     /// A slot for reading and parsing a body; `None` if the client has used up its share.
-    pub(crate) fn reader(&self, client: &str) -> Option<Share> {
+    pub(crate) fn take_reader_slot(&self, client: &str) -> Option<Share> {
         self.readers.take(client, 1)
     }
 
     /// A spare slot for a block that found no regular one.
-    pub(crate) fn spare_block(&self, client: &str) -> Option<Share> {
+    pub(crate) fn take_spare_block_slot(&self, client: &str) -> Option<Share> {
         self.spare_blocks.take(client, 1)
     }
 
     /// Slots for `count` signatures; `None` if this priority's share has no room for all of them.
-    pub(crate) fn of(&self, priority: Priority, count: usize) -> Option<Slot<'_>> {
-        take(&self.served, count, self.share(priority))
+    pub(crate) fn take_slots(&self, priority: Priority, count: usize) -> Option<Slot<'_>> {
+        try_take(&self.served, count, self.slots_for(priority))
     }
 
     /// The slots that a priority gets on an idle node.
-    pub(crate) fn share(&self, priority: Priority) -> usize {
-        bound(self.served_max, priority)
+    pub(crate) fn slots_for(&self, priority: Priority) -> usize {
+        share_of(self.served_max, priority)
     }
 }
 
 /// The number of slots that a priority may use. It is rounded up, so that every priority gets a
 /// slot even on a small node, and computed in two parts to avoid overflow.
-fn bound(slots: usize, priority: Priority) -> usize {
+fn share_of(slots: usize, priority: Priority) -> usize {
     let hundreds = slots / 100;
     let rest = slots % 100;
-    hundreds * percent(priority) + (rest * percent(priority)).div_ceil(100)
+    hundreds * share_percent(priority) + (rest * share_percent(priority)).div_ceil(100)
 }
 
-fn take(taken: &AtomicUsize, count: usize, bound: usize) -> Option<Slot<'_>> {
-    let add = |before: usize| before.checked_add(count).filter(|after| *after <= bound);
-    taken
-        .fetch_update(Ordering::AcqRel, Ordering::Acquire, add)
+fn try_take(in_use: &AtomicUsize, count: usize, limit: usize) -> Option<Slot<'_>> {
+    let add_if_room = |before: usize| before.checked_add(count).filter(|after| *after <= limit);
+    in_use
+        .fetch_update(Ordering::AcqRel, Ordering::Acquire, add_if_room)
         .ok()
-        .map(|_| Slot { taken, count })
+        .map(|_| Slot {
+            taken: in_use,
+            count,
+        })
 }
 
 impl Slot<'_> {
@@ -139,7 +142,7 @@ mod tests {
 
     /// Takes as many slots as the priority gets.
     fn all(slots: &ConcurrencyLimit, priority: Priority) -> Vec<Slot<'_>> {
-        std::iter::from_fn(|| slots.of(priority, 1)).collect()
+        std::iter::from_fn(|| slots.take_slots(priority, 1)).collect()
     }
 
     #[test]
@@ -157,7 +160,7 @@ mod tests {
         assert!(
             PRIORITIES
                 .into_iter()
-                .all(|priority| slots.of(priority, 1).is_none())
+                .all(|priority| slots.take_slots(priority, 1).is_none())
         );
 
         drop(taken);
@@ -175,7 +178,7 @@ mod tests {
         assert_eq!(attestations.len(), 9);
         let _left = attestations.into_iter().take(6).collect::<Vec<_>>();
         assert!(
-            slots.of(Priority::Others, 1).is_none(),
+            slots.take_slots(Priority::Others, 1).is_none(),
             "those of the greater priorities count"
         );
     }
@@ -187,25 +190,29 @@ mod tests {
             assert!(
                 PRIORITIES
                     .into_iter()
-                    .all(|priority| slots.of(priority, 1).is_some()),
+                    .all(|priority| slots.take_slots(priority, 1).is_some()),
                 "{served}"
             );
         }
 
-        assert_eq!(bound(usize::MAX, Priority::Blocks), usize::MAX);
+        assert_eq!(share_of(usize::MAX, Priority::Blocks), usize::MAX);
         assert!(
             PRIORITIES
                 .windows(2)
-                .all(|pair| bound(usize::MAX, pair[0]) < bound(usize::MAX, pair[1]))
+                .all(|pair| share_of(usize::MAX, pair[0]) < share_of(usize::MAX, pair[1]))
         );
-        assert!(ConcurrencyLimit::new(usize::MAX).reader("client").is_some());
+        assert!(
+            ConcurrencyLimit::new(usize::MAX)
+                .take_reader_slot("client")
+                .is_some()
+        );
     }
 
     #[test]
     fn a_batch_takes_a_slot_for_each_key_or_none() {
         let slots = ConcurrencyLimit::new(100);
-        let batch = slots.of(Priority::Attestations, 80).unwrap();
-        assert!(slots.of(Priority::Attestations, 6).is_none());
+        let batch = slots.take_slots(Priority::Attestations, 80).unwrap();
+        assert!(slots.take_slots(Priority::Attestations, 6).is_none());
         assert_eq!(all(&slots, Priority::Attestations).len(), 5);
 
         drop(batch);
@@ -215,11 +222,11 @@ mod tests {
     #[test]
     fn readers_have_places_of_their_own() {
         let slots = ConcurrencyLimit::new(1);
-        let _served = slots.of(Priority::Blocks, 1);
-        let readers: Vec<Share> = std::iter::from_fn(|| slots.reader("client")).collect();
+        let _served = slots.take_slots(Priority::Blocks, 1);
+        let readers: Vec<Share> = std::iter::from_fn(|| slots.take_reader_slot("client")).collect();
         assert_eq!(readers.len(), READERS_PER_SLOT);
         drop(readers);
-        assert!(slots.reader("client").is_some());
+        assert!(slots.take_reader_slot("client").is_some());
     }
 
     #[test]

@@ -84,7 +84,7 @@ impl Limiter {
 
         Self {
             per_identity: limits.per_identity,
-            // A caller without a limit is not counted, so the default is never used.
+            // The default is never used, because callers without a limit are not charged.
             identities: Buckets::new(limits.per_identity.unwrap_or_default()),
             polls: Buckets::new(POLLS),
             total: total.map(Buckets::new),
@@ -94,29 +94,28 @@ impl Limiter {
 
     /// Answers 429 while an address must wait after failed credentials, unless the caller has a
     /// certificate.
-    pub(crate) fn before_credentials(&self, peer: &Peer) -> Result<(), ApiError> {
-        let Some(failures) = self
-            .failures
-            .as_ref()
-            .filter(|_| peer.certificate.is_none())
-        else {
+    pub(crate) fn check_credential_backoff(&self, peer: &Peer) -> Result<(), ApiError> {
+        let Some(failures) = self.backoff_tracker(peer) else {
             return Ok(());
         };
 
         let result = failures.check(peer.addr.ip(), Instant::now());
-        result.map_err(|wait| too_many(Exhausted::FailedCredentials, whole_seconds(wait)))
+        result.map_err(|wait| too_many_requests(Exhausted::FailedCredentials, whole_seconds(wait)))
     }
 
     /// Counts an unknown or revoked token, or a forged or expired access token. A missing one does
     /// not count.
-    pub(crate) fn credentials_failed(&self, peer: &Peer) {
-        if let Some(failures) = self
-            .failures
+    pub(crate) fn record_failed_credentials(&self, peer: &Peer) {
+        if let Some(failures) = self.backoff_tracker(peer) {
+            failures.record_failure(peer.addr.ip(), Instant::now());
+        }
+    }
+
+    /// `None` if the back-off is disabled, or if the peer has a certificate, which exempts it.
+    fn backoff_tracker(&self, peer: &Peer) -> Option<&FailedCredentialTracker> {
+        self.failures
             .as_ref()
             .filter(|_| peer.certificate.is_none())
-        {
-            failures.failed(peer.addr.ip(), Instant::now());
-        }
     }
 
     /// Charges an overview request to a separate limit, so that watching the cluster cannot use up
@@ -124,16 +123,21 @@ impl Limiter {
     pub(crate) fn admit_poll(&self, identity: &str) -> Result<(), ApiError> {
         self.polls
             .take(identity, Instant::now())
-            .map_err(|seconds| too_many(Exhausted::Identity, seconds))
+            .map_err(|seconds| too_many_requests(Exhausted::Identity, seconds))
     }
 
-    /// Charges a call of a known caller; `own` is the caller's rate in the policy. The caller's own
-    /// bucket is charged first, so that a caller over its limit does not use up the shared one.
-    pub(crate) fn admit(&self, identity: &str, own: Option<RateLimit>) -> Result<(), ApiError> {
+    /// Charges a call of a known caller; `policy_rate` is the caller's rate in the policy. The
+    /// caller's own bucket is charged first, so that a caller over its limit does not use up the
+    /// shared one.
+    pub(crate) fn admit(
+        &self,
+        identity: &str,
+        policy_rate: Option<RateLimit>,
+    ) -> Result<(), ApiError> {
         let now = Instant::now();
-        if let Some(limit) = own.or(self.per_identity) {
-            let taken = self.identities.take_within(identity, limit, now);
-            taken.map_err(|seconds| too_many(Exhausted::Identity, seconds))?;
+        if let Some(limit) = policy_rate.or(self.per_identity) {
+            let result = self.identities.take_within(identity, limit, now);
+            result.map_err(|seconds| too_many_requests(Exhausted::Identity, seconds))?;
         }
 
         let Some(total) = &self.total else {
@@ -141,13 +145,13 @@ impl Limiter {
         };
         total
             .take(EVERYBODY, now)
-            .map_err(|seconds| too_many(Exhausted::Listener, seconds))
+            .map_err(|seconds| too_many_requests(Exhausted::Listener, seconds))
     }
 }
 
 /// Counts a call over a limit in the metrics, and returns the 429 error.
-pub(crate) fn too_many(exhausted: Exhausted, seconds: u64) -> ApiError {
-    metrics::limited(exhausted);
+pub(crate) fn too_many_requests(exhausted: Exhausted, seconds: u64) -> ApiError {
+    metrics::count_rate_limited(exhausted);
     ApiError::TooMany { seconds, exhausted }
 }
 

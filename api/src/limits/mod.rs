@@ -16,5 +16,5 @@ mod limiter;
 
 pub use back_off::CredentialBackoff;
 pub use bucket::RateLimit;
-pub(crate) use limiter::{Limiter, too_many};
+pub(crate) use limiter::{Limiter, too_many_requests};
 pub use limiter::{Limits, ListenerRates};

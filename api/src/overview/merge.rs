@@ -1,6 +1,6 @@
 //! Merges the activity of the members into that of the cluster.
 
-use super::words::clock;
+use super::words::format_time_of_day;
 use crate::wire::{ClusterStatus, Counts, Elected, MemberStatus, Minute, Overview, Refusal};
 use consigner_raft::activity::{Activity, MINUTE_MS, MINUTES};
 use std::cmp::Reverse;
@@ -12,16 +12,16 @@ const REFUSALS_MAX: usize = 5;
 
 /// Shifts a member's timestamps by whole minutes to match this node's clock (`now_ms`), so that
 /// clock skew does not hide the member's counts.
-pub(super) fn align(activity: &mut Activity, now_ms: u64) {
+pub(super) fn align_to_local_clock(activity: &mut Activity, now_ms: u64) {
     let skew_ms = now_ms
         .cast_signed()
         .saturating_sub(activity.now_ms.cast_signed());
     let minute_ms = MINUTE_MS.cast_signed();
-    let minutes = skew_ms.saturating_add(minute_ms / 2).div_euclid(minute_ms);
+    let skew_minutes = skew_ms.saturating_add(minute_ms / 2).div_euclid(minute_ms);
 
     let shift = |time_ms: u64| {
         time_ms
-            .saturating_add_signed(minutes.saturating_mul(minute_ms))
+            .saturating_add_signed(skew_minutes.saturating_mul(minute_ms))
             .min(now_ms)
     };
 
@@ -33,9 +33,9 @@ pub(super) fn align(activity: &mut Activity, now_ms: u64) {
         election.time_ms = shift(election.time_ms);
     }
 
-    let counted = std::mem::take(&mut activity.minutes).into_iter();
-    activity.minutes = counted
-        .map(|(minute, counts)| (minute.saturating_add_signed(minutes), counts))
+    let counts_by_minute = std::mem::take(&mut activity.minutes).into_iter();
+    activity.minutes = counts_by_minute
+        .map(|(minute, counts)| (minute.saturating_add_signed(skew_minutes), counts))
         .collect();
 }
 
@@ -58,7 +58,7 @@ fn counted_since(member: &MemberStatus) -> Option<u64> {
 /// The counts of all members for each minute of the last hour, oldest first.
 pub(super) fn minutes(status: &ClusterStatus, now_ms: u64) -> Vec<Minute> {
     let current_minute = now_ms / MINUTE_MS;
-    let merged = |minute: u64| {
+    let merge_minute = |minute: u64| {
         let time_ms = minute * MINUTE_MS;
         Minute {
             time_ms,
@@ -73,12 +73,12 @@ pub(super) fn minutes(status: &ClusterStatus, now_ms: u64) -> Vec<Minute> {
     };
 
     (current_minute.saturating_sub(MINUTES - 1)..=current_minute)
-        .map(merged)
+        .map(merge_minute)
         .collect()
 }
 
 /// A sentence for each member whose counts are not all in the overview's minutes.
-pub(super) fn missing(status: &ClusterStatus, overview: &Overview) -> Vec<String> {
+pub(super) fn describe_missing_counts(status: &ClusterStatus, overview: &Overview) -> Vec<String> {
     let begin_ms = overview.minutes.first().map_or(0, |minute| minute.time_ms);
 
     let mut sentences = Vec::new();
@@ -92,7 +92,7 @@ pub(super) fn missing(status: &ClusterStatus, overview: &Overview) -> Vec<String
             Some(since_ms) if since_ms > begin_ms => {
                 format!(
                     "{name} restarted at {} UTC: its earlier counts are lost.",
-                    clock(since_ms)
+                    format_time_of_day(since_ms)
                 )
             }
             Some(_) => continue,
@@ -104,29 +104,34 @@ pub(super) fn missing(status: &ClusterStatus, overview: &Overview) -> Vec<String
 
 /// Each election at the time when the first member learned of it.
 pub(super) fn elections(status: &ClusterStatus) -> Vec<Elected> {
-    let mut all: Vec<Elected> = activities(status)
+    let mut elections: Vec<Elected> = activities(status)
         .flat_map(|activity| activity.elections.clone())
         .collect();
 
-    all.sort_by_key(|elected| (Reverse(elected.term), elected.time_ms));
-    all.dedup_by_key(|elected| elected.term);
-    all.truncate(ELECTIONS_MAX);
-    all
+    elections.sort_by_key(|elected| (Reverse(elected.term), elected.time_ms));
+    elections.dedup_by_key(|elected| elected.term);
+    elections.truncate(ELECTIONS_MAX);
+    elections
 }
 
 /// The most recent refusals. Slashable ones have their own quota, so that the failures during an
 /// outage do not push them out.
 pub(super) fn refusals(status: &ClusterStatus) -> Vec<Refusal> {
-    let mut all: Vec<Refusal> = activities(status)
+    let mut refusals: Vec<Refusal> = activities(status)
         .flat_map(|activity| activity.refusals.clone())
         .collect();
-    all.sort_by_key(|refusal| Reverse(refusal.time_ms));
+    refusals.sort_by_key(|refusal| Reverse(refusal.time_ms));
 
-    let mut kept = [0; 2];
-    all.retain(|refusal| {
-        let kept = &mut kept[usize::from(refusal.slashable)];
-        *kept += 1;
-        *kept <= REFUSALS_MAX
+    let mut slashable_count = 0;
+    let mut other_count = 0;
+    refusals.retain(|refusal| {
+        let count = if refusal.slashable {
+            &mut slashable_count
+        } else {
+            &mut other_count
+        };
+        *count += 1;
+        *count <= REFUSALS_MAX
     });
-    all
+    refusals
 }

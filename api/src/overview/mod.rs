@@ -14,7 +14,7 @@ use crate::admission::Admin;
 use crate::cluster_health::ClusterHealth;
 use crate::error::ApiError;
 use crate::idle;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use crate::wire::{ClusterStatus, Overview, Refusal};
 use consigner_base::time::now_ms;
 use consigner_raft::NodeStatus;
@@ -45,16 +45,16 @@ pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
         .await
         .map_err(|_closed| ApiError::Internal)?;
 
-    compute(move || {
+    run_blocking(move || {
         let _permit = permit;
         let now_ms = now_ms();
         for report in reports_mut(&mut status) {
             if let Some(activity) = &mut report.activity {
-                merge::align(activity, now_ms);
+                merge::align_to_local_clock(activity, now_ms);
             }
         }
 
-        let overview = overview(&admin, &status, now_ms);
+        let overview = build_overview(&admin, &status, now_ms);
 
         // The raw activity names every key and client, so it must not reach the caller.
         for report in reports_mut(&mut status) {
@@ -73,13 +73,13 @@ fn reports_mut(status: &mut ClusterStatus) -> impl Iterator<Item = &mut NodeStat
         .filter_map(|node| node.status.as_mut())
 }
 
-fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
+fn build_overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
     let app = &admin.app;
     let visibility = Visibility::of(admin);
     let mut hides_idle = false;
     let validators = idle::summary(app, |idle| {
         let count = idle.len();
-        let visible = visibility.keys(idle);
+        let visible = visibility.visible_keys(idle);
         hides_idle = visible.len() < count;
         visible
     });
@@ -111,7 +111,7 @@ fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
         ..Overview::default()
     };
 
-    overview.missing = merge::missing(status, &overview);
+    overview.missing = merge::describe_missing_counts(status, &overview);
     (overview.verdict, overview.findings) = verdict::judge(&health, &overview);
     overview
 }
@@ -136,10 +136,10 @@ fn client_certificates(
     let all = others
         .map(|caller| (caller, "client certificate"))
         .chain([(admin.caller.clone(), "your certificate")]);
-    all.filter_map(|(caller, what)| {
+    all.filter_map(|(caller, purpose)| {
         Some((
             caller.name(),
-            what.to_owned(),
+            purpose.to_owned(),
             caller.peer.certificate.as_ref()?.expiry()?,
         ))
     })

@@ -17,7 +17,7 @@ pub(crate) struct RequestSummary<'a> {
 }
 
 /// Records a request that got a signature, or else `error`.
-pub(crate) fn answered(
+pub(crate) fn record_answer(
     cluster: &Cluster,
     request: Option<RequestSummary<'_>>,
     error: Option<&ApiError>,
@@ -27,29 +27,29 @@ pub(crate) fn answered(
         // The request is redirected, so the leader counts it.
         Some(ApiError::NotLeader { .. }) => {}
         Some(error) => cluster.activity().not_signed(Refusal {
-            cause: cause(error).to_owned(),
+            cause: cause_label(error).to_owned(),
             slashable: matches!(
                 error,
                 ApiError::Refused { .. } | ApiError::OtherChain { .. }
             ),
-            failed: error.is_our_failure(),
+            failed: error.is_server_error(),
             reason: Some(error.to_string()),
-            ..refusal(cluster, request)
+            ..new_refusal(cluster, request)
         }),
     }
 }
 
 /// Records a request whose client disconnected, or whose deadline passed.
-pub(crate) fn abandoned(cluster: &Cluster, request: RequestSummary<'_>) {
+pub(crate) fn record_abandoned(cluster: &Cluster, request: RequestSummary<'_>) {
     let cause = "No answer in time".to_owned();
     cluster.activity().not_signed(Refusal {
         cause,
         failed: true,
-        ..refusal(cluster, Some(request))
+        ..new_refusal(cluster, Some(request))
     });
 }
 
-fn refusal(cluster: &Cluster, request: Option<RequestSummary<'_>>) -> Refusal {
+fn new_refusal(cluster: &Cluster, request: Option<RequestSummary<'_>>) -> Refusal {
     Refusal {
         time_ms: now_ms(),
         node: cluster.node_id(),
@@ -61,7 +61,7 @@ fn refusal(cluster: &Cluster, request: Option<RequestSummary<'_>>) -> Refusal {
     }
 }
 
-fn cause(error: &ApiError) -> &'static str {
+fn cause_label(error: &ApiError) -> &'static str {
     if let ApiError::Refused { violation, .. } = error {
         return match violation {
             Violation::DoubleBlock { .. } => "Double block",

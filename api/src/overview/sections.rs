@@ -1,6 +1,6 @@
 //! The members, keys, archive and certificates of an overview.
 
-use super::words::{agreeing, count, number, span};
+use super::words::{count, format_duration, number, singular_or_plural};
 use crate::app::App;
 use crate::cluster_health::{
     ARCHIVE_LAG_MAX_S, CERTIFICATE_RENEW_DAYS, CERTIFICATE_URGENT_DAYS, ClusterHealth,
@@ -66,18 +66,19 @@ fn key_problem(node: &NodeStatus) -> Option<String> {
 /// The keys section, for a cluster that holds `total` keys.
 pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
     let details: Vec<String> = status.reports().filter_map(key_problem).collect();
-    let waiting = Vec::from_iter(status.reports().map(|node| node.description.keys_waiting));
-    let most_waiting = waiting.iter().copied().max().unwrap_or(0);
+    let waiting_per_node =
+        Vec::from_iter(status.reports().map(|node| node.description.keys_waiting));
+    let most_waiting = waiting_per_node.iter().copied().max().unwrap_or(0);
 
     if most_waiting > 0 {
-        let is_everywhere = !waiting.contains(&0);
+        let affects_every_node = !waiting_per_node.contains(&0);
         let summary = format!(
             "{} {} for a sealer",
             count(most_waiting, "key"),
-            agreeing(most_waiting, "waits", "wait")
+            singular_or_plural(most_waiting, "waits", "wait")
         );
         return Section {
-            level: if is_everywhere {
+            level: if affects_every_node {
                 Level::Critical
             } else {
                 Level::Warning
@@ -143,7 +144,7 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
     let entries = format!(
         "{} {}",
         number(outbox.rows),
-        agreeing(outbox.rows, "entry", "entries")
+        singular_or_plural(outbox.rows, "entry", "entries")
     );
 
     let lag_ms = outbox
@@ -164,7 +165,7 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
         Level::Ok
     };
     let summary = match &app.archive {
-        _ if is_behind => format!("{} behind", span(lag_ms)),
+        _ if is_behind => format!("{} behind", format_duration(lag_ms)),
         _ if level != Level::Ok => "Needs attention".to_owned(),
         Some(_) => "Up to date".to_owned(),
         None => "Kept on each node".to_owned(),
@@ -194,11 +195,15 @@ pub(super) fn certificates(
     now_ms: u64,
 ) -> Vec<CertificateRow> {
     let nodes = status.reports().filter_map(|node| {
-        let end = node.description.certificate.as_ref()?;
-        Some((node.member.name.clone(), end.what.clone(), end.not_after))
+        let expiry = node.description.certificate.as_ref()?;
+        Some((
+            node.member.name.clone(),
+            expiry.what.clone(),
+            expiry.not_after,
+        ))
     });
 
-    let row = |(owner, what, not_after): (String, String, i64)| {
+    let to_row = |(owner, what, not_after): (String, String, i64)| {
         let not_after_ms = u64::try_from(not_after).unwrap_or(0).saturating_mul(1_000);
         let days_left = not_after_ms.saturating_sub(now_ms) / DAY_MS;
         let level = if days_left < u64::from(CERTIFICATE_URGENT_DAYS) {
@@ -216,6 +221,6 @@ pub(super) fn certificates(
         }
     };
 
-    let soonest: BTreeSet<CertificateRow> = nodes.chain(clients).map(row).collect();
+    let soonest: BTreeSet<CertificateRow> = nodes.chain(clients).map(to_row).collect();
     soonest.into_iter().take(CERTIFICATES_MAX).collect()
 }

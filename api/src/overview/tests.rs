@@ -70,7 +70,7 @@ fn counts_add_up_across_wrong_clocks_and_what_is_missing_is_named() {
         elections: elected(fast_ms - 7),
         ..signed(fast_ms, 4)
     };
-    merge::align(&mut fast, NOW_MS);
+    merge::align_to_local_clock(&mut fast, NOW_MS);
 
     let mut status = ClusterStatus {
         node: 1,
@@ -92,7 +92,7 @@ fn counts_add_up_across_wrong_clocks_and_what_is_missing_is_named() {
     let overview = healthy(&status);
     assert!(overview.minutes.iter().all(|minute| !minute.complete));
     assert_eq!(
-        merge::missing(&status, &overview),
+        merge::describe_missing_counts(&status, &overview),
         [
             "node1 restarted at 07:55 UTC: its earlier counts are lost.",
             "node3 runs an older version, which keeps no counts."

@@ -1,6 +1,6 @@
 //! Answers "is everything signing?", and if not, why and what to do.
 
-use super::words::{agreeing, count, number, relative};
+use super::words::{count, format_relative, number, singular_or_plural};
 use crate::cluster_health::{
     ClusterHealth, MemberHealth, Readiness, StateComparison, failed_sealers,
 };
@@ -27,26 +27,36 @@ const CHECK_CLIENTS: &str = "Check the validator clients and their balancer. `co
 const CHECK_SEALER: &str =
     "Nodes keep trying. If this lasts, check `keys.sealer` and the key service behind it.";
 
-fn finding(level: Level, what: impl Into<String>, cause: impl Into<String>, cure: &str) -> Finding {
+fn finding(
+    level: Level,
+    problem: impl Into<String>,
+    cause: impl Into<String>,
+    advice: &str,
+) -> Finding {
     Finding {
         level,
-        what: what.into(),
+        what: problem.into(),
         why: cause.into(),
-        cure: cure.to_owned(),
+        cure: advice.to_owned(),
     }
 }
 
 /// The verdict, and the findings behind it.
 pub(super) fn judge(health: &ClusterHealth<'_>, overview: &Overview) -> (Verdict, Vec<Finding>) {
     let facts = Facts { health, overview };
-    let outage = facts.outage();
+    let outage = facts.outage_finding();
     let is_outage = outage.is_some();
 
     let mut findings = match outage {
         Some(outage) => vec![outage],
-        None => [facts.members(), facts.validators(), facts.requests()].concat(),
+        None => [
+            facts.member_findings(),
+            facts.validator_findings(),
+            facts.request_findings(),
+        ]
+        .concat(),
     };
-    findings.extend(facts.maintenance());
+    findings.extend(facts.maintenance_findings());
     findings.sort_by_key(|finding| Reverse(finding.level));
 
     let validators = &overview.validators;
@@ -131,11 +141,11 @@ impl Facts<'_> {
         if members == 1 {
             return format!(
                 "The only node {}.",
-                agreeing(ready, "serves", "does not serve")
+                singular_or_plural(ready, "serves", "does not serve")
             );
         }
 
-        let verb = agreeing(ready, "serves", "serve");
+        let verb = singular_or_plural(ready, "serves", "serve");
         let serving = format!("{ready} of {} {verb}", count(members, "node"));
         let Some(leader) = self.health.leader else {
             return format!("{serving}.");
@@ -154,7 +164,7 @@ impl Facts<'_> {
     }
 
     /// Why no member signs, if none does.
-    fn outage(&self) -> Option<Finding> {
+    fn outage_finding(&self) -> Option<Finding> {
         if self.health.ready_count() > 0 {
             return None;
         }
@@ -163,14 +173,14 @@ impl Facts<'_> {
         let own_name = self.overview.name_of(self.health.node);
         if quorum.voters == 0 {
             let cause = format!("{own_name} is new, or has lost its data");
-            let cure = "If your cluster exists, bring this node in with `consigner cluster add` or \
+            let advice = "If your cluster exists, bring this node in with `consigner cluster add` or \
                  `replace`. Only if no cluster exists yet, form one by running `consigner cluster \
                  init` once, against one node.";
             return Some(finding(
                 Level::Critical,
                 "this node is in no cluster",
                 cause,
-                cure,
+                advice,
             ));
         }
 
@@ -195,12 +205,13 @@ impl Facts<'_> {
                 quorum.needed(),
                 unreachable.join(", ")
             );
-            let cure = "Start the missing nodes, or repair the network to their peer ports. If only this node is cut \
+            let advice = "Start the missing nodes, or repair the network to their peer ports. If only this node is cut \
                         off, the others still sign: ask one of them. Never start a node from a copy of its disk.";
-            return Some(finding(Level::Critical, "no quorum", cause, cure));
+            return Some(finding(Level::Critical, "no quorum", cause, advice));
         }
 
-        let (what, cure) = if quorum.is_confirmed && self.health.reports().all(has_keyholder_error)
+        let (problem, advice) = if quorum.is_confirmed
+            && self.health.reports().all(has_keyholder_error)
         {
             (
                 "no keyholder works",
@@ -209,21 +220,21 @@ impl Facts<'_> {
         } else if quorum.is_confirmed && self.overview.keys.level >= Level::Warning {
             ("keys are waiting for a sealer", CHECK_SEALER)
         } else {
-            let cure = "An election or a restart takes only seconds. If this lasts, read the nodes' logs \
+            let advice = "An election or a restart takes only seconds. If this lasts, read the nodes' logs \
                         and run `consigner doctor`.";
-            ("no node is ready", cure)
+            ("no node is ready", advice)
         };
         let cause = Vec::from_iter(reasons).join("; ");
-        Some(finding(Level::Critical, what, cause, cure))
+        Some(finding(Level::Critical, problem, cause, advice))
     }
 
-    fn member(&self, member: &MemberHealth<'_>) -> Option<Finding> {
+    fn member_finding(&self, member: &MemberHealth<'_>) -> Option<Finding> {
         let id = member.id;
         let name = self.overview.name_of(id);
 
         Some(match member.readiness {
             Readiness::Unreachable(error) => {
-                let cure = format!(
+                let advice = format!(
                     "Start it, or repair the network to it. If its disk is lost, start an empty node and run \
                      `consigner cluster replace --id {id} --with NEW_ID`."
                 );
@@ -231,27 +242,35 @@ impl Facts<'_> {
                     Level::Warning,
                     format!("{name} does not answer"),
                     error,
-                    &cure,
+                    &advice,
                 )
             }
             Readiness::NotReady(reason) => {
-                let cure = "The other nodes sign meanwhile. If this lasts, read its log and run `consigner doctor`.";
-                finding(Level::Warning, format!("{name} is not ready"), reason, cure)
+                let advice = "The other nodes sign meanwhile. If this lasts, read its log and run `consigner doctor`.";
+                finding(
+                    Level::Warning,
+                    format!("{name} is not ready"),
+                    reason,
+                    advice,
+                )
             }
             Readiness::Ready => {
                 let cause = format!(
                     "It has {} entries to apply",
                     number(member.excessive_lag()?)
                 );
-                let cure = "If the lag does not shrink, check its disk and its link to the leader.";
-                finding(Level::Warning, format!("{name} lags behind"), cause, cure)
+                let advice =
+                    "If the lag does not shrink, check its disk and its link to the leader.";
+                finding(Level::Warning, format!("{name} lags behind"), cause, advice)
             }
         })
     }
 
-    fn members(&self) -> Vec<Finding> {
+    fn member_findings(&self) -> Vec<Finding> {
         let members = self.health.members.iter();
-        let mut findings: Vec<Finding> = members.filter_map(|member| self.member(member)).collect();
+        let mut findings: Vec<Finding> = members
+            .filter_map(|member| self.member_finding(member))
+            .collect();
 
         // A node whose closed keys make it not ready has a finding already.
         let keys = &self.overview.keys;
@@ -271,9 +290,9 @@ impl Facts<'_> {
         findings
     }
 
-    fn validators(&self) -> Vec<Finding> {
+    fn validator_findings(&self) -> Vec<Finding> {
         let validators = &self.overview.validators;
-        let share = |part: u64| {
+        let out_of_total = |part: u64| {
             format!(
                 "{} of {}",
                 number(part),
@@ -283,30 +302,30 @@ impl Facts<'_> {
 
         let mut findings = Vec::new();
         if validators.total == 0 {
-            let cure = "Bring keys in with `consigner keys import`, or make some with `consigner keys generate`.";
+            let advice = "Bring keys in with `consigner keys import`, or make some with `consigner keys generate`.";
             findings.push(finding(
                 Level::Notice,
                 "the cluster holds no keys",
                 "The cluster is ready for keys to be imported",
-                cure,
+                advice,
             ));
         }
 
         if let Some(alert) = self.health.floor_alert {
-            let cure = "Check the beacon nodes and the clocks, then correct the floor with `consigner cluster resume`.";
+            let advice = "Check the beacon nodes and the clocks, then correct the floor with `consigner cluster resume`.";
             findings.push(finding(
                 Level::Critical,
                 "a floor keeps validators from attesting",
                 alert,
-                cure,
+                advice,
             ));
         }
 
         if let Some(minutes) = self.quiet_minutes() {
-            let what = format!("nothing was signed for {minutes} minutes");
+            let problem = format!("nothing was signed for {minutes} minutes");
             findings.push(finding(
                 Level::Critical,
-                what,
+                problem,
                 "Validators were attesting until then",
                 CHECK_CLIENTS,
             ));
@@ -324,64 +343,64 @@ impl Facts<'_> {
             );
             findings.push(finding(
                 level,
-                format!("{} stopped attesting", share(validators.stopped)),
+                format!("{} stopped attesting", out_of_total(validators.stopped)),
                 cause,
                 CHECK_CLIENTS,
             ));
         }
 
         if validators.ahead > 0 {
-            let what = format!("{} cannot attest", share(validators.ahead));
+            let problem = format!("{} cannot attest", out_of_total(validators.ahead));
             let cause =
                 "A slashing record that lies in the future forbids every attestation until then";
-            let cure =
+            let advice =
                 "Check the clocks of nodes and clients, and `consigner history watermark show`.";
-            findings.push(finding(Level::Warning, what, cause, cure));
+            findings.push(finding(Level::Warning, problem, cause, advice));
         }
 
         if validators.unused > 0 {
-            let what = match validators.unused {
+            let problem = match validators.unused {
                 all if all == validators.total => "no validator has attested yet".to_owned(),
                 some => format!(
                     "{} {} not attested yet",
-                    share(some),
-                    agreeing(some, "has", "have")
+                    out_of_total(some),
+                    singular_or_plural(some, "has", "have")
                 ),
             };
             let cause = "That is normal just after an import, and before activation";
-            findings.push(finding(Level::Notice, what, cause, CHECK_CLIENTS));
+            findings.push(finding(Level::Notice, problem, cause, CHECK_CLIENTS));
         }
 
         findings
     }
 
-    fn requests(&self) -> Vec<Finding> {
+    fn request_findings(&self) -> Vec<Finding> {
         let recent = self.overview.total(RECENT_MINUTES);
         let mut findings = Vec::new();
 
         if recent.failed > 0 {
-            let what = format!("{} failed", count(recent.failed, "request"));
+            let problem = format!("{} failed", count(recent.failed, "request"));
             let cause = self.unsigned_cause(recent.signed, |refusal| refusal.failed);
-            let cure = "Clients may retry. If the failures continue, look for `a duty is not answered` \
+            let advice = "Clients may retry. If the failures continue, look for `a duty is not answered` \
                  in the nodes' logs.";
             findings.push(finding(
                 unsigned_level(recent.failed, recent.signed),
-                what,
+                problem,
                 cause,
-                cure,
+                advice,
             ));
         }
 
         if recent.refused > 0 {
-            let verb = agreeing(recent.refused, "was refused", "were refused");
-            let what = format!("{} {verb}", count(recent.refused, "request"));
+            let verb = singular_or_plural(recent.refused, "was refused", "were refused");
+            let problem = format!("{} {verb}", count(recent.refused, "request"));
             let cause = self.unsigned_cause(recent.signed, |refusal| !refusal.failed);
-            let cure = "See the last refusals. If they are slashable, make sure that only one client uses each key.";
+            let advice = "See the last refusals. If they are slashable, make sure that only one client uses each key.";
             findings.push(finding(
                 unsigned_level(recent.refused, recent.signed),
-                what,
+                problem,
                 cause,
-                cure,
+                advice,
             ));
         }
 
@@ -407,7 +426,7 @@ impl Facts<'_> {
     }
 
     /// Findings that do not stop signing yet.
-    fn maintenance(&self) -> Vec<Finding> {
+    fn maintenance_findings(&self) -> Vec<Finding> {
         let Overview {
             certificates,
             archive,
@@ -416,36 +435,36 @@ impl Facts<'_> {
         } = self.overview;
 
         let mut findings = Vec::new();
-        if let Some(first) = certificates
+        if let Some(soonest) = certificates
             .first()
-            .filter(|first| first.level != Level::Ok)
+            .filter(|soonest| soonest.level != Level::Ok)
         {
-            let verb = if first.not_after_ms > *time_ms {
+            let verb = if soonest.not_after_ms > *time_ms {
                 "ends"
             } else {
                 "ended"
             };
-            let what = format!(
+            let problem = format!(
                 "a certificate {verb} {}",
-                relative(first.not_after_ms, *time_ms)
+                format_relative(soonest.not_after_ms, *time_ms)
             );
-            let cure = "Renew it. Nodes read new files without a restart.";
+            let advice = "Renew it. Nodes read new files without a restart.";
             findings.push(finding(
-                first.level,
-                what,
-                format!("{}: {}", first.owner, first.what),
-                cure,
+                soonest.level,
+                problem,
+                format!("{}: {}", soonest.owner, soonest.what),
+                advice,
             ));
         }
 
         if archive.level != Level::Ok {
-            let cure = "Signing does not wait for the archive, but its rows fill the nodes' disks. Run \
+            let advice = "Signing does not wait for the archive, but its rows fill the nodes' disks. Run \
                  `consigner archive status`.";
             findings.push(finding(
                 archive.level,
                 "the archive needs attention",
                 archive.details.join(" "),
-                cure,
+                advice,
             ));
         }
 
@@ -465,12 +484,12 @@ impl Facts<'_> {
                     "{} % are used",
                     node.description.disk_used_percent.unwrap_or(100)
                 );
-                let cure = "Make room: at `disk.stop-percent` the node stops signing.";
+                let advice = "Make room: at `disk.stop-percent` the node stops signing.";
                 findings.push(finding(
                     Level::Warning,
                     format!("the disk of {name} is filling up"),
                     cause,
-                    cure,
+                    advice,
                 ));
             }
 

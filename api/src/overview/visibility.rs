@@ -41,13 +41,13 @@ impl<'a> Visibility<'a> {
     }
 
     /// Filters `keys` to those that the caller may list.
-    pub(super) fn keys(&self, keys: Vec<PublicKey>) -> Vec<PublicKey> {
+    pub(super) fn visible_keys(&self, keys: Vec<PublicKey>) -> Vec<PublicKey> {
         let access = KeyAccess::new(
             self.admin.authorizer(),
             Operation::Admin(AdminVerb::KeysList),
         );
         if self.is_current {
-            access.among(keys)
+            access.filter_allowed(keys)
         } else {
             Vec::new()
         }
@@ -83,7 +83,7 @@ impl<'a> Visibility<'a> {
         );
         *self
             .sees_every_key
-            .get_or_init(|| access.reaches_every_key())
+            .get_or_init(|| access.allows_every_key())
     }
 
     fn may(&self, verb: AdminVerb, key: Option<&PublicKey>) -> bool {

@@ -18,12 +18,12 @@ pub(crate) fn count(value: u64, noun: &str) -> String {
 }
 
 /// The form of a verb that agrees with `value`.
-pub(crate) const fn agreeing<'a>(value: u64, one: &'a str, many: &'a str) -> &'a str {
+pub(crate) const fn singular_or_plural<'a>(value: u64, one: &'a str, many: &'a str) -> &'a str {
     if value == 1 { one } else { many }
 }
 
 /// A length of time in its largest unit, rounded down.
-pub(crate) fn span(ms: u64) -> String {
+pub(crate) fn format_duration(ms: u64) -> String {
     match ms / 1_000 {
         seconds @ 0..60 => format!("{seconds} s"),
         seconds @ 60..7_200 => format!("{} min", seconds / 60),
@@ -33,15 +33,15 @@ pub(crate) fn span(ms: u64) -> String {
 }
 
 /// `5 min ago`, or `in 30 days`.
-pub(crate) fn relative(time_ms: u64, now_ms: u64) -> String {
+pub(crate) fn format_relative(time_ms: u64, now_ms: u64) -> String {
     match now_ms.checked_sub(time_ms) {
-        Some(past) => format!("{} ago", span(past)),
-        None => format!("in {}", span(time_ms - now_ms)),
+        Some(past) => format!("{} ago", format_duration(past)),
+        None => format!("in {}", format_duration(time_ms - now_ms)),
     }
 }
 
 /// `14:05`, in UTC.
-pub(crate) fn clock(time_ms: u64) -> String {
+pub(crate) fn format_time_of_day(time_ms: u64) -> String {
     let minutes = time_ms / 60_000;
     format!("{:02}:{:02}", minutes / 60 % 24, minutes % 60)
 }

@@ -1,9 +1,9 @@
 //! The sections of the page below the verdict.
 
-use super::parts::{card, explanation, icon, key, state, when};
+use super::parts::{card, explain_link, icon, key, relative_time, status_line};
 use super::plot;
 use crate::overview::Document;
-use crate::overview::words::{count, number, span};
+use crate::overview::words::{count, format_duration, number};
 use crate::wire::{IdleReason, IdleValidator, Level, MemberRow, Overview, Refusal, Section};
 use consigner_raft::{NodeStatus, Role};
 use maud::{Markup, html};
@@ -53,7 +53,7 @@ pub(super) fn figures(overview: &Overview) -> Markup {
 }
 
 fn member(row: &MemberRow, status: Option<&NodeStatus>, now_ms: u64) -> Markup {
-    let (level, words) = match (status, &row.trouble) {
+    let (level, label) = match (status, &row.trouble) {
         (None, _) => (Level::Critical, "No answer"),
         (Some(_), Some(_)) => (Level::Warning, "Not ready"),
         (Some(_), None) => (Level::Ok, "Serving"),
@@ -68,7 +68,7 @@ fn member(row: &MemberRow, status: Option<&NodeStatus>, now_ms: u64) -> Markup {
             div.title {
                 h3 { bdi { (row.name) } }
                 span.tag.leader[row.role == Some(Role::Leader) && row.trouble.is_none()] { (role) }
-                (state(level, words))
+                (status_line(level, label))
             }
             @if let Some(status) = status {
                 dl {
@@ -76,7 +76,7 @@ fn member(row: &MemberRow, status: Option<&NodeStatus>, now_ms: u64) -> Markup {
                     (fact("Lag", row.lag.map(number)))
                     (fact("Signed, 1 h", row.hour.map(|hour| number(hour.signed))))
                     (fact("Disk", status.description.disk_used_percent.map(|percent| format!("{percent} %"))))
-                    (fact("Up", row.started_ms.map(|started| span(now_ms.saturating_sub(started)))))
+                    (fact("Up", row.started_ms.map(|started| format_duration(now_ms.saturating_sub(started)))))
                     (fact("Version", Some(status.version.clone())))
                 }
             }
@@ -91,7 +91,7 @@ fn fact(name: &str, value: Option<String>) -> Markup {
 
 fn section(section: &Section) -> Markup {
     html! {
-        (state(section.level, &section.summary))
+        (status_line(section.level, &section.summary))
         @for detail in &section.details { p.note { (detail) } }
     }
 }
@@ -115,12 +115,12 @@ fn refusal(refusal: &Refusal, overview: &Overview) -> Markup {
             p.title {
                 strong { (refusal.cause) }
                 @if refusal.times > 1 { span.tag { (number(refusal.times)) " times" } }
-                (when(refusal.time_ms, overview.time_ms))
+                (relative_time(refusal.time_ms, overview.time_ms))
             }
             @if let Some(reason) = &refusal.reason { p { (reason) } }
             p.note {
                 (refusal.signing_type.as_deref().unwrap_or("Request"))
-                @if let Some(pubkey) = &refusal.pubkey { " for " (explanation(pubkey, refusal.epoch, &key(pubkey))) }
+                @if let Some(pubkey) = &refusal.pubkey { " for " (explain_link(pubkey, refusal.epoch, &key(pubkey))) }
                 @if let Some(client) = &refusal.client { " from " bdi { (client) } }
                 " at " bdi { (overview.name_of(refusal.node)) }
             }
@@ -130,33 +130,36 @@ fn refusal(refusal: &Refusal, overview: &Overview) -> Markup {
 
 fn validators(overview: &Overview) -> Markup {
     let validators = &overview.validators;
-    let silent = validators.total - validators.attesting;
-    let (level, words) = match silent {
+    let not_attesting = validators.total - validators.attesting;
+    let (level, label) = match not_attesting {
         _ if validators.total == 0 => (Level::Notice, "No validators".to_owned()),
         0 => (Level::Ok, "All have attested lately".to_owned()),
-        _ if silent == validators.unused => (
+        _ if not_attesting == validators.unused => (
             Level::Notice,
-            format!("{} without an attestation yet", number(silent)),
+            format!("{} without an attestation yet", number(not_attesting)),
         ),
-        _ => (Level::Warning, format!("{} not attesting", number(silent))),
+        _ => (
+            Level::Warning,
+            format!("{} not attesting", number(not_attesting)),
+        ),
     };
-    let (first, rest) = validators
+    let (shown, collapsed) = validators
         .idle
         .split_at(validators.idle.len().min(IDLE_SHOWN));
 
     html! {
-        (state(level, &words))
+        (status_line(level, &label))
         @if validators.total > 0 {
             p.note {
                 (number(validators.attesting)) " of " (number(validators.total)) " attested in the last "
                 (count(validators.idle_epochs, "epoch")) "."
             }
         }
-        @if !first.is_empty() { (idle("Validators that have not attested lately", first, overview.time_ms)) }
-        @if !rest.is_empty() {
+        @if !shown.is_empty() { (idle("Validators that have not attested lately", shown, overview.time_ms)) }
+        @if !collapsed.is_empty() {
             details #more-idle {
-                summary { "Show " (rest.len()) " more" }
-                (idle("More validators that have not attested lately", rest, overview.time_ms))
+                summary { "Show " (collapsed.len()) " more" }
+                (idle("More validators that have not attested lately", collapsed, overview.time_ms))
                 p.note { code { "consigner keys list --idle" } " lists all." }
             }
         }
@@ -173,12 +176,12 @@ fn idle(label: &str, validators: &[IdleValidator], now_ms: u64) -> Markup {
                     @let first_missed = validator.last_epoch.filter(|_| validator.reason == IdleReason::Stopped);
                     @let first_missed = first_missed.map(|last| last.saturating_add(1));
                     tr {
-                        th scope="row" { (explanation(&validator.pubkey, first_missed, &key(&validator.pubkey))) }
+                        th scope="row" { (explain_link(&validator.pubkey, first_missed, &key(&validator.pubkey))) }
                         td.number {
                             @match (validator.reason, time_ms) {
                                 (IdleReason::Never, _) => "never",
                                 (IdleReason::Imported, _) => "none here",
-                                (IdleReason::Stopped | IdleReason::Ahead, Some(time_ms)) => (when(time_ms, now_ms)),
+                                (IdleReason::Stopped | IdleReason::Ahead, Some(time_ms)) => (relative_time(time_ms, now_ms)),
                                 (IdleReason::Stopped | IdleReason::Ahead, None) => {
                                     "epoch " (validator.last_epoch.unwrap_or(0))
                                 }
@@ -201,7 +204,7 @@ fn certificates(overview: &Overview) -> Markup {
                         th scope="row" { bdi { (row.owner) } " " span.muted { (row.what) } }
                         td.number {
                             @if row.level != Level::Ok { (icon(row.level)) " " }
-                            (when(row.not_after_ms, overview.time_ms))
+                            (relative_time(row.not_after_ms, overview.time_ms))
                         }
                     }
                 }
@@ -225,7 +228,7 @@ fn elections(overview: &Overview) -> Markup {
                         tr {
                             th scope="row" { bdi { (overview.name_of(elected.leader)) } }
                             td.number { (elected.term) }
-                            td.number { (when(elected.time_ms, overview.time_ms)) }
+                            td.number { (relative_time(elected.time_ms, overview.time_ms)) }
                         }
                     }
                 }

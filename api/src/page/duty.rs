@@ -1,6 +1,6 @@
 //! The page that explains a duty. It has no script.
 
-use super::parts::{card, explanation, head, key, state, with_code};
+use super::parts::{card, explain_link, head, key, render_backticks, status_line};
 use crate::wire::{DutyOutcome, DutyReport, Level, path};
 use consigner_base::time::format_with_millis;
 use maud::{DOCTYPE, Markup, html};
@@ -18,8 +18,8 @@ pub(super) fn page(report: &DutyReport) -> Markup {
                     (navigation(report))
                     @for verdict in &report.duties {
                         section.card {
-                            (state(level(verdict.outcome), &verdict.headline()))
-                            p { (with_code(&verdict.summary)) }
+                            (status_line(level(verdict.outcome), &verdict.headline()))
+                            p { (render_backticks(&verdict.summary)) }
                         }
                     }
                     @if !report.events.is_empty() { (card("events", "What happened", &events(report))) }
@@ -49,7 +49,7 @@ fn navigation(report: &DutyReport) -> Markup {
         nav {
             a href=(path::STATUS_PAGE) { "Status" }
             @for (epoch, label) in neighbours {
-                @if epoch.is_some() { (explanation(&report.pubkey, epoch, &html! { (label) })) }
+                @if epoch.is_some() { (explain_link(&report.pubkey, epoch, &html! { (label) })) }
             }
         }
     }
@@ -66,5 +66,5 @@ fn events(report: &DutyReport) -> Markup {
 }
 
 fn unknown(report: &DutyReport) -> Markup {
-    html! { ul { @for sentence in &report.unknown { li { (with_code(sentence)) } } } }
+    html! { ul { @for sentence in &report.unknown { li { (render_backticks(sentence)) } } } }
 }

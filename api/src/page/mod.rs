@@ -19,7 +19,7 @@ use http::header::{
 };
 use http::{HeaderMap, Method};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use parts::{STYLE, head, icon, sentence, with_code};
+use parts::{STYLE, head, icon, render_backticks, sentence};
 use sha2::{Digest as _, Sha256};
 use std::sync::LazyLock;
 
@@ -38,15 +38,15 @@ static POLICY: LazyLock<String> = LazyLock::new(|| {
 });
 
 pub(crate) async fn get(admin: Admin) -> Result<Response, ApiError> {
-    Ok(respond(page(&gather(admin).await?)))
+    Ok(html_response(page(&gather(admin).await?)))
 }
 
 /// The page that explains a duty.
-pub(crate) fn of_duty(report: &DutyReport) -> Response {
-    respond(duty::page(report))
+pub(crate) fn duty_page(report: &DutyReport) -> Response {
+    html_response(duty::page(report))
 }
 
-fn respond(page: Markup) -> Response {
+fn html_response(page: Markup) -> Response {
     let headers = [
         (CONTENT_SECURITY_POLICY, POLICY.as_str()),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -57,7 +57,10 @@ fn respond(page: Markup) -> Response {
 }
 
 /// Redirects a browser to the status page. For every other client the path does not exist.
-pub(crate) async fn lead_there(method: Method, headers: HeaderMap) -> Result<Redirect, ApiError> {
+pub(crate) async fn redirect_to_status_page(
+    method: Method,
+    headers: HeaderMap,
+) -> Result<Redirect, ApiError> {
     let wants_page = headers
         .get(ACCEPT)
         .is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"));
@@ -121,7 +124,7 @@ fn verdict(document: &Document) -> Markup {
                         li class=(level.name()) {
                             (icon(*level))
                             p { strong { (sentence(what, document)) } " " (sentence(why, document)) }
-                            p.cure { span.label { "What to do " } (with_code(cure)) }
+                            p.cure { span.label { "What to do " } (render_backticks(cure)) }
                         }
                     }
                 }
@@ -140,7 +143,7 @@ fn favicon(level: Level) -> String {
         Level::Critical => "#c62828",
     };
 
-    let (outline, mark) = parts::shape(level);
+    let (outline, mark) = parts::icon_paths(level);
     let svg = html! {
         svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 24 24" {
             path d=(outline) fill=(colour) {}

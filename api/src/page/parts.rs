@@ -1,7 +1,7 @@
 //! The small pieces that the pages repeat.
 
 use crate::overview::Document;
-use crate::overview::words::relative;
+use crate::overview::words::format_relative;
 use crate::wire::{Level, path};
 use consigner_base::time::format_ms;
 use consigner_rules::PublicKey;
@@ -24,7 +24,7 @@ pub(super) fn head(title: &str, favicon: &Markup) -> Markup {
 }
 
 /// The outline and the mark of a level's icon, as SVG paths: each level has a shape of its own.
-pub(super) const fn shape(level: Level) -> (&'static str, &'static str) {
+pub(super) const fn icon_paths(level: Level) -> (&'static str, &'static str) {
     const CIRCLE: &str = "M12 1a11 11 0 1 0 0 22a11 11 0 0 0 0-22z";
     match level {
         Level::Ok => (CIRCLE, "M7 12.5l3.4 3.4L17 9"),
@@ -44,7 +44,7 @@ pub(super) const fn shape(level: Level) -> (&'static str, &'static str) {
 }
 
 pub(super) fn icon(level: Level) -> Markup {
-    let (outline, mark) = shape(level);
+    let (outline, mark) = icon_paths(level);
     html! {
         svg class={ "icon " (level.name()) } viewBox="0 0 24 24" role="img" aria-label=(level.name()) {
             path d=(outline) {}
@@ -54,7 +54,7 @@ pub(super) fn icon(level: Level) -> Markup {
 }
 
 /// A level's icon, followed by a description.
-pub(super) fn state(level: Level, words: &str) -> Markup {
+pub(super) fn status_line(level: Level, words: &str) -> Markup {
     html! { p.state { (icon(level)) span { (words) } } }
 }
 
@@ -69,9 +69,9 @@ pub(super) fn card(id: &str, title: &str, content: &Markup) -> Markup {
 }
 
 /// A time relative to the overview's; the exact one is its tooltip.
-pub(super) fn when(time_ms: u64, now_ms: u64) -> Markup {
+pub(super) fn relative_time(time_ms: u64, now_ms: u64) -> Markup {
     let exact = format_ms(time_ms);
-    html! { time datetime=(exact) title=(exact) { (relative(time_ms, now_ms)) } }
+    html! { time datetime=(exact) title=(exact) { (format_relative(time_ms, now_ms)) } }
 }
 
 /// Renders the whole key, so that it can be searched for and copied; the style sheet truncates it.
@@ -80,7 +80,7 @@ pub(super) fn key(key: &PublicKey) -> Markup {
 }
 
 /// A link to what became of a validator's duties in an epoch, by default the last one.
-pub(super) fn explanation(key: &PublicKey, epoch: Option<u64>, label: &Markup) -> Markup {
+pub(super) fn explain_link(key: &PublicKey, epoch: Option<u64>, label: &Markup) -> Markup {
     let epoch = epoch
         .map(|epoch| format!("&epoch={epoch}"))
         .unwrap_or_default();
@@ -103,7 +103,7 @@ pub(super) fn sentence(clause: &str, document: &Document) -> String {
 }
 
 /// Renders text in backticks as code.
-pub(super) fn with_code(text: &str) -> Markup {
+pub(super) fn render_backticks(text: &str) -> Markup {
     html! {
         @for (index, piece) in text.split('`').enumerate() {
             @if index % 2 == 1 { code { (piece) } } @else { (piece) }

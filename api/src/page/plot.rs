@@ -1,7 +1,7 @@
 //! The last hour as bar charts. Coordinates are percentages, so that a chart fills any width
 //! without stretching its text.
 
-use crate::overview::words::{clock, number};
+use crate::overview::words::{format_time_of_day, number};
 use crate::wire::{Counts, Minute, Overview};
 use consigner_raft::activity::MINUTE_MS;
 use maud::{Markup, html};
@@ -36,7 +36,7 @@ pub(super) fn hour(overview: &Overview) -> Markup {
                         @let sum: Counts = row.iter().map(|minute| minute.counts).sum();
                         tr {
                             th scope="row" {
-                                (clock(row[0].time_ms))
+                                (format_time_of_day(row[0].time_ms))
                                 @if row.iter().any(|minute| !minute.complete) { span.muted { " incomplete" } }
                             }
                             @for value in [sum.signed, sum.refused, sum.failed] { td.number { (number(value)) } }
@@ -48,12 +48,15 @@ pub(super) fn hour(overview: &Overview) -> Markup {
     }
 }
 
-fn chart(id: &str, title: &str, minutes: &[Minute], pick: fn(&Counts) -> u64) -> Markup {
-    let values: Vec<u64> = minutes.iter().map(|minute| pick(&minute.counts)).collect();
+fn chart(id: &str, title: &str, minutes: &[Minute], select_count: fn(&Counts) -> u64) -> Markup {
+    let values: Vec<u64> = minutes
+        .iter()
+        .map(|minute| select_count(&minute.counts))
+        .collect();
     let peak = values.iter().copied().max().unwrap_or(0);
-    let top = axis_top(peak);
-    let step = 100.0 / minutes.len().max(1) as f64;
-    let x = |index: usize, within: f64| percent((index as f64 + within) * step);
+    let axis_max = axis_top(peak);
+    let bar_pitch = 100.0 / minutes.len().max(1) as f64;
+    let x = |index: usize, within: f64| percent((index as f64 + within) * bar_pitch);
 
     let incomplete = minutes.iter().filter(|minute| !minute.complete).count();
     let description = format!(
@@ -68,8 +71,8 @@ fn chart(id: &str, title: &str, minutes: &[Minute], pick: fn(&Counts) -> u64) ->
         div class={ "chart " (id) } {
             h3 { (title) span.muted { " per minute" @if peak == 0 { ": none" } } }
             svg role="img" aria-label=(description) {
-                // A member's counts are missing up to some time, so the incomplete minutes are the
-                // first.
+                // The incomplete minutes always come first, because a member's counts are only ever
+                // missing before some point in time.
                 @if incomplete > 0 {
                     pattern id={ (id) "-hatch" } width="10" height="10"
                         patternUnits="userSpaceOnUse" patternTransform="rotate(45)" {
@@ -77,22 +80,22 @@ fn chart(id: &str, title: &str, minutes: &[Minute], pick: fn(&Counts) -> u64) ->
                     }
                     rect width=(x(incomplete, 0.0)) height="100%" fill={ "url(#" (id) "-hatch)" } {}
                 }
-                @for (value, y) in [(top, "0%"), (top / 2, "50%"), (0, "100%")] {
-                    line.grid.axis[value == 0].middle[value == top / 2] x2="100%" y1=(y) y2=(y) {}
-                    text.value.middle[value == top / 2] y=(y) dx="-0.6em" dy="0.35em" { (short(value)) }
+                @for (value, y) in [(axis_max, "0%"), (axis_max / 2, "50%"), (0, "100%")] {
+                    line.grid.axis[value == 0].middle[value == axis_max / 2] x2="100%" y1=(y) y2=(y) {}
+                    text.value.middle[value == axis_max / 2] y=(y) dx="-0.6em" dy="0.35em" { (abbreviate(value)) }
                 }
                 @for (index, (minute, value)) in minutes.iter().zip(&values).enumerate() {
                     @if *value > 0 {
-                        @let height = (*value as f64 * 100.0 / top as f64).max(BAR_MIN);
+                        @let height = (*value as f64 * 100.0 / axis_max as f64).max(BAR_MIN);
                         rect.bar.running[index + 1 == minutes.len()] x=(x(index, 0.14)) width=(x(0, 0.72))
                             y=(percent(100.0 - height)) height=(percent(height)) {
-                            title { (clock(minute.time_ms)) " UTC: " (number(*value)) }
+                            title { (format_time_of_day(minute.time_ms)) " UTC: " (number(*value)) }
                         }
                     }
                     @if (minute.time_ms / MINUTE_MS).is_multiple_of(TICK_MINUTES) {
                         svg x=(x(index, 0.5)) y="100%" {
                             line.grid.axis y2="4" {}
-                            text.time dy="1.45em" { (clock(minute.time_ms)) }
+                            text.time dy="1.45em" { (format_time_of_day(minute.time_ms)) }
                         }
                     }
                 }
@@ -116,7 +119,7 @@ fn axis_top(peak: u64) -> u64 {
 }
 
 /// `40k` for a round number.
-fn short(value: u64) -> String {
+fn abbreviate(value: u64) -> String {
     match value {
         0..1_000 => value.to_string(),
         1_000..1_000_000 => format!("{}k", value / 1_000),

@@ -18,7 +18,7 @@ fn routes() -> Router {
         .route("/never", get(async || std::future::pending::<()>().await))
         .route_layer(from_fn_with_state(
             (Requirement::Nothing, Deadline::from_secs(3)),
-            middleware::enter,
+            middleware::run_with_deadline,
         ));
 
     let routes = Router::new()

@@ -22,23 +22,23 @@ pub async fn timeout_without_lookups<T>(
     let mut timer = pin!(sleep(limit));
     let deadline = Cell::new(timer.deadline());
 
-    let limited = std::future::poll_fn(|context| {
+    let work_with_timeout = std::future::poll_fn(|context| {
         if let Poll::Ready(output) = work.as_mut().poll(context) {
             return Poll::Ready(Some(output));
         }
 
-        let end = DEADLINE.with(Cell::get);
-        if end != timer.deadline() {
-            timer.as_mut().reset(end);
+        let current_deadline = DEADLINE.with(Cell::get);
+        if current_deadline != timer.deadline() {
+            timer.as_mut().reset(current_deadline);
         }
         timer.as_mut().poll(context).map(|()| None)
     });
 
-    DEADLINE.scope(deadline, limited).await
+    DEADLINE.scope(deadline, work_with_timeout).await
 }
 
 /// Runs `lookup` without counting its duration, up to `limit`, against the enclosing timeout.
-pub(super) async fn uncounted<T>(limit: Duration, lookup: impl Future<Output = T>) -> T {
+pub(super) async fn exclude_from_timeout<T>(limit: Duration, lookup: impl Future<Output = T>) -> T {
     let started = Instant::now();
     // Extend the deadline by the whole limit first, then take back the part that was not used.
     move_deadline(|end| end + limit);

@@ -7,10 +7,10 @@ const REFUSES: u16 = 3;
 const UNREACHABLE: u16 = 4;
 
 /// A name whose lookups each wait for an answer from the test, and fail once the sender is dropped.
-fn name() -> (Arc<Name>, mpsc::Sender<Vec<u16>>) {
+fn name() -> (Arc<HostEntry>, mpsc::Sender<Vec<u16>>) {
     let (sender, answers) = mpsc::channel::<Vec<u16>>();
     let answers = Mutex::new(answers);
-    let name = Name::new(move || {
+    let name = HostEntry::new(move || {
         let ports = answers.lock().recv().map_err(io::Error::other)?;
         Ok(ports
             .into_iter()
@@ -29,7 +29,7 @@ async fn simulated_connect(address: SocketAddr) -> io::Result<u16> {
     }
 }
 
-async fn connect(name: &Arc<Name>) -> io::Result<u16> {
+async fn connect(name: &Arc<HostEntry>) -> io::Result<u16> {
     timeout(2 * LOOKUP_TIMEOUT, name.connect(simulated_connect)).await?
 }
 

@@ -19,12 +19,10 @@ pub(super) fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
         (short @ 0..=0x7f, rest) => (usize::from(*short), rest),
         (long @ 0x81..=0x84, rest) => {
             let (digits, rest) = rest.split_at_checked(usize::from(long & 0x7f))?;
-            (
-                digits
-                    .iter()
-                    .fold(0, |length, digit| length << 8 | usize::from(*digit)),
-                rest,
-            )
+            let length: usize = digits
+                .iter()
+                .fold(0, |length, digit| length << 8 | usize::from(*digit));
+            (length, rest)
         }
         _ => return None,
     };

@@ -24,7 +24,9 @@ impl<'a> PublicKey<'a> {
     pub fn of(certificate: &'a [u8]) -> Option<Self> {
         let (certificate, _) = der::sequence(certificate)?;
         let (mut fields, _) = der::sequence(certificate)?;
-        for _ in 0..FIELDS_BEFORE_KEY + usize::from(fields.first() == Some(&VERSION)) {
+        let has_version = fields.first() == Some(&VERSION);
+        let fields_to_skip = FIELDS_BEFORE_KEY + usize::from(has_version);
+        for _ in 0..fields_to_skip {
             (_, _, fields) = der::element(fields)?;
         }
 

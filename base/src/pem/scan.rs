@@ -135,11 +135,11 @@ impl Scanner<'_> {
 
             self.read_text(marker.before)?;
             if marker.is_begin {
-                self.begin(&marker)?;
+                self.begin_section(&marker)?;
             } else {
-                self.end(&marker)?;
+                self.end_section(&marker)?;
             }
-            rest = marker.behind;
+            rest = marker.after;
         }
     }
 
@@ -149,9 +149,9 @@ impl Scanner<'_> {
             return;
         };
 
-        let is_bare =
-            !marker.before.iter().any(u8::is_ascii_alphanumeric) && trim(marker.behind).is_empty();
-        self.state = if marker.is_begin && is_bare && is_known(marker.label) {
+        let is_bare = !marker.before.iter().any(u8::is_ascii_alphanumeric)
+            && trim_filler(marker.after).is_empty();
+        self.state = if marker.is_begin && is_bare && is_known_label(marker.label) {
             State::Skipping
         } else {
             State::Outside
@@ -162,10 +162,11 @@ impl Scanner<'_> {
         match self.state {
             State::Skipping => {}
             State::Reading { .. } => {
-                let mut rest = trim(text);
+                let mut rest = trim_filler(text);
                 while let Some((byte, after)) = rest.split_first() {
-                    self.body
-                        .extend(Some(byte).filter(|byte| byte.is_ascii_graphic()));
+                    if byte.is_ascii_graphic() {
+                        self.body.push(*byte);
+                    }
                     rest = without_escapes(after);
                 }
             }
@@ -180,7 +181,7 @@ impl Scanner<'_> {
                     ));
                 }
 
-                if self.sections.stray.is_none() && is_encoded_item(trim(text)) {
+                if self.sections.stray.is_none() && is_encoded_item(trim_filler(text)) {
                     let reason = "base64 outside of a section: its BEGIN line, such as -----BEGIN CERTIFICATE-----, is lost or misspelled";
                     self.sections.stray = Some(ScanError::new(self.line, reason));
                 }
@@ -190,16 +191,16 @@ impl Scanner<'_> {
         Ok(())
     }
 
-    fn begin(&mut self, marker: &Marker<'_>) -> Result<(), ScanError> {
+    fn begin_section(&mut self, marker: &Marker<'_>) -> Result<(), ScanError> {
         self.require_closed()?;
 
         let label = marker.label.to_owned();
         let is_wanted = self.wanted.contains(&marker.label);
-        if !trim(marker.before).is_empty() {
+        if !trim_filler(marker.before).is_empty() {
             // Text before BEGIN may mean that the section is quoted from an email or was
             // deliberately disabled. Fail rather than guess whether to trust the section.
-            let behind = trim(marker.behind);
-            if is_wanted && (behind.is_empty() || behind.starts_with(b"MI")) {
+            let after = trim_filler(marker.after);
+            if is_wanted && (after.is_empty() || after.starts_with(b"MI")) {
                 let reason = format!(
                     "unexpected text before BEGIN {label}: remove it, or comment the section out \
                      with #"
@@ -211,7 +212,7 @@ impl Scanner<'_> {
                 label,
                 line: self.line,
             };
-        } else if is_known(marker.label) {
+        } else if is_known_label(marker.label) {
             self.sections.found.push(Section {
                 label,
                 line: self.line,
@@ -223,7 +224,7 @@ impl Scanner<'_> {
         Ok(())
     }
 
-    fn end(&mut self, marker: &Marker<'_>) -> Result<(), ScanError> {
+    fn end_section(&mut self, marker: &Marker<'_>) -> Result<(), ScanError> {
         let is_wanted = self.wanted.contains(&marker.label);
         if !is_wanted {
             self.require_closed()?;
@@ -238,7 +239,7 @@ impl Scanner<'_> {
                 });
                 self.body.clear();
             }
-            State::Outside if is_wanted && trim(marker.before).is_empty() => {
+            State::Outside if is_wanted && trim_filler(marker.before).is_empty() => {
                 let reason = format!(
                     "END {0} has no -----BEGIN {0}----- before it: copy the section again",
                     marker.label
@@ -270,43 +271,44 @@ struct Marker<'t> {
     before: &'t [u8],
     is_begin: bool,
     label: &'t str,
-    behind: &'t [u8],
+    after: &'t [u8],
 }
 
 impl<'t> Marker<'t> {
     fn find(line: &'t [u8]) -> Option<Self> {
         (0..line.len())
-            .filter(|at| matches!(line[*at], b'B' | b'E'))
-            .find_map(|at| Self::at(line, at))
+            .filter(|offset| matches!(line[*offset], b'B' | b'E'))
+            .find_map(|offset| Self::parse_at(line, offset))
     }
 
-    fn at(line: &'t [u8], at: usize) -> Option<Self> {
-        let (before, word) = line.split_at(at);
+    fn parse_at(line: &'t [u8], offset: usize) -> Option<Self> {
+        let (before, word) = line.split_at(offset);
         let rest = word
             .strip_prefix(b"BEGIN ")
             .or_else(|| word.strip_prefix(b"END "))?;
 
         let is_label_byte =
             |byte: &&u8| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b' ' | b'#' | b'.');
-        let (label, behind) = rest.split_at(
-            rest.iter()
-                .take(LABEL_BYTES_MAX)
-                .take_while(is_label_byte)
-                .count(),
-        );
+        let label_length = rest
+            .iter()
+            .take(LABEL_BYTES_MAX)
+            .take_while(is_label_byte)
+            .count();
+        let (label, after) = rest.split_at(label_length);
         let label = std::str::from_utf8(label).ok()?.trim();
 
-        let is_framed = is_dash(*before.trim_ascii_end().last()?) && is_dash(*behind.first()?);
+        let is_framed = is_dash(*before.trim_ascii_end().last()?) && is_dash(*after.first()?);
         // Leave the dashes on both sides, because the next marker may share them.
-        let before = &before[..before
+        let text_end = before
             .iter()
             .rposition(|byte| !is_filler(*byte))
-            .map_or(0, |last| last + 1)];
+            .map_or(0, |last| last + 1);
+        let before = &before[..text_end];
         (is_framed && !label.is_empty()).then_some(Self {
             before,
             is_begin: word[0] == b'B',
             label,
-            behind,
+            after,
         })
     }
 }
@@ -330,7 +332,7 @@ fn without_escapes(mut text: &[u8]) -> &[u8] {
     text
 }
 
-fn trim(mut text: &[u8]) -> &[u8] {
+fn trim_filler(mut text: &[u8]) -> &[u8] {
     loop {
         text = match without_escapes(text) {
             [first, rest @ ..] if is_filler(*first) => rest,
@@ -342,7 +344,7 @@ fn trim(mut text: &[u8]) -> &[u8] {
 
 /// Whether this is the label of a real PEM section. Any other label is either a heading, or hides
 /// an item that must not be silently skipped.
-fn is_known(label: &str) -> bool {
+fn is_known_label(label: &str) -> bool {
     [CERTIFICATES, LISTS, PKCS7]
         .iter()
         .any(|labels| labels.contains(&label))
@@ -352,7 +354,7 @@ fn is_known(label: &str) -> bool {
 }
 
 fn is_comment(line: &[u8]) -> bool {
-    matches!(trim(line), [b'#' | b';', ..] | [b'/', b'/', ..])
+    matches!(trim_filler(line), [b'#' | b';', ..] | [b'/', b'/', ..])
 }
 
 /// In base64, every SEQUENCE of more than 127 bytes begins with `MI`.

@@ -25,11 +25,11 @@ impl Context {
     #[must_use]
     pub fn parse(traceparent: &str) -> Option<Self> {
         let mut fields = traceparent.trim_matches([' ', '\t']).split('-');
-        let mut next = |digits| lower_hex(fields.next()?, digits);
-        let version = next(2).filter(|version| *version != 0xff)?;
-        let trace_id = next(32).filter(|id| *id != 0)?;
-        let span_id = next(16).filter(|id| *id != 0)?.try_into().ok()?;
-        let is_sampled = next(2)? & SAMPLED != 0;
+        let mut next_field = |digits| lower_hex(fields.next()?, digits);
+        let version = next_field(2).filter(|version| *version != 0xff)?;
+        let trace_id = next_field(32).filter(|id| *id != 0)?;
+        let span_id = next_field(16).filter(|id| *id != 0)?.try_into().ok()?;
+        let is_sampled = next_field(2)? & SAMPLED != 0;
 
         (version > 0 || fields.next().is_none()).then_some(Self {
             trace_id,
@@ -52,11 +52,13 @@ impl fmt::Display for Context {
 }
 
 fn lower_hex(field: &str, digits: usize) -> Option<u128> {
-    let fits = field.len() == digits
+    let is_well_formed = field.len() == digits
         && field
             .bytes()
             .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
-    u128::from_str_radix(field, 16).ok().filter(|_| fits)
+    u128::from_str_radix(field, 16)
+        .ok()
+        .filter(|_| is_well_formed)
 }
 
 /// Joins the `tracestate` headers of a request. Members past the limits are dropped; if a member is

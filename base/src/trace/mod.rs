@@ -78,13 +78,10 @@ impl Span {
     /// A child of the current span; without one it records nothing.
     #[must_use]
     pub fn child(name: &'static str, kind: Kind) -> Self {
-        let parent = CURRENT
-            .try_with(|span| span.borrow().context())
-            .ok()
-            .flatten();
-        parent.map_or_else(Self::default, |parent| {
-            Self::start(name, kind, Some(parent))
-        })
+        match CURRENT.try_with(|span| span.borrow().context()) {
+            Ok(Some(parent)) => Self::start(name, kind, Some(parent)),
+            Ok(None) | Err(_) => Self::default(),
+        }
     }
 
     fn start(name: &'static str, kind: Kind, parent: Option<Context>) -> Self {
@@ -138,11 +135,11 @@ impl Span {
         if self.0.is_none() {
             Either::Left(work)
         } else {
-            Either::Right(Box::pin(self.record(work, describe)))
+            Either::Right(Box::pin(self.run_as_current(work, describe)))
         }
     }
 
-    async fn record<T>(
+    async fn run_as_current<T>(
         self,
         work: impl Future<Output = T>,
         describe: impl FnOnce(&mut Record, &T),

@@ -51,7 +51,7 @@ impl Record {
     /// Sets an attribute to a text.
     pub fn text(&mut self, key: &'static str, text: impl Into<Cow<'static, str>>) {
         let text = match text.into() {
-            Cow::Owned(text) => Cow::Owned(clipped(text)),
+            Cow::Owned(text) => Cow::Owned(truncated(text)),
             Cow::Borrowed(text) => Cow::Borrowed(text),
         };
         self.set(key, Value::Text(text));
@@ -64,7 +64,7 @@ impl Record {
 
     /// Marks the work as failed.
     pub fn fail(&mut self, reason: &(impl ToString + ?Sized)) {
-        self.error = Some(clipped(reason.to_string()));
+        self.error = Some(truncated(reason.to_string()));
     }
 
     fn set(&mut self, key: &'static str, value: Value) {
@@ -73,7 +73,7 @@ impl Record {
     }
 }
 
-fn clipped(text: String) -> String {
+fn truncated(text: String) -> String {
     if text.len() <= TEXT_BYTES_MAX {
         text
     } else {

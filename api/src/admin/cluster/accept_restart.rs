@@ -34,13 +34,13 @@ pub(crate) async fn post(
         Operation::RestartAccept,
         format!("node {id}"),
         move |admin| async move {
-            let (missing, claim) = admin
+            let (unconfirmed_peers, claim) = admin
                 .app
                 .cluster
                 .accept_restart()
                 .map_err(|error| ApiError::Conflict(one_line(&error)))?;
 
-            let follows = claim.map(
+            let followed_peer = claim.map(
                 |MembershipClaim {
                      by,
                      certificate,
@@ -57,18 +57,20 @@ pub(crate) async fn post(
                 },
             );
 
-            let suffix = follows
+            let suffix = followed_peer
                 .as_ref()
-                .map(|follows| format!(" and follows {}", json!(follows)))
+                .map(|followed_peer| format!(" and follows {}", json!(followed_peer)))
                 .unwrap_or_default();
-            let reason = format!("node {id} rejoins without confirmation from {missing:?}{suffix}");
+            let reason = format!(
+                "node {id} rejoins without confirmation from {unconfirmed_peers:?}{suffix}"
+            );
             Ok(Audited::done(RestartAccepted {
                 id,
                 accepted: true,
-                missing,
-                follows,
+                missing: unconfirmed_peers,
+                follows: followed_peer,
             })
-            .reason(reason))
+            .with_reason(reason))
         },
     );
 

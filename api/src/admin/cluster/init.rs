@@ -83,19 +83,13 @@ pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64,
             );
         }
 
-        if id == 0
-            || members
-                .insert(
-                    id,
-                    Member {
-                        name,
-                        peer_addr,
-                        api_url,
-                        ..Member::default()
-                    },
-                )
-                .is_some()
-        {
+        let member = Member {
+            name,
+            peer_addr,
+            api_url,
+            ..Member::default()
+        };
+        if id == 0 || members.insert(id, member).is_some() {
             return refuse("id", "must be greater than 0, and unique");
         }
     }

@@ -51,7 +51,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
                 .join_token_create(node, Duration::from_secs(expires_in_s))
                 .await?;
             let reason = format!("{} {intent}", hex::encode(token.id));
-            Ok(Audited::done(token).reason(reason))
+            Ok(Audited::done(token).with_reason(reason))
         },
     );
 

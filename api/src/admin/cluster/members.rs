@@ -38,7 +38,10 @@ pub(crate) async fn change(
         change,
         operation,
         intent,
-    } = parse_body(&read_body(request, BodyLimits::SMALL, None).await?)?;
+    } = {
+        let body = read_body(request, BodyLimits::SMALL, None).await?;
+        parse_body(&body)?
+    };
 
     // If every member's address has changed, there is no quorum, and so no barrier, until the
     // members learn each other's new addresses.
@@ -51,13 +54,13 @@ pub(crate) async fn change(
     let changed = admin.audited(operation, intent.clone(), |admin| async move {
         let membership = admin.app.cluster.change(change).await?;
         let reason = format!("{intent}: voters are {:?} now", membership.voters);
-        Ok(Audited::done(membership).reason(reason))
+        Ok(Audited::done(membership).with_reason(reason))
     });
 
     changed.await.map(Json)
 }
 
-pub(crate) fn read_add(body: &[u8]) -> Result<ChangeRequest, ApiError> {
+pub(crate) fn parse_add(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let request: NewMember = parse(
         body,
         "{\"id\": number, \"peer_addr\": \"host:port\", \"api_url\": \"..\", \"promote\": bool, \"catch_up_s\": number}",
@@ -69,7 +72,7 @@ pub(crate) fn read_add(body: &[u8]) -> Result<ChangeRequest, ApiError> {
         ));
     }
 
-    let new = new_member(request, "")?;
+    let new = validate_new_member(request, "")?;
     let intent = format!("node {} at {}", new.node, new.peer_addr);
     Ok(ChangeRequest {
         operation: Operation::MemberAdd,
@@ -78,10 +81,10 @@ pub(crate) fn read_add(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     })
 }
 
-pub(crate) fn read_promote(body: &[u8]) -> Result<ChangeRequest, ApiError> {
+pub(crate) fn parse_promote(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let shape = "{\"id\": number or [number, ..], \"catch_up_s\": number or absent}";
     let PromoteMembers { id, catch_up_s } = parse(body, shape)?;
-    let catch_up = catch_up(catch_up_s, "")?;
+    let catch_up = parse_catch_up(catch_up_s, "")?;
 
     let (change, intent) = match id {
         MemberIds::One(node) => (Change::Promote { node, catch_up }, format!("node {node}")),
@@ -103,7 +106,7 @@ pub(crate) fn read_promote(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     })
 }
 
-pub(crate) fn read_remove(body: &[u8]) -> Result<ChangeRequest, ApiError> {
+pub(crate) fn parse_remove(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let MemberId { id } = parse(body, "{\"id\": number}")?;
     let change = Change::Remove { node: id };
     Ok(ChangeRequest {
@@ -113,12 +116,12 @@ pub(crate) fn read_remove(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     })
 }
 
-pub(crate) fn read_replace(body: &[u8]) -> Result<ChangeRequest, ApiError> {
+pub(crate) fn parse_replace(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let ReplaceMember { id, with } = parse(
         body,
         "{\"id\": number, \"with\": {\"id\": number, \"peer_addr\": \"..\"}}",
     )?;
-    let new = new_member(with, "with.")?;
+    let new = validate_new_member(with, "with.")?;
 
     let address = if new.peer_addr.is_empty() {
         "the same address"
@@ -133,7 +136,7 @@ pub(crate) fn read_replace(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     })
 }
 
-pub(crate) fn read_move(body: &[u8]) -> Result<ChangeRequest, ApiError> {
+pub(crate) fn parse_move(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let MoveMember { id, peer_addr } =
         parse(body, "{\"id\": number, \"peer_addr\": \"host:port\"}")?;
 
@@ -154,7 +157,7 @@ pub(crate) fn read_move(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     })
 }
 
-pub(crate) fn read_transfer(body: &[u8]) -> Result<ChangeRequest, ApiError> {
+pub(crate) fn parse_transfer(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let TransferLeader { to } = parse(body, "{\"to\": number or absent}")?;
     let intent = to.map_or_else(
         || "the most advanced voter".to_owned(),
@@ -167,7 +170,7 @@ pub(crate) fn read_transfer(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     })
 }
 
-fn new_member(request: NewMember, prefix: &str) -> Result<AddMember, ApiError> {
+fn validate_new_member(request: NewMember, prefix: &str) -> Result<AddMember, ApiError> {
     let NewMember {
         id,
         peer_addr,
@@ -183,7 +186,10 @@ fn new_member(request: NewMember, prefix: &str) -> Result<AddMember, ApiError> {
     if id == 0 {
         return refuse("id", "must be greater than 0");
     }
-    if !peer_addr.as_deref().is_none_or(is_host_and_port) {
+    if peer_addr
+        .as_deref()
+        .is_some_and(|address| !is_host_and_port(address))
+    {
         return refuse("peer_addr", "must be host:port");
     }
     if !api_url.is_empty() && !is_base_url(&api_url) {
@@ -198,12 +204,12 @@ fn new_member(request: NewMember, prefix: &str) -> Result<AddMember, ApiError> {
         node: id,
         peer_addr,
         api_url,
-        catch_up: catch_up(catch_up_s, prefix)?,
+        catch_up: parse_catch_up(catch_up_s, prefix)?,
         promote,
     })
 }
 
-fn catch_up(seconds: u64, prefix: &str) -> Result<Duration, ApiError> {
+fn parse_catch_up(seconds: u64, prefix: &str) -> Result<Duration, ApiError> {
     if (1..=CATCH_UP_S_MAX).contains(&seconds) {
         return Ok(Duration::from_secs(seconds));
     }

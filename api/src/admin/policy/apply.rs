@@ -4,17 +4,17 @@
 //! Responds with 409 if another change was committed first, or if the new policy would lock out the
 //! caller, or everybody once the tokens expire.
 
-use super::change::{WriteAccess, enforce, record_refusal, write_access};
+use super::change::{WriteAccess, record_refusal, wait_for_enforcement, write_access};
 use super::warnings::warnings;
 use crate::admin::request::parse;
 use crate::admission::source_rules::SourceRules;
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::app::App;
 use crate::audit;
-use crate::cluster::{COMMIT_DEADLINE, commit_failed};
+use crate::cluster::{COMMIT_DEADLINE, commit_error};
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use crate::wire::{ApplyPolicy, PolicyApplied};
 use axum::extract::Request;
 use consigner_base::time::now_ms;
@@ -36,10 +36,10 @@ pub(super) const BODY: BodyLimits = BodyLimits {
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyApplied>, ApiError> {
     let (parts, body) = request.into_parts();
     let body = read_body(Request::new(body), BODY, None).await?;
-    let (params, policy) = compute(move || read(&body)).await??;
+    let (params, policy) = run_blocking(move || parse_request(&body)).await??;
 
     admin.app.barrier().await?;
-    let plan = plan(&admin, &parts, &policy, params.replaces);
+    let plan = plan_change(&admin, &parts, &policy, params.replaces);
     let mut plan =
         plan.inspect_err(|error| record_refusal(&admin, audit::Operation::PolicyApply, error))?;
 
@@ -50,49 +50,50 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyAp
     let intent = format!(
         "in place of version {}: {}",
         plan.version,
-        summary(&plan.changes)
+        summarise_changes(&plan.changes)
     );
     let applied = admin.audited(audit::Operation::PolicyApply, intent, |admin| async move {
-        let (version, log_index) = commit(&admin.app, policy, &plan).await?;
+        let (version, log_index) = commit_policy(&admin.app, policy, &plan).await?;
         plan.version = version;
 
         let is_unchanged = plan.changes.is_empty();
         let changes = if is_unchanged {
             String::new()
         } else {
-            format!(": {}", summary(&plan.changes))
+            format!(": {}", summarise_changes(&plan.changes))
         };
 
-        let enforced = Audited::of(enforce(&admin, "policy").await.map(|()| plan));
-        Ok(enforced
+        let enforced = wait_for_enforcement(&admin, "policy").await.map(|()| plan);
+        Ok(Audited::from_result(enforced)
             .unchanged_if(is_unchanged)
-            .reason(format!("version {version}{changes}"))
-            .log_index(log_index))
+            .with_reason(format!("version {version}{changes}"))
+            .with_log_index(log_index))
     });
 
     applied.await.map(Json)
 }
 
 /// Parses the request body and the policy document that it contains.
-pub(crate) fn read(body: &[u8]) -> Result<(ApplyPolicy, Policy), ApiError> {
+pub(crate) fn parse_request(body: &[u8]) -> Result<(ApplyPolicy, Policy), ApiError> {
     let params: ApplyPolicy = parse(body, SHAPE)?;
     let policy = Policy::parse(&params.policy)
         .map_err(|error| ApiError::BadRequest(format!("policy: {error}")))?;
-    SourceRules::of(&policy).map_err(|error| ApiError::BadRequest(format!("policy: {error}")))?;
+    SourceRules::parse(&policy)
+        .map_err(|error| ApiError::BadRequest(format!("policy: {error}")))?;
     Ok((params, policy))
 }
 
 /// What applying `policy` would change, and the version that it would replace.
-fn plan(
+fn plan_change(
     admin: &Admin,
     parts: &Parts,
     policy: &Policy,
     replaces: Option<u64>,
 ) -> Result<PolicyApplied, ApiError> {
     admin.app.cluster.read(|state| {
-        // The caller may have lost the permission while the body arrived, and must not be able to
-        // grant it back to itself. The proposal names the policy version that is read here, so the
-        // check and the change are atomic (invariant S9).
+        // Check the permission again: a caller that lost it while the body arrived must not be able
+        // to grant it back to itself. The proposal carries the policy version that is read here,
+        // which makes the check and the change atomic (invariant S9).
         admin.authorizer().may(state, Operation::Admin(AdminVerb::PolicyWrite), None).map_err(ApiError::Forbidden)?;
 
         let version = state.cluster().policy_version;
@@ -104,7 +105,8 @@ fn plan(
 
         check_not_locked_out(admin, state, parts, policy)
             .map_err(|reason| ApiError::Conflict(format!("this policy would lock you out: {reason}")))?;
-        if write_access(policy, state.tokens().map(AsRef::as_ref), now_ms()) < WriteAccess::Lasting {
+        let remaining_access = write_access(policy, state.tokens().map(AsRef::as_ref), now_ms());
+        if remaining_access < WriteAccess::Lasting {
             return Err(ApiError::Conflict(
                 "this policy would lock everybody out: only expiring tokens could change the \
                  policy again; give admin.policy-write to a client"
@@ -127,9 +129,9 @@ fn check_not_locked_out(
     let operation = Operation::Admin(AdminVerb::PolicyWrite);
     admin
         .authorizer()
-        .may_under(policy, state, operation, None)?;
+        .may_under_policy(policy, state, operation, None)?;
 
-    let source_rules = SourceRules::of(policy)?;
+    let source_rules = SourceRules::parse(policy)?;
     let address = admin.caller.peer.addr.ip();
     if !source_rules.addresses(operation).allows(address) {
         return Err(format!(
@@ -137,26 +139,29 @@ fn check_not_locked_out(
         ));
     }
 
-    source_rules.hosts().map_or(Ok(()), |hosts| {
-        hosts
+    match source_rules.hosts() {
+        Some(hosts) => hosts
             .check(parts)
-            .map_err(|error| format!("hosts: {error}"))
-    })
+            .map_err(|error| format!("hosts: {error}")),
+        None => Ok(()),
+    }
 }
 
 /// Commits the policy. Returns the version since which this policy has been in effect, and the log
 /// index of the change. A policy that changes nothing is not proposed and has no log index.
-async fn commit(
+async fn commit_policy(
     app: &App,
     policy: Policy,
     plan: &PolicyApplied,
 ) -> Result<(u64, Option<u64>), ApiError> {
     let unchanged_since = || {
         app.cluster.read(|state| {
-            state
-                .policy()
-                .filter(|unchanged_since| ***unchanged_since == policy)
-                .and(state.policy_since())
+            let is_unchanged = state.policy().is_some_and(|current| **current == policy);
+            if is_unchanged {
+                state.policy_since()
+            } else {
+                None
+            }
         })
     };
 
@@ -174,7 +179,7 @@ async fn commit(
         )
         .await;
     let logged = committed.map_err(|error| {
-        commit_failed(
+        commit_error(
             "the policy may or may not have been applied; repeat the call",
             error,
         )
@@ -186,7 +191,7 @@ async fn commit(
 /// The most changes that one audit record lists. To see the rest, compare the two policy documents.
 const CHANGES_RECORDED_MAX: usize = 20;
 
-fn summary(changes: &[String]) -> String {
+fn summarise_changes(changes: &[String]) -> String {
     let mut text = changes
         .iter()
         .take(CHANGES_RECORDED_MAX)

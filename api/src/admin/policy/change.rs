@@ -57,7 +57,7 @@ pub(super) fn record_refusal(admin: &Admin, operation: audit::Operation, error: 
 }
 
 /// Waits until no node still uses an older policy.
-pub(super) async fn enforce(admin: &Admin, what: &str) -> Result<(), ApiError> {
+pub(super) async fn wait_for_enforcement(admin: &Admin, what: &str) -> Result<(), ApiError> {
     wait_until_enforced(&admin.app.cluster, what).await.map_err(|reason| {
         ApiError::Unavailable(format!(
             "the change is committed, but not every node has confirmed that it enforces it; repeat the call to be \

@@ -42,14 +42,14 @@ struct Credentials {
 
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyChecked>, ApiError> {
     let body = read_body(request, BODY, None).await?;
-    let query = read(&body)?;
+    let query = parse_request(&body)?;
 
-    let answer = admin
+    let decision = admin
         .app
         .cluster
-        .read(|state| answer(&admin.app, state, &query));
+        .read(|state| evaluate(&admin.app, state, &query));
 
-    Ok(Json(match answer? {
+    Ok(Json(match decision? {
         Ok((Permission { client, role, rate }, caveat)) => {
             let rate = rate.map(|rate| ClientRate {
                 per_second: rate.per_second,
@@ -74,7 +74,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyCh
 /// The permission with its caveat, if any; or the reason for the denial.
 type Decision = Result<(Permission, Option<&'static str>), String>;
 
-fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError> {
+fn evaluate(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError> {
     let Query {
         credentials,
         key,
@@ -82,9 +82,12 @@ fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError
     } = query;
     let token = match credentials.token {
         None => None,
-        Some(id) => Some(state.token(&id).ok_or_else(|| {
-            ApiError::BadRequest(format!("as: the cluster has no token {}", hex::encode(id)))
-        })?),
+        Some(id) => {
+            let unknown_token = || {
+                ApiError::BadRequest(format!("as: the cluster has no token {}", hex::encode(id)))
+            };
+            Some(state.token(&id).ok_or_else(unknown_token)?)
+        }
     };
     let caller = credentials.caller(token.map(AsRef::as_ref));
 
@@ -115,21 +118,32 @@ fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError
         ));
     }
 
-    Ok(decision.and_then(|permission| match (&app.clients, operation) {
-        (ClientPolicy::Named(names), Operation::Sign(_) | Operation::ListKeys)
-            if caller.certificate.is_some()
-                && !names.iter().any(|name| credentials.common_name.as_ref() == Some(name)) =>
-        {
-            let Permission { client, role, .. } = permission;
-            Err(format!("the policy grants this operation to {client} as {role}, but api.clients of this \
-                 node does not list that client"))
-        }
-        _ => Ok((permission, (!covers_requested_keys).then_some("for some keys only: a call that affects all keys is refused"))),
-    }))
+    let permission = match decision {
+        Ok(permission) => permission,
+        Err(denial) => return Ok(Err(denial)),
+    };
+
+    if let (ClientPolicy::Named(names), Operation::Sign(_) | Operation::ListKeys) =
+        (&app.clients, operation)
+        && caller.certificate.is_some()
+        && !names
+            .iter()
+            .any(|name| credentials.common_name.as_ref() == Some(name))
+    {
+        let Permission { client, role, .. } = permission;
+        return Ok(Err(format!(
+            "the policy grants this operation to {client} as {role}, but api.clients of this \
+             node does not list that client"
+        )));
+    }
+
+    let caveat = (!covers_requested_keys)
+        .then_some("for some keys only: a call that affects all keys is refused");
+    Ok(Ok((permission, caveat)))
 }
 
 /// Parses the request body.
-pub(crate) fn read(body: &[u8]) -> Result<Query, ApiError> {
+pub(crate) fn parse_request(body: &[u8]) -> Result<Query, ApiError> {
     let params: CheckPolicy = parse(body, SHAPE)?;
 
     let bad_request = |error: String| ApiError::BadRequest(error);
@@ -176,10 +190,10 @@ impl Credentials {
                 self.uris.push(value.to_owned());
                 Ok(())
             }
-            "fingerprint" => set_once(&mut self.fingerprint, hexadecimal(&value.replace(':', ""))?),
+            "fingerprint" => set_once(&mut self.fingerprint, parse_hex(&value.replace(':', ""))?),
             "token" => set_once(
                 &mut self.token,
-                hexadecimal(value.strip_prefix("cst_").unwrap_or(value))?,
+                parse_hex(value.strip_prefix("cst_").unwrap_or(value))?,
             ),
             "jwt" => {
                 let (name, value) = value.split_once('=').ok_or("expected jwt:CLAIM=VALUE")?;
@@ -232,6 +246,6 @@ fn set_once<T>(slot: &mut Option<T>, value: T) -> Result<(), String> {
     Ok(())
 }
 
-fn hexadecimal<const N: usize>(text: &str) -> Result<[u8; N], String> {
+fn parse_hex<const N: usize>(text: &str) -> Result<[u8; N], String> {
     consigner_rules::primitives::decode_fixed(text).map_err(|error| error.to_string())
 }

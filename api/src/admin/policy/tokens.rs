@@ -4,13 +4,13 @@
 //! Unless the caller may write the policy, it can give a token only operations and keys that it has
 //! itself.
 
-use super::change::{enforce, record_refusal, write_access};
+use super::change::{record_refusal, wait_for_enforcement, write_access};
 use crate::admin::request::parse;
 use crate::admission::credentials::{TOKEN_ID_BYTES, TOKEN_PREFIX, TOKEN_SECRET_BYTES, token_hash};
 use crate::admission::permission::Authorizer;
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit;
-use crate::cluster::{COMMIT_DEADLINE, commit_failed, wait_until_applied};
+use crate::cluster::{COMMIT_DEADLINE, commit_error, wait_until_applied};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::wire::{CreateToken, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, TokenText};
@@ -54,7 +54,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Json<Data<TokenEntry>>, ApiErro
 }
 
 pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, ApiError> {
-    let params = read_create(&read_body(request, BodyLimits::SMALL, None).await?)?;
+    let params = parse_create(&read_body(request, BodyLimits::SMALL, None).await?)?;
 
     admin.app.barrier().await?;
     let version = admin
@@ -64,7 +64,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
     let version = version
         .inspect_err(|error| record_refusal(&admin, audit::Operation::TokenCreate, error))?;
 
-    let (record, text) = generate(params)?;
+    let (record, text) = generate_token(params)?;
     let id = hex::encode(record.id);
     let expires_ms = record.expires_ms;
     let roles: Vec<&str> = record.roles.iter().map(String::as_str).collect();
@@ -77,13 +77,13 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
     let added = admin.audited(audit::Operation::TokenCreate, intent, move |admin| async move {
         let committed = admin.app.cluster.commit(proposal::add_token(record, version), COMMIT_DEADLINE).await;
         let advice = "the token may or may not have been created; if it is listed, revoke it, then create another";
-        let logged = committed.map_err(|why| commit_failed(advice, why))?;
+        let logged = committed.map_err(|why| commit_error(advice, why))?;
 
         // The token already exists and is shown only once, so return it even if a node is lagging.
         if let Err(why) = wait_until_applied(&admin.app.cluster, "token").await {
             tracing::warn!(%why, "could not confirm that every node has applied the new token");
         }
-        Ok(Audited::done(()).log_index(Some(logged.index)))
+        Ok(Audited::done(()).with_log_index(Some(logged.index)))
     });
     added.await?;
 
@@ -95,7 +95,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
     Ok(([(CACHE_CONTROL, "no-store")], Json(body)).into_response())
 }
 
-pub(crate) fn read_create(body: &[u8]) -> Result<CreateToken, ApiError> {
+pub(crate) fn parse_create(body: &[u8]) -> Result<CreateToken, ApiError> {
     let params: CreateToken = parse(
         body,
         "{\"name\": \"..\", \"roles\": [\"..\"], \"expires_in_s\": number or absent}",
@@ -134,10 +134,10 @@ fn check_may_grant(
         ));
     };
 
-    if authorizer
+    let may_write_policy = authorizer
         .may(state, Operation::Admin(AdminVerb::PolicyWrite), None)
-        .is_err()
-    {
+        .is_ok();
+    if !may_write_policy {
         for role in roles.iter().filter_map(|role| policy.roles.get(role)) {
             check_holds_role(authorizer, state, policy, role)?;
         }
@@ -153,12 +153,14 @@ fn check_holds_role(
     policy: &Policy,
     role: &Role,
 ) -> Result<(), ApiError> {
-    let keys = keys_of(policy, role);
-    for operation in Operation::all().filter(|candidate| {
+    let keys = keys_to_check(policy, role);
+    let granted_operations = Operation::all().filter(|candidate| {
         role.operations
             .iter()
             .any(|grant| grant.includes(*candidate))
-    }) {
+    });
+
+    for operation in granted_operations {
         let operation_keys: &[PublicKey] = match operation {
             Operation::Sign(_) | Operation::ListKeys => &keys,
             Operation::KeyManager(_) | Operation::Admin(_) => &[],
@@ -184,7 +186,7 @@ fn check_holds_role(
 
 /// The keys to check for a role. "All keys" is represented by a key that no validator has, because
 /// only a caller with access to all keys may use that key.
-fn keys_of(policy: &Policy, role: &Role) -> Vec<PublicKey> {
+fn keys_to_check(policy: &Policy, role: &Role) -> Vec<PublicKey> {
     match &role.keys {
         None | Some(KeyScope::All) => vec![PublicKey([0; 48])],
         Some(KeyScope::Keys(keys)) => keys.iter().copied().collect(),
@@ -197,7 +199,7 @@ fn keys_of(policy: &Policy, role: &Role) -> Vec<PublicKey> {
     }
 }
 
-fn generate(params: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), ApiError> {
+fn generate_token(params: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), ApiError> {
     let mut id = [0; TOKEN_ID_BYTES];
     let mut secret = Zeroizing::new([0; TOKEN_SECRET_BYTES]);
     let random = getrandom::fill(&mut id).and_then(|()| getrandom::fill(&mut *secret));
@@ -206,10 +208,10 @@ fn generate(params: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), Api
 
     let mut digits = Zeroizing::new([0; 2 * TOKEN_SECRET_BYTES]);
     // Neither step can fail: the buffer is twice as long, and hexadecimal is UTF-8.
-    let fitted = hex::encode_to_slice(*secret, &mut *digits).is_ok();
+    let is_encoded = hex::encode_to_slice(*secret, &mut *digits).is_ok();
     let digits = std::str::from_utf8(&*digits)
         .ok()
-        .filter(|_| fitted)
+        .filter(|_| is_encoded)
         .ok_or(ApiError::Internal)?;
     let text = Zeroizing::new(format!("{TOKEN_PREFIX}{}_{digits}", hex::encode(id)));
 
@@ -233,11 +235,11 @@ fn generate(params: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), Api
 }
 
 pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenRevoked>, ApiError> {
-    let id = read_revoke(&read_body(request, BodyLimits::SMALL, None).await?)?;
+    let id = parse_revoke(&read_body(request, BodyLimits::SMALL, None).await?)?;
     admin.recheck_authorization().await?;
 
-    let may_revoke = admin.app.cluster.read(|state| may_revoke(state, &id));
-    may_revoke.inspect_err(|error| record_refusal(&admin, audit::Operation::TokenRevoke, error))?;
+    let revocable = admin.app.cluster.read(|state| check_may_revoke(state, &id));
+    revocable.inspect_err(|error| record_refusal(&admin, audit::Operation::TokenRevoke, error))?;
 
     let existing = admin.app.cluster.read(|state| state.token(&id).cloned());
     let intent = format!(
@@ -256,7 +258,7 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
                 .commit(proposal::revoke_token(id), COMMIT_DEADLINE)
                 .await;
             let logged = committed.map_err(|why| {
-                commit_failed(
+                commit_error(
                     "the token may or may not have been revoked; repeat the call",
                     why,
                 )
@@ -266,12 +268,12 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
             // A proposal is retried if its response is lost, and the retry finds nothing to revoke.
             // Wait for enforcement even if the token was not found, so that repeating the call
             // confirms an earlier revocation.
-            let enforced = enforce(&admin, "token")
+            let enforced = wait_for_enforcement(&admin, "token")
                 .await
                 .map(|()| (existed || existing.is_some(), version));
-            Ok(Audited::of(enforced)
+            Ok(Audited::from_result(enforced)
                 .unchanged_if(existing.is_none())
-                .log_index(Some(logged.index)))
+                .with_log_index(Some(logged.index)))
         },
     );
 
@@ -284,7 +286,7 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
     }))
 }
 
-pub(crate) fn read_revoke(body: &[u8]) -> Result<[u8; TOKEN_ID_BYTES], ApiError> {
+pub(crate) fn parse_revoke(body: &[u8]) -> Result<[u8; TOKEN_ID_BYTES], ApiError> {
     let RevokeToken { id } = parse(body, "{\"id\": \"..\"}")?;
     let digits = id.strip_prefix(TOKEN_PREFIX).unwrap_or(&id);
     consigner_rules::primitives::decode_fixed(digits).map_err(|error| {
@@ -294,21 +296,20 @@ pub(crate) fn read_revoke(body: &[u8]) -> Result<[u8; TOKEN_ID_BYTES], ApiError>
     })
 }
 
-/// Refuses to revoke the last token that can change the policy, or the last such token that never
-/// expires, unless a client can change it too.
-fn may_revoke(state: &Agreed, id: &[u8; TOKEN_ID_BYTES]) -> Result<(), ApiError> {
+/// Refuses a revocation that would leave nobody able to change the policy, or only tokens that
+/// expire.
+fn check_may_revoke(state: &Agreed, id: &[u8; TOKEN_ID_BYTES]) -> Result<(), ApiError> {
     let (Some(policy), Some(_token)) = (state.policy(), state.token(id)) else {
         return Ok(());
     };
 
     let tokens = || state.tokens().map(AsRef::as_ref);
     let now = now_ms();
-    if write_access(
-        policy,
-        tokens().filter(|token: &&TokenRecord| token.id != *id),
-        now,
-    ) < write_access(policy, tokens(), now)
-    {
+    let other_tokens = tokens().filter(|token: &&TokenRecord| token.id != *id);
+    let access_after = write_access(policy, other_tokens, now);
+    let access_before = write_access(policy, tokens(), now);
+
+    if access_after < access_before {
         return Err(ApiError::Conflict(
             "this is the last token, or the last non-expiring token, that can change the policy: \
              give admin.policy-write to a client of the policy first"

@@ -14,13 +14,21 @@ const CALLERS_NAMED_MAX: usize = 10;
 /// One sentence per warning, for the operator who applies the policy.
 pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String> {
     // Warnings about lost duties come first.
-    let mut warnings = rejected_callers(app, policy);
-    warnings.extend(balancers(app, policy));
-    warnings.extend(future_slots(&app.network, policy));
-    warnings.extend(unreached_keys(state, policy));
-    warnings.extend(low_rates(&app.network, state, policy));
+    let mut warnings = rejected_caller_warnings(app, policy);
+    warnings.extend(balancer_warning(app, policy));
+    warnings.extend(future_slots_warning(&app.network, policy));
+    warnings.extend(uncovered_keys_warning(state, policy));
+    warnings.extend(low_rate_warnings(&app.network, state, policy));
     warnings.extend(policy.warnings());
+    warnings.extend(token_role_warnings(state, policy));
+    warnings.extend(unlisted_client_warnings(app, policy));
+    warnings.extend(unknown_key_warnings(state, policy));
+    warnings
+}
 
+/// Warns about roles of existing tokens that this policy lacks, or that it newly defines.
+fn token_role_warnings(state: &Agreed, policy: &Policy) -> Vec<String> {
+    let mut warnings = Vec::new();
     for token in state.tokens() {
         for role in token
             .roles
@@ -47,32 +55,41 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
         }
     }
 
-    if let ClientPolicy::Named(names) = &app.clients {
-        let named = policy.clients.iter().filter_map(|client| {
-            let name = client.certificate.as_ref()?.common_name.as_ref()?;
-            (signs(policy, &client.roles) && !names.contains(name)).then_some((&client.name, name))
-        });
-        warnings.extend(named.map(|(client, name)| {
-            format!("client {client} may not sign through api.listen of this node: api.clients does not name {name:?}")
-        }));
+    warnings
+}
 
-        let nameless = policy.clients.iter().filter(|client| {
-            let certificate = client.certificate.as_ref();
-            certificate.is_some_and(|named| named.common_name.is_none())
-                && signs(policy, &client.roles)
-        });
-        warnings.extend(nameless.map(|PolicyClient { name, .. }| {
-            format!("client {name} may sign through api.listen of this node only if api.clients lists its common name")
-        }));
-    }
+/// Warns about signing clients of the policy that this node's `api.clients` rejects or may reject.
+fn unlisted_client_warnings(app: &App, policy: &Policy) -> Vec<String> {
+    let ClientPolicy::Named(listed_names) = &app.clients else {
+        return Vec::new();
+    };
 
-    warnings.extend(unknown_keys(state, policy));
+    let mut warnings = Vec::new();
+    let unlisted = policy.clients.iter().filter_map(|client| {
+        let name = client.certificate.as_ref()?.common_name.as_ref()?;
+        let is_rejected =
+            roles_allow_signing(policy, &client.roles) && !listed_names.contains(name);
+        is_rejected.then_some((&client.name, name))
+    });
+    warnings.extend(unlisted.map(|(client, name)| {
+        format!("client {client} may not sign through api.listen of this node: api.clients does not name {name:?}")
+    }));
+
+    let without_common_name = policy.clients.iter().filter(|client| {
+        let certificate = client.certificate.as_ref();
+        certificate.is_some_and(|certificate| certificate.common_name.is_none())
+            && roles_allow_signing(policy, &client.roles)
+    });
+    warnings.extend(without_common_name.map(|PolicyClient { name, .. }| {
+        format!("client {name} may sign through api.listen of this node only if api.clients lists its common name")
+    }));
+
     warnings
 }
 
 /// Warns about recent callers of this node that the policy would reject.
-fn rejected_callers(app: &App, policy: &Policy) -> Vec<String> {
-    let Ok(source_rules) = SourceRules::of(policy) else {
+fn rejected_caller_warnings(app: &App, policy: &Policy) -> Vec<String> {
+    let Ok(source_rules) = SourceRules::parse(policy) else {
         return Vec::new();
     };
 
@@ -112,11 +129,9 @@ fn rejection_reason(
         purpose, caller, ..
     } = recent;
 
-    if let Some(host) = caller.hosts.iter().find(|host| {
-        source_rules
-            .hosts()
-            .is_some_and(|hosts| !hosts.allows(host))
-    }) {
+    if let Some(allowed_hosts) = source_rules.hosts()
+        && let Some(host) = caller.hosts.iter().find(|host| !allowed_hosts.allows(host))
+    {
         return Some(format!(
             "hosts does not include {host:?}, the host name that this caller uses; add it"
         ));
@@ -147,8 +162,8 @@ fn rejection_reason(
 }
 
 /// Checks `addresses.sign` against this node's balancers, whether or not they have called yet.
-fn balancers(app: &App, policy: &Policy) -> Option<String> {
-    let source_rules = SourceRules::of(policy).ok()?;
+fn balancer_warning(app: &App, policy: &Policy) -> Option<String> {
+    let source_rules = SourceRules::parse(policy).ok()?;
     app.balancers.as_ref()?.allowlist_warning(
         source_rules.addresses(Operation::ListKeys),
         "addresses.sign",
@@ -156,8 +171,8 @@ fn balancers(app: &App, policy: &Policy) -> Option<String> {
     )
 }
 
-fn future_slots(network: &Network, policy: &Policy) -> Option<String> {
-    let bound = policy.future_slots?;
+fn future_slots_warning(network: &Network, policy: &Policy) -> Option<String> {
+    let future_slots = policy.future_slots?;
     if network.genesis_time().is_none() {
         return Some(
             "future-slots: this node does not know the genesis time and will sign nothing that has a slot or an \
@@ -166,27 +181,27 @@ fn future_slots(network: &Network, policy: &Policy) -> Option<String> {
         );
     }
 
-    let ahead = 2 * network.slots_per_epoch();
-    let minimum = ahead + 2;
-    (bound < minimum).then(|| {
+    let lookahead_slots = 2 * network.slots_per_epoch();
+    let minimum = lookahead_slots + 2;
+    (future_slots < minimum).then(|| {
         format!(
-            "future-slots: {bound} may refuse duties: validator clients ask for selection proofs up to {ahead} slots \
+            "future-slots: {future_slots} may refuse duties: validator clients ask for selection proofs up to {lookahead_slots} slots \
              ahead (Lighthouse at the start of every slot), and clocks differ; set at least {minimum}, preferably {}",
-            2 * ahead
+            2 * lookahead_slots
         )
     })
 }
 
 /// Warns about keys of the cluster for which no client or token may request an attestation.
-fn unreached_keys(state: &Agreed, policy: &Policy) -> Option<String> {
+fn uncovered_keys_warning(state: &Agreed, policy: &Policy) -> Option<String> {
     let client_roles = policy.clients.iter().flat_map(|client| &client.roles);
     let roles = client_roles.chain(state.tokens().flat_map(|token| &token.roles));
-    let attested = attesting_keys(policy, roles)?;
+    let allowed_keys = attesting_keys(policy, roles)?;
 
     let cluster_keys = || state.keys().map(|key| &key.public_key);
-    let mut unreached = cluster_keys().filter(|key| !attested.contains(key));
-    let first = unreached.next()?;
-    let count = 1 + unreached.count();
+    let mut uncovered_keys = cluster_keys().filter(|key| !allowed_keys.contains(key));
+    let first = uncovered_keys.next()?;
+    let count = 1 + uncovered_keys.count();
     let total = cluster_keys().count();
 
     Some(format!(
@@ -196,7 +211,7 @@ fn unreached_keys(state: &Agreed, policy: &Policy) -> Option<String> {
 }
 
 /// Warns about clients whose rate limit is below what their keys need in the long run.
-fn low_rates(network: &Network, state: &Agreed, policy: &Policy) -> Vec<String> {
+fn low_rate_warnings(network: &Network, state: &Agreed, policy: &Policy) -> Vec<String> {
     let epoch_seconds = (network.epoch_duration_ms() / 1000).max(1);
     let key_count = state.keys().count();
     let too_low = policy.clients.iter().filter_map(
@@ -224,26 +239,30 @@ fn attesting_keys<'p>(
     policy: &'p Policy,
     roles: impl IntoIterator<Item = &'p String>,
 ) -> Option<BTreeSet<&'p PublicKey>> {
-    let attests = Operation::Sign(SigningType::Attestation);
+    let attestation = Operation::Sign(SigningType::Attestation);
     let names: BTreeSet<&String> = roles.into_iter().collect();
     let roles = names.into_iter().filter_map(|name| policy.roles.get(name));
 
-    let mut attested = BTreeSet::new();
-    for role in roles.filter(|role| role.operations.iter().any(|grant| grant.includes(attests))) {
+    let mut allowed_keys = BTreeSet::new();
+    for role in roles.filter(|role| {
+        role.operations
+            .iter()
+            .any(|grant| grant.includes(attestation))
+    }) {
         match &role.keys {
             None | Some(KeyScope::All) => return None,
-            Some(KeyScope::Keys(keys)) => attested.extend(keys),
+            Some(KeyScope::Keys(keys)) => allowed_keys.extend(keys),
             Some(KeyScope::Tags(tags)) => {
-                attested.extend(tags.iter().filter_map(|tag| policy.tags.get(tag)).flatten())
+                allowed_keys.extend(tags.iter().filter_map(|tag| policy.tags.get(tag)).flatten())
             }
         }
     }
 
-    Some(attested)
+    Some(allowed_keys)
 }
 
 /// Keys that the policy names but the cluster does not hold: not imported yet, or a typo.
-fn unknown_keys(state: &Agreed, policy: &Policy) -> Vec<String> {
+fn unknown_key_warnings(state: &Agreed, policy: &Policy) -> Vec<String> {
     let tags = policy
         .tags
         .iter()
@@ -251,24 +270,24 @@ fn unknown_keys(state: &Agreed, policy: &Policy) -> Vec<String> {
     let roles = policy
         .roles
         .iter()
-        .filter_map(|(role, rights)| match &rights.keys {
+        .filter_map(|(role, definition)| match &definition.keys {
             Some(KeyScope::Keys(keys)) => Some((format!("role {role}"), keys)),
             Some(KeyScope::All | KeyScope::Tags(_)) | None => None,
         });
 
-    let unheld = tags.chain(roles).filter_map(|(place, keys)| {
+    let unheld = tags.chain(roles).filter_map(|(owner, keys)| {
         let mut unheld = keys.iter().filter(|key| !state.holds(key));
         let first = unheld.next()?;
         let count = 1 + unheld.count();
         let total = keys.len();
         Some(format!(
-            "{place}: the cluster does not hold {count} of {total} keys, the first is {first}"
+            "{owner}: the cluster does not hold {count} of {total} keys, the first is {first}"
         ))
     });
     unheld.collect()
 }
 
-fn signs(policy: &Policy, roles: &BTreeSet<String>) -> bool {
+fn roles_allow_signing(policy: &Policy, roles: &BTreeSet<String>) -> bool {
     let mut roles = roles.iter().filter_map(|role| policy.roles.get(role));
     roles.any(|role| role.operations.iter().any(|grant| grant.signs()))
 }

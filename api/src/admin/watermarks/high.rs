@@ -28,7 +28,7 @@ pub(crate) async fn set(
     let epoch = epoch.read("epoch").map_err(ApiError::BadRequest)?;
     let slot = slot.read("slot").map_err(ApiError::BadRequest)?;
 
-    change(admin, Some(HighWatermark { epoch, slot }), dry_run).await
+    change_high_watermark(admin, Some(HighWatermark { epoch, slot }), dry_run).await
 }
 
 pub(crate) async fn clear(
@@ -38,16 +38,16 @@ pub(crate) async fn clear(
     let body = read_body(request, BodyLimits::SMALL, None).await?;
     let dry_run = !body.is_empty()
         && parse::<ClearHighWatermark>(&body, "{\"dry_run\": true or absent}")?.dry_run;
-    change(admin, None, dry_run).await
+    change_high_watermark(admin, None, dry_run).await
 }
 
-async fn change(
+async fn change_high_watermark(
     admin: Admin,
     limit: Option<HighWatermark>,
     dry_run: bool,
 ) -> Result<Json<HighWatermarkChanged>, ApiError> {
     admin.app.barrier().await?;
-    admin.key_access()?.every_key()?;
+    admin.key_access()?.require_all_keys()?;
 
     let (before, conflicting_key) = admin.app.cluster.read(|state| {
         let conflicting_key = limit.and_then(|limit| first_key_at_or_above(state, limit));
@@ -69,14 +69,14 @@ async fn change(
         );
 
         let changed = admin.audited(Operation::HighWatermark, intent, move |admin| async move {
-            match admin
+            let result = admin
                 .app
                 .cluster
                 .commit(proposal::set_high_watermark(limit), COMMIT_DEADLINE)
-                .await
-            {
+                .await;
+            match result {
                 Err(ProposeError::Rejected(rejection)) => {
-                    Ok(Audited::of(Err(rejection.into())).outcome(Outcome::Refused))
+                    Ok(Audited::from_result(Err(rejection.into())).with_outcome(Outcome::Refused))
                 }
                 committed => Ok(Audited::done(committed?)),
             }

@@ -31,7 +31,7 @@ impl Marks {
     }
 
     /// The field-wise maximum of both sets of watermarks.
-    pub(super) fn raised(self, other: Self) -> Self {
+    pub(super) fn raised_to(self, other: Self) -> Self {
         Self {
             slot: self.slot.max(other.slot),
             source: self.source.max(other.source),

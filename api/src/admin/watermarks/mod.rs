@@ -11,7 +11,7 @@ use super::history_query;
 use crate::admission::Admin;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use crate::wire::{ValidatorFloor, ValidatorWatermarks, Watermarks};
 use axum::extract::RawQuery;
 use axum::response::{IntoResponse as _, Response};
@@ -25,13 +25,15 @@ pub(crate) async fn show(
     mut admin: Admin,
     RawQuery(query): RawQuery,
 ) -> Result<Response, ApiError> {
-    let key_filter = history_query::only_keys(query.as_deref().unwrap_or_default())
+    let key_filter = history_query::parse_key_filter(query.as_deref().unwrap_or_default())
         .map_err(ApiError::BadRequest)?;
 
     admin.take_history_permit()?;
     let cluster = &admin.app.cluster;
     admin.app.barrier().await?;
-    admin.key_access()?.only(key_filter.as_ref())?;
+    admin
+        .key_access()?
+        .require_requested_keys(key_filter.as_ref())?;
 
     let (high, validators) = cluster.read(|state| {
         let is_requested =
@@ -49,21 +51,21 @@ pub(crate) async fn show(
     });
     admin.recheck_locally()?;
 
-    compute(move || {
+    run_blocking(move || {
         Json(Watermarks {
             high_watermark: high.map(high_mark),
-            data: validators.into_iter().map(line).collect(),
+            data: validators.into_iter().map(watermarks_entry).collect(),
         })
         .into_response()
     })
     .await
 }
 
-fn line(
+fn watermarks_entry(
     (pubkey, recorded, floor, held): (PublicKey, Marks, Option<ActiveFloor>, bool),
 ) -> ValidatorWatermarks {
     let marks = floor.map_or(recorded, |ActiveFloor { marks, .. }| {
-        recorded.raised(Marks {
+        recorded.raised_to(Marks {
             slot: Some(marks.slot),
             source: Some(marks.source),
             target: Some(marks.target),

@@ -8,9 +8,9 @@ use crate::app::App;
 use crate::audit::Operation;
 use crate::cluster::NOT_INITIALISED;
 use crate::error::ApiError;
-use crate::history::{check_future, future_warning, merge, tally};
+use crate::history::{check_not_far_ahead, future_warning, merge, summarise_merge};
 use crate::json::Json;
-use crate::offload::compute;
+use crate::offload::run_blocking;
 use crate::wire::{Number, RaiseWatermarks, Raised, RaisedValidator};
 use axum::extract::Request;
 use consigner_rules::command::{ImportedAttestation, ImportedBlock};
@@ -41,11 +41,11 @@ struct Raise {
 
 impl RaiseWatermarks {
     fn validate(self) -> Result<Raise, String> {
-        let read =
+        let parse_number =
             |number: Option<&Number>, field| number.map(|number| number.read(field)).transpose();
-        let slot = read(self.slot.as_ref(), "slot")?;
-        let source = read(self.source_epoch.as_ref(), "source_epoch")?;
-        let target = read(self.target_epoch.as_ref(), "target_epoch")?;
+        let slot = parse_number(self.slot.as_ref(), "slot")?;
+        let source = parse_number(self.source_epoch.as_ref(), "source_epoch")?;
+        let target = parse_number(self.target_epoch.as_ref(), "target_epoch")?;
 
         if source.is_some() != target.is_some() {
             return Err("source_epoch and target_epoch are raised together; give both".to_owned());
@@ -57,7 +57,7 @@ impl RaiseWatermarks {
             return Err("nothing to raise: give slot, or source_epoch and target_epoch".to_owned());
         }
 
-        let only = match (self.pubkeys, self.all) {
+        let selected_keys = match (self.pubkeys, self.all) {
             (Some(keys), false) if !keys.is_empty() => Some(keys),
             (None, true) => None,
             (Some(_) | None, _) => {
@@ -67,14 +67,14 @@ impl RaiseWatermarks {
             }
         };
 
-        let to = Marks {
+        let requested = Marks {
             slot,
             source,
             target,
         };
         Ok(Raise {
-            to,
-            only,
+            to: requested,
+            only: selected_keys,
             dry_run: self.dry_run,
             allow_future: self.allow_future,
         })
@@ -89,27 +89,27 @@ struct RaisePlan {
 }
 
 impl RaisePlan {
-    fn new(public_key: PublicKey, history: &History, to: Marks) -> Self {
+    fn new(public_key: PublicKey, history: &History, requested: Marks) -> Self {
         let before = Marks::of(history);
         Self {
             public_key,
             before,
-            after: before.raised(to),
+            after: before.raised_to(requested),
         }
     }
 
     /// The history to merge. It holds only the watermarks that rise, because importing an unchanged
     /// watermark would prevent the last message from being signed again.
-    fn import(&self) -> Option<HistoryImport> {
+    fn history_to_merge(&self) -> Option<HistoryImport> {
         let slot = self
             .after
             .slot
             .filter(|_| self.after.slot > self.before.slot);
 
-        let votes = (self.after.source, self.after.target);
-        let rises = votes != (self.before.source, self.before.target);
-        let attestation = match votes {
-            (Some(max_source_epoch), Some(max_target_epoch)) if rises => {
+        let epochs = (self.after.source, self.after.target);
+        let epochs_rise = epochs != (self.before.source, self.before.target);
+        let attestation = match epochs {
+            (Some(max_source_epoch), Some(max_target_epoch)) if epochs_rise => {
                 Some(ImportedAttestation {
                     max_source_epoch,
                     max_target_epoch,
@@ -136,7 +136,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     admin.take_history_permit()?;
     let body = read_body(request, BODY, None).await?;
 
-    let raise = compute(move || {
+    let raise = run_blocking(move || {
         parse::<RaiseWatermarks>(&body, SHAPE)?
             .validate()
             .map_err(ApiError::BadRequest)
@@ -144,18 +144,17 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     .await??;
 
     admin.app.barrier().await?;
-    admin.key_access()?.only(raise.only.as_ref())?;
+    admin
+        .key_access()?
+        .require_requested_keys(raise.only.as_ref())?;
 
-    let plans = plans(&admin.app, &raise).map_err(ApiError::Conflict)?;
+    let plans = plan_raises(&admin.app, &raise).map_err(ApiError::Conflict)?;
     if !raise.allow_future {
-        check_future(
-            &admin.app,
-            &plans
-                .iter()
-                .filter_map(RaisePlan::import)
-                .collect::<Vec<_>>(),
-        )
-        .map_err(|why| {
+        let imports: Vec<_> = plans
+            .iter()
+            .filter_map(RaisePlan::history_to_merge)
+            .collect();
+        check_not_far_ahead(&admin.app, &imports).map_err(|why| {
             ApiError::BadRequest(format!(
                 "{why}; if this is intended, pass --allow-future (\"allow_future\": true)"
             ))
@@ -166,7 +165,14 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
         admin.recheck_locally()?;
         let data = plans
             .iter()
-            .map(|plan| line(&admin.app, plan, Ok(plan.import().is_some()), true))
+            .map(|plan| {
+                result_entry(
+                    &admin.app,
+                    plan,
+                    Ok(plan.history_to_merge().is_some()),
+                    true,
+                )
+            })
             .collect();
         return Ok(Json(Raised {
             dry_run: true,
@@ -182,20 +188,22 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     );
 
     let data = admin.audited(Operation::WatermarkRaise, intent, |admin| async move {
-        let imports = plans.iter().filter_map(RaisePlan::import).collect();
+        let imports = plans
+            .iter()
+            .filter_map(RaisePlan::history_to_merge)
+            .collect();
         let mut merged = merge(&admin, imports).await?;
-        let line = |plan: &RaisePlan| {
-            line(
-                &admin.app,
-                plan,
-                merged.remove(&plan.public_key).unwrap_or(Ok(false)),
-                false,
-            )
+        let to_entry = |plan: &RaisePlan| {
+            let result = merged.remove(&plan.public_key).unwrap_or(Ok(false));
+            result_entry(&admin.app, plan, result, false)
         };
-        let lines: Vec<RaisedValidator> = plans.iter().map(line).collect();
+        let lines: Vec<RaisedValidator> = plans.iter().map(to_entry).collect();
 
-        let (outcome, reason) = tally("raised", lines.iter().map(|line| line.status.as_str()));
-        Ok(Audited::done(lines).outcome(outcome).reason(reason))
+        let (outcome, reason) =
+            summarise_merge("raised", lines.iter().map(|line| line.status.as_str()));
+        Ok(Audited::done(lines)
+            .with_outcome(outcome)
+            .with_reason(reason))
     });
 
     Ok(Json(Raised {
@@ -204,7 +212,7 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rais
     }))
 }
 
-fn plans(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
+fn plan_raises(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
     app.cluster.read(|state| {
         if state.identity().is_none() {
             return Err(NOT_INITIALISED.to_owned());
@@ -239,25 +247,22 @@ fn plans(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
     })
 }
 
-fn line(
+fn result_entry(
     app: &App,
     plan: &RaisePlan,
     result: Result<bool, String>,
     dry_run: bool,
 ) -> RaisedValidator {
     let warning = plan
-        .import()
+        .history_to_merge()
         .and_then(|import| future_warning(app, &import));
     let (status, message) = match result {
-        Ok(true) if dry_run => (
-            "raised",
-            format!(
-                "would be raised{}",
-                warning
-                    .map(|warning| format!("; {warning}"))
-                    .unwrap_or_default()
-            ),
-        ),
+        Ok(true) if dry_run => {
+            let suffix = warning
+                .map(|warning| format!("; {warning}"))
+                .unwrap_or_default();
+            ("raised", format!("would be raised{suffix}"))
+        }
         Ok(true) => ("raised", warning.unwrap_or_default()),
         Ok(false) => (
             "unchanged",
@@ -331,27 +336,29 @@ mod tests {
         let plan = |before: Marks, to: Marks| RaisePlan {
             public_key: PublicKey([1; 48]),
             before,
-            after: before.raised(to),
+            after: before.raised_to(to),
         };
 
         let before = marks(Some(10), Some(3), Some(4));
         assert_eq!(
-            plan(before, marks(Some(10), Some(3), Some(4))).import(),
+            plan(before, marks(Some(10), Some(3), Some(4))).history_to_merge(),
             None
         );
         assert_eq!(
-            plan(before, marks(Some(9), Some(1), Some(2))).import(),
+            plan(before, marks(Some(9), Some(1), Some(2))).history_to_merge(),
             None
         );
 
-        let slot = plan(before, marks(Some(11), None, None)).import().unwrap();
+        let slot = plan(before, marks(Some(11), None, None))
+            .history_to_merge()
+            .unwrap();
         assert_eq!(
             (slot.block.map(|block| block.slot), slot.attestation),
             (Some(11), None)
         );
 
         let source = plan(before, marks(None, Some(4), Some(4)))
-            .import()
+            .history_to_merge()
             .unwrap();
         let maxima = source.attestation.unwrap();
         assert_eq!(

@@ -8,7 +8,7 @@ fn headers(values: &[&[u8]]) -> HeaderMap {
 }
 
 fn read(values: &[&[u8]]) -> Result<(&'static str, String), CredentialError> {
-    super::read(&headers(values)).map(|shown| match shown {
+    parse_authorization(&headers(values)).map(|shown| match shown {
         Credential::Nothing => ("nothing", String::new()),
         Credential::Bearer(text) => ("bearer", text.to_string()),
         Credential::Basic(text) => ("basic", text.to_string()),
@@ -81,7 +81,7 @@ fn a_token_has_one_text() {
     let (id, secret) = ("00112233445566ff", "ab".repeat(32));
     let text = format!("cst_{id}_{secret}");
 
-    let claim = token_claim(&text).unwrap();
+    let claim = parse_token_claim(&text).unwrap();
     assert_eq!(claim.id, [0x00, 0x11, 0x22, 0x33, 0x44, 0x55, 0x66, 0xff]);
     assert_eq!(claim.hash, token_hash(&text));
 
@@ -97,6 +97,6 @@ fn a_token_has_one_text() {
         "cst__".to_owned(),
         String::new(),
     ] {
-        assert!(token_claim(&other).is_none(), "{other}");
+        assert!(parse_token_claim(&other).is_none(), "{other}");
     }
 }

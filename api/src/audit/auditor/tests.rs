@@ -161,7 +161,7 @@ fn duties_are_told_one_in_so_many() {
     for (one_in, expected) in [(0, 0), (1, 100), (10, 10), (1000, 1)] {
         let (_, auditor) = auditor(Disk::Sound, one_in);
         assert_eq!(
-            (0..100).filter(|_| auditor.is_sampled()).count(),
+            (0..100).filter(|_| auditor.sample_duty()).count(),
             expected,
             "{one_in}"
         );

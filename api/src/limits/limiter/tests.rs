@@ -40,9 +40,9 @@ fn without_limits_nobody_waits() {
     assert!((0..10_000).all(|_| admitted(&limiter, "alice", None)));
 
     for _ in 0..1000 {
-        limiter.credentials_failed(&peer(None));
+        limiter.record_failed_credentials(&peer(None));
     }
-    assert!(limiter.before_credentials(&peer(None)).is_ok());
+    assert!(limiter.check_credential_backoff(&peer(None)).is_ok());
 }
 
 #[test]
@@ -135,25 +135,29 @@ fn failed_credentials_delay_an_address_and_never_a_certificate() {
     let limiter = limiter(&limits, ListenerKind::Token);
 
     for _ in 0..50 {
-        limiter.credentials_failed(&peer(Some("alice")));
+        limiter.record_failed_credentials(&peer(Some("alice")));
     }
     assert!(
-        limiter.before_credentials(&peer(None)).is_ok(),
+        limiter.check_credential_backoff(&peer(None)).is_ok(),
         "failures with a certificate do not count"
     );
 
     for _ in 0..3 {
-        assert!(limiter.before_credentials(&peer(None)).is_ok());
-        limiter.credentials_failed(&peer(None));
+        assert!(limiter.check_credential_backoff(&peer(None)).is_ok());
+        limiter.record_failed_credentials(&peer(None));
     }
-    match limiter.before_credentials(&peer(None)) {
+    match limiter.check_credential_backoff(&peer(None)) {
         Err(ApiError::TooMany { seconds, .. }) => {
             assert!((90..=100).contains(&seconds), "{seconds}")
         }
         other => panic!("{other:?}"),
     }
 
-    assert!(limiter.before_credentials(&peer(Some("alice"))).is_ok());
+    assert!(
+        limiter
+            .check_credential_backoff(&peer(Some("alice")))
+            .is_ok()
+    );
 }
 
 #[test]

@@ -1,5 +1,6 @@
 use super::{
-    ChangeRequest, read_add, read_move, read_promote, read_remove, read_replace, read_transfer,
+    ChangeRequest, parse_add, parse_move, parse_promote, parse_remove, parse_replace,
+    parse_transfer,
 };
 use crate::error::ApiError;
 use consigner_raft::Change;
@@ -14,7 +15,7 @@ fn read(read: Read, body: &Value) -> Result<ChangeRequest, String> {
 
 #[test]
 fn what_is_absent_has_its_default() {
-    let request = read(read_add, &json!({"id": 4, "peer_addr": "node4:9001"})).unwrap();
+    let request = read(parse_add, &json!({"id": 4, "peer_addr": "node4:9001"})).unwrap();
     let Change::Add(new) = request.change else {
         unreachable!()
     };
@@ -29,7 +30,7 @@ fn what_is_absent_has_its_default() {
     assert_eq!(request.intent, "node 4 at node4:9001");
 
     let request = read(
-        read_replace,
+        parse_replace,
         &json!({"id": 2, "with": {"id": 4, "peer_addr": "node4:9001", "promote": false}}),
     );
     let Change::Replace { old: 2, new } = request.unwrap().change else {
@@ -38,11 +39,11 @@ fn what_is_absent_has_its_default() {
     assert!(!new.promote);
 
     assert_eq!(
-        read(read_transfer, &json!({})).unwrap().change,
+        read(parse_transfer, &json!({})).unwrap().change,
         Change::Transfer { to: None }
     );
     assert_eq!(
-        read(read_transfer, &json!({"to": 3})).unwrap().change,
+        read(parse_transfer, &json!({"to": 3})).unwrap().change,
         Change::Transfer { to: Some(3) }
     );
 }
@@ -51,55 +52,55 @@ fn what_is_absent_has_its_default() {
 fn what_is_wrong_is_named() {
     let cases: [(Read, Value, &str); 14] = [
         (
-            read_add,
+            parse_add,
             json!({"id": 0, "peer_addr": "a:1"}),
             "id: must be greater than 0",
         ),
         (
-            read_add,
+            parse_add,
             json!({"id": 4, "peer_addr": "a"}),
             "peer_addr: must be host:port",
         ),
-        (read_add, json!({"id": 4}), "missing field `peer_addr`"),
+        (parse_add, json!({"id": 4}), "missing field `peer_addr`"),
         (
-            read_add,
+            parse_add,
             json!({"id": 4, "peer_addr": "a:1", "api_url": "http://a:1"}),
             "api_url: must be https",
         ),
         (
-            read_add,
+            parse_add,
             json!({"id": 4, "peer_addr": "a:1", "catch_up_s": 0}),
             "catch_up_s: must be from 1 to 200",
         ),
         (
-            read_add,
+            parse_add,
             json!({"id": 4, "peer_addr": "a:1", "name": "x"}),
             "unknown field `name`",
         ),
         (
-            read_promote,
+            parse_promote,
             json!({"id": 4, "catch_up_s": 201}),
             "catch_up_s: must be from 1 to 200",
         ),
         (
-            read_promote,
+            parse_promote,
             json!({"id": []}),
             "id: at least one node id is required",
         ),
-        (read_promote, json!({"id": "4"}), "data did not match"),
+        (parse_promote, json!({"id": "4"}), "data did not match"),
         (
-            read_move,
+            parse_move,
             json!({"id": 4, "peer_addr": "node4"}),
             "peer_addr: must be host:port",
         ),
-        (read_remove, json!({}), "missing field `id`"),
+        (parse_remove, json!({}), "missing field `id`"),
         (
-            read_replace,
+            parse_replace,
             json!({"id": 2, "with": {"id": 4, "peer_addr": "a:0"}}),
             "with.peer_addr",
         ),
-        (read_replace, json!({"id": 2}), "missing field `with`"),
-        (read_transfer, json!({"to": "3"}), "invalid type"),
+        (parse_replace, json!({"id": 2}), "missing field `with`"),
+        (parse_transfer, json!({"to": "3"}), "invalid type"),
     ];
 
     for (reader, body, expected) in cases {
