@@ -54,7 +54,7 @@ const ENCRYPTION_FAILED: &str = "AES-GCM could not encrypt";
 /// A passphrase for backups, erased when dropped.
 pub struct BackupPassphrase {
     variants: Variants,
-    is_as_typed: bool,
+    is_single_line: bool,
 }
 
 impl BackupPassphrase {
@@ -83,15 +83,15 @@ impl BackupPassphrase {
 
         Ok(Self {
             variants: file.passphrase_variants(Some(preferred), raw_bytes),
-            is_as_typed: typed.is_some(),
+            is_single_line: typed.is_some(),
         })
     }
 
-    /// Whether new backups are encrypted with the line typed into the file, rather than its raw
+    /// Whether new backups are encrypted with the file's single line of text, rather than its raw
     /// bytes.
     #[must_use]
     pub const fn is_as_typed(&self) -> bool {
-        self.is_as_typed
+        self.is_single_line
     }
 }
 
@@ -103,7 +103,7 @@ impl BackupPassphrase {
         variants.add(SecretVariant::Plain, bytes);
         Self {
             variants,
-            is_as_typed: true,
+            is_single_line: true,
         }
     }
 }
