@@ -17,7 +17,7 @@ pub struct NodeReply {
 
 /// Asks every endpoint; the answers are in the order of the endpoints.
 pub async fn looks(client: &ClusterClient) -> Vec<NodeReply> {
-    let views = client.ask_each(look).await;
+    let views = client.ask_each(view_of_node).await;
     views
         .into_iter()
         .map(|(endpoint, view)| NodeReply {
